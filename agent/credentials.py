@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from hashlib import sha256
 from typing import TYPE_CHECKING
 
 from agent.flags import looks_secret
@@ -9,7 +10,7 @@ from agent.flags import looks_secret
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-__all__ = ["MAX_TOKEN", "TOKENS", "can_be_sent", "credentials"]
+__all__ = ["MAX_TOKEN", "TOKENS", "can_be_sent", "credentials", "digest"]
 
 TOKENS: Mapping[str, tuple[str, ...]] = {
     "acl_token": ("acl.tokens.default", "acl_token"),
@@ -40,3 +41,8 @@ def credentials(headers: Iterable[tuple[str, str]]) -> Iterator[str]:
 def can_be_sent(token: str) -> bool:
     """Whether a token may stand in a request; with any other the server would not read it."""
     return token.isprintable() and len(token.encode("utf-8", "surrogateescape")) <= MAX_TOKEN
+
+
+def digest(token: str) -> bytes:
+    """Hash a token. Comparing digests leaks nothing about the token through timing."""
+    return sha256(token.encode("utf-8", "surrogatepass")).digest()

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterable
 
     from agent.store.catalog import Catalog
-    from agent.store.entries import Write
+    from agent.store.entries import CatalogWrite
     from agent.store.store import Store
     from gossip.aio import Cluster
     from gossip.events import Member
@@ -73,7 +73,7 @@ ALIVE = "Agent alive and reachable"
 FAILED = "Agent not live or unreachable"
 
 
-def wanted(member: Member, catalog: Catalog, datacenter: str) -> Write | None:
+def wanted(member: Member, catalog: Catalog, datacenter: str) -> CatalogWrite | None:
     """What has to be written for the catalog to say what gossip says about a member; None if nothing."""
     if member.tags.get("role") not in {"consul", "node"} or member.tags.get("dc") != datacenter:
         return None
@@ -88,7 +88,7 @@ def wanted(member: Member, catalog: Catalog, datacenter: str) -> Write | None:
             return None
 
 
-def _alive(member: Member, catalog: Catalog) -> Write | None:
+def _alive(member: Member, catalog: Catalog) -> CatalogWrite | None:
     known = catalog.node(member.name)
     service = _consul_service(member)
     node = NodeEntry(node=member.name, address=member.addr, id=member.tags.get("id", ""))
@@ -112,7 +112,7 @@ def _alive(member: Member, catalog: Catalog) -> Write | None:
     )
 
 
-def _failed(member: Member, catalog: Catalog) -> Write | None:
+def _failed(member: Member, catalog: Catalog) -> CatalogWrite | None:
     known = catalog.node(member.name)
     if known is None or not _is_of(known.node, member):
         return None
@@ -122,7 +122,7 @@ def _failed(member: Member, catalog: Catalog) -> Write | None:
     return Registration(node=known.node, checks=(check,), keep_node=True)
 
 
-def _gone(member: Member, catalog: Catalog) -> Write | None:
+def _gone(member: Member, catalog: Catalog) -> CatalogWrite | None:
     known = catalog.node(member.name)
     if known is None or not _is_of(known.node, member):
         return None
@@ -244,7 +244,7 @@ class Reconciler:
                 await self._compare_members()
         return False
 
-    def _wanted(self, name: str) -> Write | None:
+    def _wanted(self, name: str) -> CatalogWrite | None:
         """What is to be written about a member as it is now, which may be newer than an event."""
         member = self._cluster.member(name)
         if member is None:
@@ -253,7 +253,7 @@ class Reconciler:
             return None  # we are leaving, and take nothing with us
         return wanted(member, self._store.catalog, self._datacenter)
 
-    def _reaped(self, member: Member) -> Write | None:
+    def _reaped(self, member: Member) -> CatalogWrite | None:
         if self._cluster.member(member.name) is not None:
             return None  # it came back
         catalog = self._store.catalog
@@ -303,7 +303,7 @@ class Reconciler:
                     Value(member.name),
                 )
 
-    async def _write(self, writes: Iterable[Write | None]) -> None:
+    async def _write(self, writes: Iterable[CatalogWrite | None]) -> None:
         todo = [self._write_one(write) for write in writes if write is not None]
         for error in filter(None, await asyncio.gather(*todo, return_exceptions=True)):
             if not isinstance(error, GossipError):
@@ -314,7 +314,7 @@ class Reconciler:
                 self._refused.append(str(error))
             log.warning("the catalog does not follow gossip error=%s", Value(error))
 
-    async def _write_one(self, write: Write) -> None:
+    async def _write_one(self, write: CatalogWrite) -> None:
         match write:
             case Registration(node=node, checks=checks):
                 await self._store.register(write)

@@ -1,13 +1,17 @@
-"""The catalog of a datacenter: its nodes, their services and checks, kept by the server that leads.
+"""The state of a datacenter, kept by its leader: the catalog, keys, sessions and ACL tokens.
 
-    register, deregister --queue--> SQLite, on a thread --committed--> `Catalog`, in memory --> readers
-                                                               |
-                                                               +--> who waits for what changed
+    write --queue--> rules, in SQLite on a thread --committed--> mirrors in memory --> readers
+                                                         |
+                                                         +--> blocking queries, timers
 
-SQLite decides and remembers: a write is judged, stored and synced to the disk before anybody sees it or is
-told that it was done. Readers never touch the disk: what was committed is mirrored into dictionaries on
-the event loop, and they are all that a read looks at.
+A write is validated, stored and synced to disk before it is acknowledged or visible. Reads use the
+mirrors on the event loop and never touch the disk.
 
-`entries` are the nouns, `writes` the rules of a write, `sqlite` the engine on its thread, `catalog` the
-mirror, `watch` who is woken by what, and `store` puts them together.
+    entries, writes, changes          what is stored, what is requested, what a write did
+    rules/                            turns a write into changes; has no clock
+    sqlite, rows                      the engine and its tables
+    catalog_file, copies              the file, its checks and its backup
+    catalog, keys, sessions, tokens   the mirrors
+    watch, timers                     blocking queries; session TTLs and lock delays
+    store                             puts them together
 """

@@ -15,7 +15,7 @@ from agent.store.watch import ANY_STATE, NODES, SERVICES, Topic
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from agent.store.writes import Change, Removed
+    from agent.store.changes import Removed
 
 __all__ = ["Catalog", "Instance", "NodeServices"]
 
@@ -85,6 +85,16 @@ class Catalog:
             return None
         return NodeServices(node.entry, dict(sorted(node.services.items())))
 
+    def node_entry(self, name: str) -> NodeEntry | None:
+        """A node without its services; None when it is not known."""
+        node = self._nodes.get(folded(name))
+        return None if node is None else node.entry
+
+    def service(self, node: str, service_id: str) -> ServiceEntry | None:
+        """A service on a node; None when it is not known."""
+        found = self._nodes.get(folded(node))
+        return None if found is None else found.services.get(service_id)
+
     def services(self) -> dict[str, list[ServiceEntry]]:
         """All instances by the name of their service, spelled as by the first of them."""
         lists = (
@@ -139,12 +149,7 @@ class Catalog:
 
     # Following what is committed
 
-    def load(self, entries: Iterable[Entry]) -> None:
-        """Take over what was stored, nodes before what is on them."""
-        for entry in entries:
-            self._put(entry)
-
-    def apply(self, changes: Iterable[Change]) -> set[Topic]:
+    def apply(self, changes: Iterable[Entry | Removed]) -> set[Topic]:
         """Make the changes of a write; returns whose answers may be others now."""
         topics: set[Topic] = set()
         for change in changes:

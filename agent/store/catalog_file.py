@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.durations import format_duration
-from agent.store.rows import APPLICATION, SCHEMA, VERSION
+from agent.store.rows import APPLICATION, VERSION, upgrade
 from gossip.errors import ConfigError, GossipError
 from gossip.files import make_private_folder, sync_folder
 from gossip.ownership import problem_with
@@ -36,7 +36,6 @@ __all__ = [
     "INDEX_GAP",
     "CatalogFile",
     "check",
-    "create_tables",
     "last_index",
     "remove_leftovers",
     "replacing",
@@ -48,7 +47,7 @@ no index a second time, and clients that wait with an index from before the dama
 NO_COPY = (
     "Move the file and those beside it (-wal, -shm) away and start again; there is no usable copy, so:"
     " nodes return by gossip, agents register their services again, and what else was registered has to"
-    " be registered once more"
+    " be registered once more. Keys, sessions and ACL tokens are lost"
 )
 ANOTHER_PROGRAM = "is another program's database: name another data_dir"
 _OUTSIDE = frozenset(
@@ -144,7 +143,7 @@ class CatalogFile:
             closing(sqlite3.connect(temporary, isolation_level=None)) as db,
         ):
             db.execute("PRAGMA journal_mode = WAL")
-            create_tables(db)
+            upgrade(db)
 
     # Judging
 
@@ -283,12 +282,6 @@ def last_index(db: sqlite3.Connection) -> int:
         raise sqlite3.DatabaseError("the index of the last write is missing")
     index: int = rows[0][0]
     return index
-
-
-def create_tables(db: sqlite3.Connection) -> None:
-    """Make the tables of an empty catalog."""
-    marks = f"PRAGMA application_id = {APPLICATION}; PRAGMA user_version = {VERSION};"
-    db.executescript(f"BEGIN IMMEDIATE;{marks}{SCHEMA}COMMIT;")
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""The nouns of the catalog: nodes, services and checks, and what is asked to change about them.
+"""What the store holds: nodes, services, checks, keys, sessions and tokens; and registrations.
 
 Entries are values: once made they do not change, so they are handed out as they are. What a reader made
 of one (its JSON) may be kept in `memo`, and goes when the entry does.
@@ -16,25 +16,35 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 __all__ = [
+    "MAX_KEY_BYTES",
+    "PREFIX_END",
     "SERF_CHECK",
+    "CatalogWrite",
     "CheckEntry",
     "Deregistration",
     "DiskError",
     "Entry",
+    "KeyEntry",
     "NameTakenError",
     "NodeEntry",
     "Registration",
     "ServiceEntry",
+    "SessionEntry",
     "Status",
     "StoreError",
     "SuspendedError",
-    "Write",
+    "TokenEntry",
     "are_two_nodes",
     "folded",
+    "key_problem",
 ]
 
 SERF_CHECK = "serfHealth"
 """ID of the check by which gossip tells whether a node is alive."""
+MAX_KEY_BYTES = 4096
+"""Longest key, in UTF-8."""
+PREFIX_END = "\U0010ffff"
+"""Sorts after every character that a key may contain."""
 
 
 class StoreError(GossipError):
@@ -168,6 +178,80 @@ class CheckEntry:
 
 
 Entry: TypeAlias = NodeEntry | ServiceEntry | CheckEntry
+"""An entry of the catalog."""
+
+
+@dataclass(slots=True)  # not frozen: that would double the cost of making one
+class KeyEntry:
+    """One key.
+
+    Attributes:
+        flags: an unsigned 64-bit number for the client's own use.
+        lock_index: how often the key has been locked since it was created.
+        session: ID of the session that holds the lock; empty if the key is free.
+        memo: its JSON, once a reader has made it.
+    """
+
+    key: str
+    value: bytes
+    flags: int
+    lock_index: int
+    session: str
+    create_index: int
+    modify_index: int
+    memo: str = field(default="", init=False, compare=False, repr=False)
+
+
+def key_problem(key: str) -> str | None:
+    """Return why a text cannot be a key or a prefix, or None if it can."""
+    if not key.isprintable():
+        return "Invalid key: it must be printable text in UTF-8"
+    if (size := len(key.encode())) > MAX_KEY_BYTES:
+        return f"Invalid key: {size} bytes exceed the limit of {MAX_KEY_BYTES}"
+    return None
+
+
+@dataclass(slots=True, frozen=True, kw_only=True)
+class SessionEntry:
+    """One session.
+
+    Attributes:
+        id: a UUID in lower case.
+        lock_delay_ns: how long its keys cannot be locked after it ends.
+        behavior: ``release`` or ``delete``; what happens to its keys when it ends.
+        ttl: a duration, as the client wrote it; empty or zero for none.
+        node_checks: IDs of the checks that end it when they turn critical.
+        service_checks: more such IDs, which the API lists separately.
+    """
+
+    id: str
+    node: str
+    name: str = ""
+    lock_delay_ns: int = 0
+    behavior: str = "release"
+    ttl: str = ""
+    node_checks: tuple[str, ...] = ()
+    service_checks: tuple[str, ...] = ()
+    create_index: int = 0
+    modify_index: int = 0
+
+
+@dataclass(slots=True, frozen=True, kw_only=True)
+class TokenEntry:
+    """One ACL token.
+
+    Attributes:
+        id: the secret. It is stored as it is, because ``/v1/acl/list`` returns it.
+        management: the token may do everything, whatever its rules.
+        rules: HCL or JSON, as the client wrote it.
+    """
+
+    id: str = field(repr=False)
+    name: str = ""
+    management: bool = False
+    rules: str = ""
+    create_index: int = 0
+    modify_index: int = 0
 
 
 @dataclass(slots=True, frozen=True, kw_only=True)
@@ -208,5 +292,14 @@ class Deregistration:
     check_id: str = ""
     node_id: str = ""
 
+    @classmethod
+    def of(cls, entry: Entry) -> Deregistration:
+        """Return the deregistration that removes an entry."""
+        return cls(
+            node=entry.node,
+            service_id=entry.id if isinstance(entry, ServiceEntry) else "",
+            check_id=entry.check_id if isinstance(entry, CheckEntry) else "",
+        )
 
-Write: TypeAlias = Registration | Deregistration
+
+CatalogWrite: TypeAlias = Registration | Deregistration

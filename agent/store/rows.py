@@ -11,7 +11,17 @@ import json
 from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 
-from agent.store.entries import CheckEntry, Entry, NodeEntry, ServiceEntry, Status
+from agent.store.changes import Change, LockDelay
+from agent.store.entries import (
+    CheckEntry,
+    Entry,
+    KeyEntry,
+    NodeEntry,
+    ServiceEntry,
+    SessionEntry,
+    Status,
+    TokenEntry,
+)
 
 if TYPE_CHECKING:
     import sqlite3
@@ -19,21 +29,23 @@ if TYPE_CHECKING:
 
 __all__ = [
     "APPLICATION",
-    "SCHEMA",
+    "KEYS",
     "VERSION",
     "body_of",
     "check_from",
+    "key_from",
     "load",
     "node_from",
     "service_from",
+    "session_from",
+    "token_from",
+    "upgrade",
 ]
 
 APPLICATION = 0x67_6F_73_73
 """``PRAGMA application_id``: the letters "goss", by which ``file`` and we recognise a catalog."""
-VERSION = 1
-"""``PRAGMA user_version``: of these tables."""
 
-SCHEMA = """
+_VERSION_1 = """
 CREATE TABLE last (write INTEGER NOT NULL);
 INSERT INTO last VALUES (1);
 CREATE TABLE nodes (
@@ -64,11 +76,69 @@ CREATE TABLE checks (
 ) WITHOUT ROWID;
 CREATE INDEX checks_by_service ON checks (node, service);
 """
+_VERSION_2 = """
+CREATE TABLE keys (
+    key TEXT NOT NULL PRIMARY KEY,
+    flags BLOB NOT NULL,  -- 8 bytes, big-endian: SQLite's integers are signed
+    lock_index INTEGER NOT NULL,
+    session TEXT NOT NULL,  -- empty while the key is free
+    create_index INTEGER NOT NULL,
+    modify_index INTEGER NOT NULL,
+    value BLOB NOT NULL
+);
+CREATE INDEX keys_by_session ON keys (session) WHERE session != '';
+CREATE TABLE sessions (
+    id TEXT PRIMARY KEY,
+    node TEXT NOT NULL,
+    body TEXT NOT NULL,
+    create_index INTEGER NOT NULL,
+    modify_index INTEGER NOT NULL
+) WITHOUT ROWID;
+CREATE INDEX sessions_by_node ON sessions (node);
+CREATE TABLE session_checks (
+    session TEXT NOT NULL REFERENCES sessions ON DELETE CASCADE,
+    node TEXT NOT NULL,
+    id TEXT NOT NULL,
+    PRIMARY KEY (session, id)
+) WITHOUT ROWID;
+CREATE INDEX sessions_by_check ON session_checks (node, id);
+CREATE TABLE lock_delays (
+    key TEXT PRIMARY KEY,
+    session TEXT NOT NULL,
+    seconds REAL NOT NULL
+) WITHOUT ROWID;
+CREATE INDEX lock_delays_by_session ON lock_delays (session);
+CREATE TABLE tokens (
+    id TEXT PRIMARY KEY,
+    body TEXT NOT NULL,
+    create_index INTEGER NOT NULL,
+    modify_index INTEGER NOT NULL
+) WITHOUT ROWID;
+CREATE TABLE acl_bootstrap (write INTEGER NOT NULL);  -- when the first management token was made
+"""
+_MIGRATIONS = (_VERSION_1, _VERSION_2)
+"""Each script leads from the previous version to its own. Released scripts never change."""
+VERSION = len(_MIGRATIONS)
+"""``PRAGMA user_version`` of an up-to-date file."""
+
+KEYS = "SELECT key, value, flags, lock_index, session, create_index, modify_index FROM keys"
+"""Selects the rows that `key_from` decodes."""
 
 _COLUMNS = frozenset({"create_index", "modify_index", "memo"})
 
 
-def body_of(entry: Entry) -> str:
+def upgrade(db: sqlite3.Connection) -> None:
+    """Bring an empty or older database to the current version, in one transaction."""
+    if missing := "".join(_MIGRATIONS[_version(db) :]):
+        marks = f"PRAGMA application_id = {APPLICATION}; PRAGMA user_version = {VERSION};"
+        db.executescript(f"BEGIN IMMEDIATE;{marks}{missing}COMMIT;")
+
+
+def _version(db: sqlite3.Connection) -> int:
+    return int(db.execute("PRAGMA user_version").fetchone()[0])
+
+
+def body_of(entry: Entry | SessionEntry | TokenEntry) -> str:
     """The JSON of an entry, without what its row has columns for."""
     body = {f.name: getattr(entry, f.name) for f in fields(entry) if f.name not in _COLUMNS}
     return json.dumps(body, ensure_ascii=False, separators=(",", ":"))
@@ -96,19 +166,41 @@ def check_from(row: tuple[str, int, int]) -> CheckEntry:
     return CheckEntry(**body)
 
 
-def load(db: sqlite3.Connection) -> Iterator[Entry]:
-    """Everything, nodes before what is on them.
+def key_from(row: tuple[str, bytes, bytes, int, str, int, int]) -> KeyEntry:
+    """The key of a row that `KEYS` selected."""
+    return KeyEntry(row[0], row[1], int.from_bytes(row[2]), *row[3:])
+
+
+def session_from(row: tuple[str, int, int]) -> SessionEntry:
+    """The session of a row."""
+    body = _body(row)
+    body["node_checks"] = tuple(body["node_checks"])
+    body["service_checks"] = tuple(body["service_checks"])
+    return SessionEntry(**body)
+
+
+def token_from(row: tuple[str, int, int]) -> TokenEntry:
+    """The token of a row."""
+    return TokenEntry(**_body(row))
+
+
+def load(db: sqlite3.Connection) -> Iterator[Change]:
+    """Yield the changes that lead from an empty store to this one, nodes first.
 
     Raises:
         ValueError: a body is not what `body_of` wrote; so do KeyError, TypeError and AttributeError.
     """
-    what = "body, create_index, modify_index"
-    for row in db.execute(f"SELECT {what} FROM nodes"):  # noqa: S608 - no value of anybody's
-        yield node_from(row)
-    for row in db.execute(f"SELECT {what} FROM services"):  # noqa: S608
-        yield service_from(row)
-    for row in db.execute(f"SELECT {what} FROM checks"):  # noqa: S608
-        yield check_from(row)
+    select = "SELECT body, create_index, modify_index FROM"
+    yield from map(node_from, db.execute(f"{select} nodes"))
+    yield from map(service_from, db.execute(f"{select} services"))
+    yield from map(check_from, db.execute(f"{select} checks"))
+    if _version(db) < 2:  # a file is upgraded only after it has been read without an error
+        return
+    yield from map(key_from, db.execute(f"{KEYS} ORDER BY key"))
+    yield from map(session_from, db.execute(f"{select} sessions"))
+    yield from map(token_from, db.execute(f"{select} tokens"))
+    for row in db.execute("SELECT DISTINCT session, seconds FROM lock_delays"):
+        yield LockDelay(*row)
 
 
 def _body(row: tuple[str, int, int]) -> dict[str, Any]:

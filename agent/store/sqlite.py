@@ -13,16 +13,19 @@ import sqlite3
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeAlias
 
-from agent.store.catalog_file import CatalogFile, create_tables, last_index
+from agent.store.catalog_file import CatalogFile, last_index
 from agent.store.entries import DiskError, StoreError
-from agent.store.rows import load
-from agent.store.writes import Change, Transaction
+from agent.store.rows import load, upgrade
+from agent.store.rules.apply import apply
+from agent.store.rules.draft import Draft
+from agent.store.writes import KeyOperation, Result, Write
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    from agent.store.entries import Entry, Write
+    from agent.store.changes import Change
+
 
 __all__ = ["MAX_BYTES", "Committed", "Loaded", "Outcome", "SqliteEngine"]
 
@@ -38,20 +41,22 @@ class Loaded:
     """What a catalog held when it was opened: the index of its last write, and all entries."""
 
     index: int
-    entries: list[Entry]
+    entries: list[Change]
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True)
 class Committed:
     """What a write did; no changes when it was idempotent.
 
     Attributes:
         index: of the last write that changed anything, this one included.
         changes: in the order in which they were made.
+        results: the entries that a key operation or a transaction returns.
     """
 
     index: int
     changes: Sequence[Change]
+    results: Sequence[Result]
 
 
 Outcome: TypeAlias = Committed | StoreError
@@ -80,13 +85,14 @@ class SqliteEngine:
         """
         if self.file is None:
             self._db = sqlite3.connect(":memory:", isolation_level=None)
-            create_tables(self._db)
+            upgrade(self._db)
             loaded = _read(self._db)
         else:
             with self.file.reading() as db:
                 loaded = _read(db)
                 self._db = self.file.connect()
                 self._db.execute("PRAGMA journal_mode = WAL")
+                upgrade(self._db)
         self._db.execute("PRAGMA synchronous = FULL")
         self._db.execute("PRAGMA foreign_keys = ON")
         self._db.execute("PRAGMA secure_delete = ON")  # deleted secrets do not stay in free pages
@@ -128,15 +134,18 @@ class SqliteEngine:
         return outcomes
 
     def _do(self, db: sqlite3.Connection, write: Write) -> Outcome:
-        transaction = Transaction(db, self._index + 1)
-        db.execute("SAVEPOINT one")
+        draft = Draft(db, self._index + 1)
+        needs_savepoint = not isinstance(write, KeyOperation)  # see `agent.store.rules.keys`
+        if needs_savepoint:
+            db.execute("SAVEPOINT one")
         try:
-            transaction.apply(write)
+            results = apply(draft, write)
         except sqlite3.Error:
             raise  # the disk, or a catalog that is full: nothing of the batch is done
         except Exception as error:
-            db.execute("ROLLBACK TO one")
-            db.execute("RELEASE one")
+            if needs_savepoint:
+                db.execute("ROLLBACK TO one")
+                db.execute("RELEASE one")
             match error:
                 case StoreError():
                     return error
@@ -145,10 +154,11 @@ class SqliteEngine:
                 case _:
                     log.exception("a write that cannot be stored")
                     return StoreError("the catalog cannot store this")
-        db.execute("RELEASE one")
-        if transaction.changes:
-            self._index = transaction.index
-        return Committed(self._index, transaction.changes)
+        if needs_savepoint:
+            db.execute("RELEASE one")
+        if draft.changes:
+            self._index = draft.index
+        return Committed(self._index, draft.changes, results)
 
 
 def _read(db: sqlite3.Connection) -> Loaded:

@@ -1,4 +1,4 @@
-"""The store: what the agent asks to read and to change its datacenter's catalog."""
+"""The store: queues writes for the engine, and keeps mirrors, watchers and timers up to date."""
 
 from __future__ import annotations
 
@@ -8,21 +8,35 @@ from collections import deque
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, TypeVar
 
+from agent.durations import parse_duration
 from agent.errors import BusyError
 from agent.store.catalog import Catalog
+from agent.store.changes import Change, KeysRemoved, LockDelay, SessionEnded, TokenRemoved
 from agent.store.copies import Copies
-from agent.store.entries import DiskError, StoreError, SuspendedError
+from agent.store.entries import (
+    DiskError,
+    KeyEntry,
+    SessionEntry,
+    StoreError,
+    SuspendedError,
+    TokenEntry,
+    folded,
+)
+from agent.store.keys import Keys
+from agent.store.sessions import Sessions
 from agent.store.sqlite import SqliteEngine
-from agent.store.watch import Watch
+from agent.store.timers import Timers
+from agent.store.tokens import Tokens
+from agent.store.watch import SESSIONS, TOKENS, Topic, Watch
+from agent.store.writes import EndLockDelay, EndSessions, Write
 from gossip.tasks import Tasks
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
     from pathlib import Path
 
-    from agent.store.entries import Deregistration, Registration, Write
-    from agent.store.sqlite import Outcome
-    from agent.store.watch import Topic
+    from agent.store.entries import Deregistration, Registration
+    from agent.store.sqlite import Committed, Outcome
 
 __all__ = ["MAX_WAITING", "Store"]
 
@@ -35,18 +49,25 @@ MAX_BATCH = 256
 """Writes that share one sync of the disk."""
 OTHER_INDEX_WAIT = 1.0
 """Seconds that a query waits whose index is none of this catalog's: its client asked another leader before."""
+_ALWAYS_WAIT = frozenset({"key", "prefix", "session", "sessions"})
+"""Kinds of topics whose queries wait their full time even then, as in Consul."""
 CLOSE_TIMEOUT = 10.0
 """Seconds that the disk may take for the last writes."""
+TTL_GRACE = 2
+"""A session ends after this many TTLs without a renewal, as in Consul; the TTL itself is a lower bound."""
 
 
 class Store:
-    """The catalog of one datacenter. Everything runs on the loop that called `start`, but for the disk.
+    """The state of one datacenter. Everything runs on the loop that called `start`, but for the disk.
 
     Args:
         path: of its file; None keeps it in memory.
 
     Attributes:
-        catalog: what was committed.
+        catalog: the committed nodes, services and checks.
+        keys: the committed keys.
+        sessions: the committed sessions.
+        tokens: the committed ACL tokens.
         watch: the indexes of what it says, and who waits for them.
         refused: writes turned away because too many were waiting.
         failed: writes that the disk did not take.
@@ -54,16 +75,20 @@ class Store:
 
     def __init__(self, path: Path | None) -> None:
         self.catalog = Catalog()
+        self.keys = Keys()
+        self.sessions = Sessions()
+        self.tokens = Tokens()
         self.watch = Watch()
         self.refused = 0
         self.failed = 0
         self._engine = SqliteEngine(path)
         self._copies: Copies | None = None
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="catalog")
-        self._queue: deque[tuple[Write, asyncio.Future[int]]] = deque()
-        self._batch: list[tuple[Write, asyncio.Future[int]]] = []
+        self._queue: deque[tuple[Write, asyncio.Future[Committed]]] = deque()
+        self._batch: list[tuple[Write, asyncio.Future[Committed]]] = []
         self._writer: asyncio.Task[None] | None = None
         self._tasks = Tasks(log)
+        self._timers = Timers(self._enqueue)
         self._index = 0
         self._open = False
         self._closed = False
@@ -76,9 +101,10 @@ class Store:
             ConfigError: it cannot be used; the text says why and what to do.
         """
         loaded = await self._on_thread(self._engine.open)
-        self.catalog.load(loaded.entries)
         self._index = loaded.index
-        self.watch.start_at(loaded.index)
+        for change in loaded.entries:
+            self._apply(change)
+        self.mark_all_changed()
         if self._engine.file is not None:
             self._copies = Copies(
                 self._engine.file,
@@ -105,6 +131,7 @@ class Store:
             await self._give_up()
         finally:
             self._thread.shutdown(wait=False, cancel_futures=True)
+            await self._timers.close()
             if self._copies is not None:
                 await self._copies.close(is_whole=is_whole)
 
@@ -136,11 +163,15 @@ class Store:
         is then answered at once, not only with the next change. Queries that wait already go on.
         """
         self.watch.start_at(self._index)
+        self.keys.start_at(self._index)
 
     def stats(self) -> dict[str, int]:
         """How much there is, who waits for more, and what was refused."""
         return {
             **self.catalog.counts(),
+            "keys": len(self.keys),
+            "sessions": len(self.sessions),
+            "acl_tokens": len(self.tokens),
             "index": self._index,
             "waiting_queries": self.watch.waiting,
             "waiting_writes": len(self._queue),
@@ -155,49 +186,77 @@ class Store:
         """Of the last write that changed anything."""
         return self._index
 
-    async def register(self, registration: Registration) -> int:
-        """Have a node, a service and checks be there as described; returns the last write's index.
+    async def write(self, write: Write) -> Committed:
+        """Apply a write. It is on disk and visible to readers when this returns.
 
-        It is on the disk, and readers see it, when this returns; at once if it says nothing new. One
-        that is cancelled may have been done.
+        A write whose caller is cancelled may still be applied.
 
         Raises:
-            StoreError: it makes no sense, or the disk failed; nothing was changed.
+            StoreError: the write was rejected, or the disk failed; nothing was changed.
             BusyError: too many writes wait for the disk.
-            SuspendedError: another server keeps the catalog now.
+            SuspendedError: another server leads now.
         """
-        return await self._write(registration)
+        if self._suspended and self._open:
+            raise SuspendedError(self._suspended)
+        return await self._enqueue(write)
+
+    async def register(self, registration: Registration) -> int:
+        """Register a node, a service and checks; returns the index of the last change. See `write`."""
+        return (await self.write(registration)).index
 
     async def deregister(self, deregistration: Deregistration) -> int:
-        """Have a node, a service or a check be gone, which it may be already; see `register`."""
-        return await self._write(deregistration)
+        """Remove a node, a service or a check, if it exists; see `register`."""
+        return (await self.write(deregistration)).index
+
+    def renew(self, session_id: str) -> SessionEntry | None:
+        """Restart the TTL of a session, without a write. Returns None if it has ended or expired."""
+        session = self.sessions.get(session_id)
+        if session is not None and (lifetime := _lifetime(session)):
+            expiry = EndSessions((session.id,))
+            if expiry not in self._timers:
+                return None  # the write that ends it is on its way to the disk
+            self._timers.schedule(expiry, lifetime)
+        return session
+
+    async def end_all_sessions(self) -> None:
+        """End every session, even while the store is suspended; otherwise like `write`."""
+        await self._enqueue(EndSessions(tuple(session.id for session in self.sessions.all())))
 
     async def index_of(self, topic: Topic, *, exceeding: int = 0, wait: float = 0.0) -> int:
-        """The index of what the catalog says about a topic, once it exceeds another one.
+        """Return the index of a topic once it is above `exceeding`, or after `wait` seconds.
 
-        0 never waits. Otherwise it waits `wait` seconds at most and gives the index as it is. What the
-        catalog says then is of that index until something else is awaited.
+        With `exceeding` 0 it returns at once. The mirrors match the index until the caller's next await.
         """
-        if exceeding > max(self._index, 1):
-            wait = min(wait, OTHER_INDEX_WAIT)
-        await self.watch.outlast(topic, exceeding, wait)
+        if exceeding:
+            if exceeding > max(self._index, 1) and topic.kind not in _ALWAYS_WAIT:
+                wait = min(wait, OTHER_INDEX_WAIT)
+            await self.watch.outlast(topic, exceeding, wait, self._current_index)
         if self._suspended:
             raise SuspendedError(self._suspended)
-        return self.watch.index(topic)
+        return self._current_index(topic)
 
-    async def _write(self, write: Write) -> int:
+    def _current_index(self, topic: Topic) -> int:
+        match topic.kind:
+            case "key":
+                return self.keys.index(topic.name)
+            case "prefix":
+                return self.keys.tree_index(topic.name)
+            case "session" | "sessions":
+                return self.watch.index(SESSIONS)
+            case _:
+                return self.watch.index(topic)
+
+    def _enqueue(self, write: Write) -> asyncio.Future[Committed]:
         if not self._open:
             raise StoreError("the catalog is closed")
-        if self._suspended:
-            raise SuspendedError(self._suspended)
         if len(self._queue) >= MAX_WAITING:
             self.refused += 1
             raise BusyError("too many writes wait for the disk")
-        done: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        done: asyncio.Future[Committed] = asyncio.get_running_loop().create_future()
         self._queue.append((write, done))
         if self._writer is None or self._writer.done():
             self._writer = self._tasks.spawn(self._drain())
-        return await done
+        return done
 
     async def _drain(self) -> None:
         """Write what waits, and what comes meanwhile."""
@@ -213,7 +272,7 @@ class Store:
             for (_, done), outcome in zip(batch, outcomes, strict=True):
                 self._settle(outcome, done)
 
-    def _settle(self, outcome: Outcome, done: asyncio.Future[int]) -> None:
+    def _settle(self, outcome: Outcome, done: asyncio.Future[Committed]) -> None:
         if isinstance(outcome, DiskError):
             self.failed += 1
         if isinstance(outcome, StoreError):
@@ -221,10 +280,48 @@ class Store:
                 done.set_exception(outcome)
             return
         self._index = outcome.index
-        if outcome.changes:
-            self.watch.changed(self.catalog.apply(outcome.changes), outcome.index)
+        for change in outcome.changes:
+            self.watch.changed(self._apply(change), outcome.index)
         if not done.done():
-            done.set_result(outcome.index)
+            done.set_result(outcome)
+
+    def _apply(self, change: Change) -> Iterable[Topic]:
+        """Update the mirrors and timers, and return the topics whose index `watch` has to record."""
+        match change:
+            case KeyEntry():
+                self.keys.put(change)
+                self.watch.wake_keys([change.key])
+            case KeysRemoved():
+                self.watch.wake_keys(self.keys.remove(change, self._index))
+            case SessionEntry():
+                self.sessions.put(change)
+                if lifetime := _lifetime(change):
+                    self._timers.schedule(EndSessions((change.id,)), lifetime)
+                return self._session_changed(change)
+            case SessionEnded():
+                self._timers.cancel(EndSessions((change.id,)))
+                return self._session_changed(self.sessions.remove(change.id))
+            case LockDelay():
+                self._timers.schedule(EndLockDelay(change.session), change.seconds)
+            case TokenEntry():
+                self.tokens.put(change)
+                return [TOKENS]
+            case TokenRemoved():
+                self.tokens.remove(change.id)
+                return [TOKENS]
+            case _:
+                return self.catalog.apply([change])
+        return ()
+
+    def _session_changed(self, session: SessionEntry) -> list[Topic]:
+        self.watch.wake(Topic("session", session.id))
+        self.watch.wake(Topic("sessions", folded(session.node)))
+        return [SESSIONS]
 
     async def _on_thread(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, work)
+
+
+def _lifetime(session: SessionEntry) -> float:
+    """Seconds that a session lasts without a renewal; 0 if it has no TTL."""
+    return TTL_GRACE * parse_duration(session.ttl or "0")

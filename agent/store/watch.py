@@ -10,12 +10,13 @@ answered once without need.
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Sequence
 
-__all__ = ["ANY_STATE", "MAX_TOPICS", "NODES", "SERVICES", "Topic", "Watch"]
+__all__ = ["ANY_STATE", "MAX_TOPICS", "NODES", "SERVICES", "SESSIONS", "TOKENS", "Topic", "Watch"]
 
 MAX_TOPICS = 65536
 """Topics whose own index is remembered, about 200 bytes each."""
@@ -26,7 +27,7 @@ class Topic(NamedTuple):
 
     Attributes:
         kind: such as ``service``.
-        name: of the node or service, folded; a status; empty for lists of everything.
+        name: of the node or service, folded; a status, key or prefix; empty for lists of everything.
     """
 
     kind: str
@@ -36,6 +37,8 @@ class Topic(NamedTuple):
 NODES = Topic("nodes")
 SERVICES = Topic("services")
 ANY_STATE = Topic("state", "any")
+SESSIONS = Topic("sessions")
+TOKENS = Topic("tokens")
 
 
 class Watch:
@@ -50,6 +53,7 @@ class Watch:
         self._floor = 1
         self._topics: dict[Topic, int] = {}
         self._waiters: dict[Topic, set[asyncio.Future[None]]] = {}
+        self._prefix_lengths: Counter[int] = Counter()  # of the prefixes that have waiters
 
     @property
     def waiting(self) -> int:
@@ -69,12 +73,26 @@ class Watch:
         for topic in topics:
             self._topics.pop(topic, None)  # to the end of the order
             self._topics[topic] = index
-            for waiter in self._waiters.get(topic, ()):
-                if not waiter.done():
-                    waiter.set_result(None)
+            self.wake(topic)
         while len(self._topics) > MAX_TOPICS:
             self._floor = max(self._floor, self._topics.pop(next(iter(self._topics))))
             self.forgotten += 1
+
+    def wake(self, topic: Topic) -> None:
+        """Wake the queries that wait for a topic, without recording an index for it."""
+        for waiter in self._waiters.get(topic, ()):
+            if not waiter.done():
+                waiter.set_result(None)
+
+    def wake_keys(self, keys: Sequence[str]) -> None:
+        """Wake the queries that wait for one of these keys or for a prefix of one."""
+        if not self._waiters:
+            return
+        for key in keys:
+            self.wake(Topic("key", key))
+        for length in self._prefix_lengths:
+            for prefix in {key[:length] for key in keys}:
+                self.wake(Topic("prefix", prefix))
 
     def interrupt(self, error: Callable[[], Exception]) -> None:
         """Have everybody who waits get an error of their own instead."""
@@ -83,13 +101,20 @@ class Watch:
                 if not waiter.done():
                     waiter.set_exception(error())
 
-    async def outlast(self, topic: Topic, index: int, wait: float) -> None:
-        """Wait until the index of a topic exceeds `index`, at most `wait` seconds; 0 never waits."""
+    async def outlast(
+        self, topic: Topic, index: int, wait: float, current: Callable[[Topic], int] | None = None
+    ) -> None:
+        """Wait until the index of a topic exceeds `index`, at most `wait` seconds; 0 never waits.
+
+        `current` returns the index of a topic whose index is not recorded here.
+        """
         if not index:
             return
         deadline = asyncio.get_running_loop().time() + wait
-        while self.index(topic) <= index:
+        while (current or self.index)(topic) <= index:
             waiter = asyncio.get_running_loop().create_future()
+            if topic.kind == "prefix" and topic not in self._waiters:
+                self._prefix_lengths[len(topic.name)] += 1
             self._waiters.setdefault(topic, set()).add(waiter)
             try:
                 async with asyncio.timeout_at(deadline):
@@ -104,3 +129,5 @@ class Watch:
         waiters.discard(waiter)
         if not waiters:
             del self._waiters[topic]
+            if topic.kind == "prefix":
+                self._prefix_lengths -= Counter([len(topic.name)])

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from agent.config import AgentConfig
     from agent.forward.forwarder import Forwarder
     from agent.forward.messages import Answer
-    from agent.store.entries import CheckEntry, NodeEntry, ServiceEntry, Write
+    from agent.store.entries import CatalogWrite, CheckEntry, NodeEntry, ServiceEntry
     from agent.store.store import Store
 
 __all__ = [
@@ -80,7 +80,7 @@ class CatalogOfNode(Protocol):
             GossipError: it cannot be reached; a `NobodyError` when no server is known.
         """
 
-    async def write(self, write: Write, token: str = "") -> None:
+    async def write(self, write: CatalogWrite, token: str = "") -> None:
         """Have it take a write.
 
         Args:
@@ -114,7 +114,7 @@ class StoredCatalog:
         checks = {check.check_id: check for check in self._store.catalog.node_checks(self._node)}
         return Held(found.node, found.services, checks)
 
-    async def write(self, write: Write, token: str = "") -> None:  # noqa: ARG002 - nobody to show it to
+    async def write(self, write: CatalogWrite, token: str = "") -> None:  # noqa: ARG002 - nobody to show it to
         """See `CatalogOfNode`."""
         try:
             if isinstance(write, Registration):
@@ -155,7 +155,7 @@ class ForwardedCatalog:
         # Thousands of checks are read in a thread, or the loop would stand still meanwhile.
         return await asyncio.to_thread(_read, name, known, checks)
 
-    async def write(self, write: Write, token: str = "") -> None:
+    async def write(self, write: CatalogWrite, token: str = "") -> None:
         """See `CatalogOfNode`."""
         if isinstance(write, Registration):
             path, data = "/v1/catalog/register", registration_data(write)
@@ -214,7 +214,7 @@ class LeadersCatalog:
         """See `CatalogOfNode`."""
         return await (self._own if self._leads() else self._others).held()
 
-    async def write(self, write: Write, token: str = "") -> None:
+    async def write(self, write: CatalogWrite, token: str = "") -> None:
         """See `CatalogOfNode`."""
         await (self._own if self._leads() else self._others).write(write, token)
 

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
     from agent.changes import Change
     from agent.local_state import LocalState
-    from agent.store.entries import CheckEntry, NodeEntry, Write
+    from agent.store.entries import CatalogWrite, CheckEntry, NodeEntry
     from agent.sync.catalogs import CatalogOfNode
 
 __all__ = ["Syncer", "scale"]
@@ -326,7 +326,7 @@ class Syncer:
             await self._write(write, "check", change.id, check.definition.token)
         self._changes.settle(change)
 
-    async def _write(self, write: Write, what: str, name: str, token: str = "") -> None:
+    async def _write(self, write: CatalogWrite, what: str, name: str, token: str = "") -> None:
         """Have the catalog take a write; one that it refuses waits for the next comparison."""
         try:
             await self._catalog.write(write, token)

@@ -32,7 +32,7 @@ from agent.store.watch import ANY_STATE, NODES, SERVICES, Topic, Watch
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from agent.store.entries import Write
+    from agent.store.entries import CatalogWrite
 
 T = TypeVar("T")
 
@@ -59,7 +59,7 @@ checks = st.builds(
     status=st.sampled_from(Status),
     service_id=st.sampled_from(("", "1", "2")),
 )
-writes: st.SearchStrategy[Write] = st.builds(
+writes: st.SearchStrategy[CatalogWrite] = st.builds(
     Registration,
     node=nodes,
     service=st.none() | services,
@@ -118,7 +118,7 @@ def answers(catalog: Catalog) -> list[Any]:
 @settings(max_examples=150, deadline=None)
 @given(st.lists(writes, max_size=15))
 def test_the_mirror_follows_the_tables_and_indexes_follow_the_answers(
-    sequence: list[Write],
+    sequence: list[CatalogWrite],
 ) -> None:
     engine, catalog, watch = SqliteEngine(None), Catalog(), Watch()
     watch.start_at(engine.open().index)
@@ -143,7 +143,7 @@ def test_the_mirror_follows_the_tables_and_indexes_follow_the_answers(
 
             fresh = Catalog()
             assert engine._db is not None
-            fresh.load(load(engine._db))
+            fresh.apply(load(engine._db))
             assert answers(fresh) == after
             assert fresh.counts() == catalog.counts()
             # Once more, it says nothing new.
@@ -200,7 +200,7 @@ def test_a_name_and_what_is_on_it_belong_to_one_machine_until_it_has_failed(
         for machine, status, service, registers in steps:
             key = machine.name.lower()
             holder, holds, services = held.get(key, (machine, None, set()))
-            write: Write
+            write: CatalogWrite
             if registers:
                 write = machine.registration(status, service)
                 refused = holder is not machine and holds not in {None, Status.CRITICAL}

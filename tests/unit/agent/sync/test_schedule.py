@@ -34,7 +34,7 @@ from tests.virtual_time import in_virtual_time
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Coroutine
 
-    from agent.store.entries import Write
+    from agent.store.entries import CatalogWrite
 
 NODE = NodeEntry(node="one", address="127.0.0.1", id="", tagged_addresses={"lan": "127.0.0.1"})
 UPDATE = 300.0
@@ -47,7 +47,7 @@ class FakeCatalog:
         self.node: NodeEntry | None = None
         self.services: dict[str, ServiceEntry] = {}
         self.checks: dict[str, CheckEntry] = {}
-        self.writes: list[tuple[float, Write, str]] = []
+        self.writes: list[tuple[float, CatalogWrite, str]] = []
         self.reads: list[float] = []
         self.broken: GossipError | None = None
         self.refuses: dict[str, RefusedError] = {}
@@ -58,7 +58,7 @@ class FakeCatalog:
         self._reach()
         return Held(self.node, dict(self.services), dict(self.checks))
 
-    async def write(self, write: Write, token: str = "") -> None:
+    async def write(self, write: CatalogWrite, token: str = "") -> None:
         await asyncio.sleep(self.seconds)
         self._reach()
         self.writes.append((now(), write, token))
@@ -94,7 +94,7 @@ class FakeCatalog:
         return [about(write) for _, write, _ in self.writes]
 
 
-def about(write: Write) -> str:
+def about(write: CatalogWrite) -> str:
     if isinstance(write, Registration):
         if write.service is not None:
             return write.service.id

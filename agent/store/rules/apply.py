@@ -1,0 +1,55 @@
+"""Dispatches each kind of write to its rules."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from agent.store.entries import Deregistration, Registration
+from agent.store.rules import keys, sessions, tokens, txn
+from agent.store.rules.catalog import CatalogRules
+from agent.store.writes import (
+    CreateSession,
+    DeleteToken,
+    EndLockDelay,
+    EndSessions,
+    KeyOperation,
+    PutToken,
+    Result,
+    Txn,
+    Write,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from agent.store.rules.draft import Draft
+
+__all__ = ["apply"]
+
+
+def apply(draft: Draft, write: Write) -> Sequence[Result]:
+    """Make the changes of a write. Only key operations and transactions have results.
+
+    Raises:
+        StoreError: the write is rejected; the caller rolls back.
+    """
+    match write:
+        case KeyOperation():
+            return keys.apply(draft, write)
+        case Txn():
+            return txn.apply(draft, write)
+        case Registration() | Deregistration():
+            with sessions.following_catalog(draft):
+                CatalogRules(draft).apply(write)
+        case CreateSession():
+            sessions.create(draft, write.session)
+        case EndSessions():
+            for session in write.ids:
+                sessions.end(draft, session)
+        case EndLockDelay():
+            keys.end_lock_delay(draft, write.session)
+        case PutToken():
+            tokens.put(draft, write)
+        case DeleteToken():
+            tokens.delete(draft, write.id)
+    return ()

@@ -1,0 +1,50 @@
+"""A write in progress: its database transaction, its index and its changes so far."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from agent.store.entries import CheckEntry, NodeEntry, ServiceEntry, TokenEntry
+
+if TYPE_CHECKING:
+    import sqlite3
+    from collections.abc import Callable
+
+    from agent.store.changes import Change
+
+__all__ = ["Draft"]
+
+T = TypeVar("T")
+E = TypeVar("E", NodeEntry, ServiceEntry, CheckEntry, TokenEntry)
+
+
+@dataclass(slots=True)
+class Draft:
+    """One uncommitted write.
+
+    Attributes:
+        db: has an open transaction, which the engine ends.
+        index: the write gets this index if it changes anything.
+        changes: in the order in which they were made.
+    """
+
+    db: sqlite3.Connection
+    index: int
+    changes: list[Change] = field(default_factory=list)
+
+    def find(self, decode: Callable[[Any], T], query: str, *values: str) -> T | None:
+        """Return the first row of a query, decoded, or None."""
+        row = self.db.execute(query, values).fetchone()
+        return None if row is None else decode(row)
+
+    def record(self, entry: E, old: E | None) -> E | None:
+        """Record an entry as changed and return it with its indexes; None if it equals `old`."""
+        if old is not None:
+            entry = replace(entry, create_index=old.create_index, modify_index=old.modify_index)
+            if entry == old:
+                return None
+        created = self.index if old is None else old.create_index
+        entry = replace(entry, create_index=created, modify_index=self.index)
+        self.changes.append(entry)
+        return entry

@@ -1,0 +1,38 @@
+"""The mirror of the ACL tokens."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from agent.credentials import digest
+
+if TYPE_CHECKING:
+    from agent.store.entries import TokenEntry
+
+__all__ = ["Tokens"]
+
+
+class Tokens:
+    """All tokens. They are indexed by digest, so the duration of a lookup reveals nothing about an ID."""
+
+    def __init__(self) -> None:
+        self._entries: dict[bytes, TokenEntry] = {}
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    def get(self, token_id: str) -> TokenEntry | None:
+        """Return one token, or None."""
+        return self._entries.get(digest(token_id))
+
+    def all(self) -> list[TokenEntry]:
+        """Return every token, sorted by ID."""
+        return sorted(self._entries.values(), key=lambda token: token.id)
+
+    def put(self, token: TokenEntry) -> None:
+        """Add or replace a token."""
+        self._entries[digest(token.id)] = token
+
+    def remove(self, token_id: str) -> None:
+        """Remove a token."""
+        del self._entries[digest(token_id)]

@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
+from agent.coordinate_table import CoordinateTable
 from agent.coordinates import datacenter_coordinates
 from agent.errors import BusyError
 from agent.events import EventBuffer, UserEvent, new_event
@@ -84,6 +85,7 @@ class Agent:
         local: the services and checks of this agent.
         leading: our part in leading the datacenter; None on agents that never do.
         store: the catalog that we keep while we lead; likewise.
+        coordinate_table: the coordinates that we list while we lead; likewise.
         servers: who can be asked on behalf of a datacenter.
         forwarder: asks them.
         tls: the certificates for connections among agents; None without any.
@@ -133,6 +135,7 @@ class Agent:
         )
         self.cluster = self.lan.cluster
         self.seeds = self.lan.seeds
+        self.coordinate_table = CoordinateTable(self.lan, self.store) if self.store else None
         self.wan: WanPool | None = None
         if config.runs_wan:
             wan_pool = self._claiming(wan_pool or config.wan_gossip_config(node_id))

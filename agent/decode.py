@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from typing import TYPE_CHECKING, Any
 
 from agent.durations import is_duration, parse_duration
@@ -113,6 +114,20 @@ class Body:
             raise self._wrong(key, "a whole number")
         return value
 
+    def real(self, key: str) -> float:
+        """A finite number; 0 when there is none."""
+        value = self._get(key, 0)
+        if not _is_real(value):
+            raise self._wrong(key, "a number")
+        return float(value)
+
+    def reals(self, key: str) -> tuple[float, ...]:
+        """A list of finite numbers."""
+        value = self._get(key, [])
+        if not isinstance(value, list) or not all(map(_is_real, value)):
+            raise self._wrong(key, "a list of numbers")
+        return tuple(map(float, value))
+
     def truth(self, key: str, *, default: bool = False) -> bool:
         """True or false."""
         value = self._get(key, default)
@@ -192,6 +207,10 @@ class Body:
 
     def _wrong(self, key: str, expected: str) -> DecodeError:
         return _failed(f"{self._name(key)} is not {expected}")
+
+
+def _is_real(value: Any) -> bool:
+    return type(value) in {int, float} and abs(value) <= sys.float_info.max
 
 
 def _is_zero(value: Any) -> bool:

@@ -184,15 +184,21 @@ class Pool:
         await self._outlast(index, wait, lambda: cluster.members_version, cluster.members_changed)
         return self.members_index
 
+    @property
+    def coordinates_index(self) -> int:
+        """Grows with every change of the members' coordinates, across restarts too."""
+        return self._index_base + self.cluster.coordinates_version
+
     async def coordinates(
         self, *, index: int = 0, wait: float = 0.0
     ) -> tuple[list[NodeCoordinate], int]:
         """The coordinates of its members and their index; waits as `members_changed` does."""
         cluster = self.cluster
+        index = min(index, self.coordinates_index)  # a higher one comes from a former leader
         await self._outlast(
             index, wait, lambda: cluster.coordinates_version, cluster.coordinates_changed
         )
-        return node_coordinates(cluster), self._index_base + cluster.coordinates_version
+        return node_coordinates(cluster), self.coordinates_index
 
     async def _outlast(
         self,

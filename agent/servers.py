@@ -119,6 +119,11 @@ class Servers:
             server = leader_of(one for one in self.of(self.datacenter) if one.name != own.name)
         return "" if server is None else join_host_port(*server.address)
 
+    def has_leader_of_ours(self) -> bool:
+        """Whether our datacenter has a leader that accepts forwarded requests."""
+        leader = leader_of(self.of(self.datacenter))
+        return leader is not None and leader.ours
+
     def peers(self, *, ourselves: bool) -> list[str]:
         """``ip:port`` of the leader and then of the other servers; empty without a leader."""
         leader = self.leader(ourselves=ourselves)

@@ -2,27 +2,28 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from agent.coordinates import NodeCoordinate
+from agent.decode import Body, DecodeError
 from agent.http.errors import HttpError
 from agent.http.query import blocking
 from agent.http.routing import Call, Forwards, Methods, Reply, Route
-
-if TYPE_CHECKING:
-    from agent.coordinates import NodeCoordinate
-    from gossip.serf.coordinates import Coordinate
+from gossip.serf.coordinates import DIMENSIONS, Coordinate, is_usable
 
 __all__ = ["render_coordinate", "routes"]
 
 WAIT = 300.0
 """Default wait of a blocking query, seconds."""
+MAX_BODY = 4096
+"""Bytes of an update; a typical one has 400."""
 
 
 def routes() -> tuple[Route, ...]:
     """The endpoints, in the order of the API document."""
     options: dict[str, Any] = {
         "blocks": True,
-        "forwards": Forwards.DATACENTER,
+        "forwards": Forwards.LEADER_IF_ANY,
         "check": _check_enabled,
     }
     return (
@@ -35,7 +36,15 @@ def routes() -> tuple[Route, ...]:
         ),
         Route("/v1/coordinate/nodes", Methods.READ, nodes, **options),
         Route("/v1/coordinate/node/", Methods.READ, node, **options),
-        Route("/v1/coordinate/update", Methods.UPDATE, update),
+        Route(
+            "/v1/coordinate/update",
+            Methods.UPDATE,
+            update,
+            forwards=Forwards.LEADER,
+            max_body=MAX_BODY,
+            datacenter=lambda body: Body.parse(body).text("Datacenter"),
+            check=_check_enabled,
+        ),
     )
 
 
@@ -60,7 +69,7 @@ async def nodes(call: Call) -> Reply:
     return Reply(
         lambda: [_render(entry) for entry in found],
         headers,
-        version=(segment, headers["X-Consul-Index"]),
+        version=(segment, headers["X-Consul-Index"], call.agent.leads),
     )
 
 
@@ -74,9 +83,25 @@ async def node(call: Call) -> Reply:
     return Reply(entries, headers)
 
 
-async def update(_call: Call) -> Reply:
-    """Refuse what Consul's agents send: gossip brings the coordinates of all members here."""
-    raise HttpError(400, "Coordinates of members come by gossip, and other nodes have none here")
+async def update(call: Call) -> Reply:
+    """Set the coordinate of a node in the catalog; an unknown node is no error."""
+    body = Body.parse(await call.read_body(MAX_BODY))
+    coord = body.object("Coord")
+    if coord is None:
+        raise DecodeError("Coord is missing")
+    coordinate = Coordinate(
+        coord.reals("Vec"), coord.real("Error"), coord.real("Adjustment"), coord.real("Height")
+    )
+    entry = NodeCoordinate(body.text("Node"), body.text("Segment"), coordinate)
+    body.known("Datacenter", "Token")
+    body.refuse_unknown()
+    if len(coordinate.vec) != DIMENSIONS:
+        raise HttpError(500, "incompatible coordinate")
+    if not is_usable(coordinate):
+        raise HttpError(500, "invalid coordinate")
+    assert call.agent.coordinate_table is not None  # noqa: S101 - see `Forwards.LEADER`
+    call.agent.coordinate_table.update(entry)
+    return Reply()
 
 
 def render_coordinate(coordinate: Coordinate) -> dict[str, Any]:
@@ -100,7 +125,8 @@ def _render(entry: NodeCoordinate) -> dict[str, Any]:
 async def _query(call: Call) -> tuple[list[NodeCoordinate], dict[str, str]]:
     """The nodes asked for and the headers that belong to them."""
     query = blocking(call.parameters, default=WAIT)
-    found, index = await call.agent.lan.coordinates(index=query.index, wait=query.wait)
+    table = call.agent.coordinate_table if call.agent.leads else None
+    found, index = await (table or call.agent.lan).coordinates(index=query.index, wait=query.wait)
     if call.has("segment"):
         found = [entry for entry in found if entry.segment == call.get("segment")]
     return found, {

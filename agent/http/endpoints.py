@@ -135,8 +135,10 @@ class Endpoints:
                 return False
             case Forwards.SERVER:
                 return not self._agent.config.server
-            case Forwards.LEADER:
-                return not self._agent.leads
+            case Forwards.LEADER | Forwards.LEADER_IF_ANY:
+                return not self._agent.leads and (
+                    route.forwards is Forwards.LEADER or self._agent.servers.has_leader_of_ours()
+                )
 
     async def _forward(self, route: Route, call: Call, datacenter: str) -> Answer:
         wait = 0.0
@@ -161,7 +163,7 @@ class Endpoints:
             deadline=asyncio.get_running_loop().time() + FORWARD_TIMEOUT + wait,
             hops=call.hops,
             from_client=call.from_client,
-            leader=route.forwards is Forwards.LEADER,
+            leader=route.forwards in {Forwards.LEADER, Forwards.LEADER_IF_ANY},
         )
 
     async def guarded(self, work: Awaitable[Answer], method: str, target: str) -> Answer:

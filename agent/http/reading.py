@@ -143,12 +143,16 @@ def nearness(call: Call) -> Callable[[Sequence[T], Callable[[T], str]], Sequence
     near = folded(call.get("near"))
     if near == OURSELVES:
         near = folded(call.agent.config.node_name)
-    known = call.agent.cluster.coordinates() if near else {}
-    places = {folded(name): place for name, place in known.items()}
-    origin = places.get(near)
+    table = call.agent.coordinate_table
+    known = {folded(entry.node): entry for entry in table.entries()} if near and table else {}
+    origin = known.get(near)
     if origin is None:
         return lambda items, _node_of: items
-    far = {name: distance(origin, place) for name, place in places.items()}
+    far = {
+        name: distance(origin.coordinate, entry.coordinate)
+        for name, entry in known.items()
+        if entry.segment == origin.segment  # coordinates of different segments do not compare
+    }
     far[near] = 0.0
     return lambda items, node_of: sorted(
         items, key=lambda item: far.get(folded(node_of(item)), inf)

@@ -10,7 +10,6 @@ from urllib.parse import quote
 import pytest
 
 from agent.http.catalog import MAX_BODY
-from gossip.wire.coordinate import Coordinate
 from tests.helpers_agent import eventually
 
 if TYPE_CHECKING:
@@ -308,16 +307,11 @@ async def test_lists_are_filtered_by_metadata_of_nodes(leader: TestAgent) -> Non
     assert (await get("/v1/health/node/n2?node-meta=rack:9")).json == checks
 
 
-async def test_near_sorts_by_round_trip_and_puts_the_unknown_last(
-    leader: TestAgent, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_near_sorts_by_round_trip_and_puts_the_unknown_last(leader: TestAgent) -> None:
     await fill(leader)
-
-    def at(x: float) -> Coordinate:
-        return Coordinate((x,) + (0.0,) * 7, 1.0, 0.0, 1e-5)
-
-    places = {"lead": at(0), "n3": at(0.001), "n2": at(0.005)}
-    monkeypatch.setattr(leader.agent.cluster, "coordinates", lambda: places)
+    for name, x in (("n3", 0.001), ("n2", 0.005)):  # the leader is at the origin
+        body = {"Node": name, "Coord": {"Vec": [x] + [0] * 7}}
+        await leader.put("/v1/coordinate/update", json.dumps(body).encode())
     for near, order in (
         ("lead", ["n3", "n2", "n1"]),
         ("_agent", ["n3", "n2", "n1"]),

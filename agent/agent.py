@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
+from agent.acl.resolver import Resolver
 from agent.coordinate_table import CoordinateTable
 from agent.coordinates import datacenter_coordinates
 from agent.errors import BusyError
@@ -88,6 +89,7 @@ class Agent:
         coordinate_table: the coordinates that we list while we lead; likewise.
         servers: who can be asked on behalf of a datacenter.
         forwarder: asks them.
+        acl: finds the rights of tokens.
         tls: the certificates for connections among agents; None without any.
         sync: tells the catalog of `local`.
         http_port: of the HTTP interface, which sets it when the system chose one.
@@ -153,6 +155,9 @@ class Agent:
             is_server=config.server,
             source="" if ip_address(config.bind_addr).is_unspecified else config.bind_addr,
             tls=lambda: self.tls,
+        )
+        self.acl = Resolver(
+            lambda: self.config, lambda: self.store if self.leads else None, self.forwarder
         )
         catalog = ForwardedCatalog(self.forwarder, lambda: self.config)
         self.sync = Syncer(
@@ -261,6 +266,7 @@ class Agent:
         """End everything at once; without `leave` before, the others see a failure. Idempotent."""
         await self._tasks.cancel()
         await self.local.stop()
+        await self.acl.close()
         await self.forwarder.close()
         for pool in reversed(self._pools):
             await pool.stop()

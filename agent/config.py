@@ -135,6 +135,10 @@ class Limits:
 
     http_max_conns_per_client: int = 200
     """Concurrent HTTP connections of one client address; 0 sets no bound."""
+    kv_max_value_size: int = 512 * 1024
+    """Bytes of one value; more than 1 MiB counts as 1 MiB."""
+    txn_max_req_len: int = 512 * 1024
+    """Bytes of one transaction; more than 1 MiB counts as 1 MiB."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -258,12 +262,26 @@ class AgentConfig:
     """Key that clients of Serf's RPC have to know; empty asks for none."""
     tls: TlsSettings = field(default_factory=TlsSettings)
     """TLS on the server port; in files under the keys that Consul has had for it."""
+    session_ttl_min: float = 10.0
+    """Shortest TTL of a session; lower allows faster failover and costs renewals."""
+    acl_datacenter: str = ""
+    """Datacenter that stores the tokens; empty turns ACLs off."""
+    acl_default_policy: str = ""
+    """``allow`` or ``deny``, where no rule matches. Empty allows, with a warning."""
+    acl_down_policy: str = "extend-cache"
+    """What applies while the ACL datacenter is unreachable; see `agent.acl.resolver`."""
+    acl_ttl: float = 30.0
+    """How long the rights of a token are cached; higher delays revocations."""
+    acl_enable_key_list_policy: bool = False
+    """Listing a prefix needs the ``list`` policy on it."""
+    acl_master_token: str = field(default="", repr=False)
+    """Management token that the ACL datacenter creates at start, unless it exists."""
     acl_token: str = field(default="", repr=False)
     """Token that stands in for requests without one."""
     acl_agent_token: str = field(default="", repr=False)
     """Token for the agent's own work; empty takes `acl_token`."""
     acl_agent_master_token: str = field(default="", repr=False)
-    """Token that is to work at this agent alone; nothing checks it yet."""
+    """Token that controls this agent alone, even without servers."""
     acl_replication_token: str = field(default="", repr=False)
     """Token for copying ACLs between datacenters; nothing uses it yet."""
     strict_http_methods: bool | None = None
@@ -333,6 +351,16 @@ class AgentConfig:
     def leads(self) -> bool:
         """Whether this agent may lead its datacenter; `Agent.leads` says whether it does now."""
         return self.server and (self.bootstrap or self.dev)
+
+    @property
+    def acl_allows(self) -> bool:
+        """Whether a request is allowed when no rule matches."""
+        return not self.acl_datacenter or self.acl_default_policy != "deny"
+
+    @property
+    def keeps_tokens(self) -> bool:
+        """Whether this agent may lead the ACL datacenter."""
+        return self.leads and self.datacenter == self.acl_datacenter
 
     @property
     def catalog_path(self) -> Path | None:
@@ -411,7 +439,7 @@ class AgentConfig:
             "vsn_min": str(PROTOCOL_MIN),
             "vsn_max": str(PROTOCOL_MAX),
             "build": BUILD,
-            "acls": "0",
+            "acls": "2" if self.acl_datacenter else "0",
         }
         if self.server:
             tags |= {"raft_vsn": "3", "ft_fs": "1"}

@@ -16,10 +16,12 @@ from dataclasses import fields
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from agent.acl.settings import acl_problems, acl_warnings
 from agent.addresses import UNIX, bind_problem, decode_rpc_addr, ip_problem
 from agent.credentials import MAX_TOKEN, TOKENS, can_be_sent
 from agent.definitions import MAX_CHECKS, MAX_SERVICES
 from agent.durations import format_duration
+from agent.forward.messages import MAX_BODY
 from agent.leadership import LEAD_TAG, LONGEST_TAG
 from agent.metadata import meta_problem
 from agent.tls import tls_problems, token_warnings
@@ -314,11 +316,9 @@ def _http_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
     for name, value in config.http_config.response_headers.items():
         if not re.fullmatch(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+", name) or not value.isprintable():
             yield "http_config.response_headers", f"{name!r} or its value cannot be sent"
-    if config.limits.http_max_conns_per_client < 0:
-        yield (
-            "limits.http_max_conns_per_client",
-            f"{config.limits.http_max_conns_per_client} is below 0",
-        )
+    for limit in fields(config.limits):
+        if (value := getattr(config.limits, limit.name)) < 0:
+            yield f"limits.{limit.name}", f"{value} is below 0"
 
 
 def _definition_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
@@ -411,6 +411,10 @@ def find_warnings(config: AgentConfig, encrypted: bool) -> Iterator[str]:  # noq
     if config.rpc_addr and _is_exposed(decode_rpc_addr(config.rpc_addr)):
         yield "rpc_addr is not on loopback: rpc_auth and all else travels there in plain text"
     yield from token_warnings(config)
+    yield from acl_warnings(config)
+    for key in ("kv_max_value_size", "txn_max_req_len"):
+        if getattr(config.limits, key) > MAX_BODY:
+            yield f"limits.{key} is lowered to {MAX_BODY} bytes, the largest request between agents"
     yield from _definition_warnings(config)
 
 
@@ -445,6 +449,7 @@ _RULES = (
     _definition_problems,
     _rpc_problems,
     tls_problems,
+    acl_problems,
     _own_problems,
     _log_problems,
 )

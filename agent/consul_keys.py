@@ -82,30 +82,18 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "server_rejoin_age_max",
         "snapshot_agent",
     ),
-    "there are no ACLs": (
-        "acl.default_policy",
+    "ACLs are the legacy kind, without policies, roles or replication": (
         "acl.disabled_ttl",
-        "acl.down_policy",
-        "acl.enable_key_list_policy",
         "acl.enable_token_persistence",
         "acl.enable_token_replication",
         "acl.msp_disable_bootstrap",
         "acl.policy_ttl",
         "acl.role_ttl",
-        "acl.token_ttl",
         "acl.tokens.config_file_service_registration",
         "acl.tokens.dns",
-        "acl.tokens.initial_management",
         "acl.tokens.managed_service_provider",
-        "acl.tokens.master",
-        "acl_default_policy",
         "acl_disabled_ttl",
-        "acl_down_policy",
-        "acl_enable_key_list_policy",
-        "acl_master_token",
-        "acl_ttl",
         "enable_acl_replication",
-        "primary_datacenter",
     ),
     "no metrics are sent": (
         "dogstatsd_addr",
@@ -144,18 +132,15 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "http_config.max_header_bytes",
         "http_config.use_cache",
         "limits.https_handshake_timeout",
-        "limits.kv_max_value_size",
         "limits.request_limits",
         "limits.rpc_client_timeout",
         "limits.rpc_handshake_timeout",
         "limits.rpc_max_burst",
         "limits.rpc_max_conns_per_client",
         "limits.rpc_rate",
-        "limits.txn_max_req_len",
         "locality",
         "max_query_time",
         "server_name",
-        "session_ttl_min",
         "tls.defaults.tls_cipher_suites",
         "tls.defaults.use_auto_cert",
         "tls.internal_rpc.tls_cipher_suites",
@@ -207,10 +192,6 @@ def _on(value: Any) -> bool:
     return value is True
 
 
-_ACLS = (
-    "this agent has no ACLs, so whoever reaches its HTTP interface may read everything: say "
-    "acl.enabled = false, and restrict client_addr and http_config.allow_write_http_from"
-)
 _HTTPS = Refusal(
     "true",
     _on,
@@ -229,10 +210,6 @@ _SEGMENTS = Refusal(
 )
 
 REFUSED: Mapping[str, Refusal] = {
-    "acl.enabled": Refusal("true", _on, _ACLS),
-    "acl_datacenter": Refusal(
-        "any, unless `acl.enabled` is false", bool, f"it turns ACLs on, and {_ACLS}"
-    ),
     "auto_config.enabled": Refusal(
         "true",
         _on,
@@ -319,7 +296,6 @@ def judge(values: Mapping[str, Any]) -> tuple[list[tuple[str, str]], list[str]]:
         (key, REFUSED[key].reason)
         for key, value in values.items()
         if key in REFUSED and REFUSED[key].refuses(value)
-        if not (key == "acl_datacenter" and values.get("acl.enabled") is not None)
     ]
     return problems, sorted(_without_effect(values))
 

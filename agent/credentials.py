@@ -20,6 +20,7 @@ TOKENS: Mapping[str, tuple[str, ...]] = {
         "acl.tokens.agent_master",
         "acl_agent_master_token",
     ),
+    "acl_master_token": ("acl.tokens.initial_management", "acl.tokens.master", "acl_master_token"),
     "acl_replication_token": ("acl.tokens.replication", "acl_replication_token"),
 }
 """The tokens of an agent, and their keys in files; of several keys the first one counts."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import re
 import sys
+from binascii import a2b_base64
 from typing import TYPE_CHECKING, Any
 
 from agent.durations import is_duration, parse_duration
@@ -46,17 +47,24 @@ class Body:
     @classmethod
     def parse(cls, data: bytes) -> Body:
         """Read a body; null is an object without keys, as it is for Go."""
-        try:
-            value = json.loads(data.decode("utf-8", "replace"))
-        except ValueError as error:
-            where = f" at byte {error.pos}" if isinstance(error, json.JSONDecodeError) else ""
-            text = "the body is empty" if not data.strip() else f"the body is not JSON{where}"
-            raise _failed(text) from None
-        except RecursionError:
-            raise _failed("the body is nested too deeply") from None
+        value = _load(data)
         if not isinstance(value, dict | None):
             raise _failed("the body is not an object")
         return cls(value or {})
+
+    @staticmethod
+    def parse_list(data: bytes) -> list[dict[str, Any]]:
+        """Read a body that is a list of objects; null is an empty list."""
+        value = _load(data)
+        if not isinstance(value, list | None) or not all(
+            isinstance(one, dict) for one in value or ()
+        ):
+            raise _failed("the body is not a list of objects")
+        return value or []
+
+    def mentions(self, key: str) -> bool:
+        """Whether a key is present, even with the value null."""
+        return _folded(key) in self._values
 
     def __contains__(self, key: str) -> bool:
         return self._get(key, None) is not None
@@ -113,6 +121,26 @@ class Body:
         if type(value) is not int or not -_MAX_NUMBER <= value < _MAX_NUMBER:
             raise self._wrong(key, "a whole number")
         return value
+
+    def unsigned(self, key: str) -> int:
+        """An unsigned number of 64 bits; 0 when there is none."""
+        value = self._get(key, 0)
+        if type(value) is not int or value >> 64:
+            raise self._wrong(key, "an unsigned 64-bit number")
+        return value
+
+    def binary(self, key: str) -> bytes:
+        """Bytes in base64. Line breaks are skipped, as in Go."""
+        text = self.text(key).replace("\r", "").replace("\n", "")
+        try:
+            return a2b_base64(text, strict_mode=True)
+        except ValueError:
+            raise self._wrong(key, "base64") from None
+
+    def value(self, key: str, default: Any) -> Any:
+        """A value of any type."""
+        value = self._get(key, default)
+        return _clean(value) if isinstance(value, str) else value
 
     def real(self, key: str) -> float:
         """A finite number; 0 when there is none."""
@@ -207,6 +235,17 @@ class Body:
 
     def _wrong(self, key: str, expected: str) -> DecodeError:
         return _failed(f"{self._name(key)} is not {expected}")
+
+
+def _load(data: bytes) -> Any:
+    try:
+        return json.loads(data.decode("utf-8", "replace"))
+    except ValueError as error:
+        where = f" at byte {error.pos}" if isinstance(error, json.JSONDecodeError) else ""
+        text = "the body is empty" if not data.strip() else f"the body is not JSON{where}"
+        raise _failed(text) from None
+    except RecursionError:
+        raise _failed("the body is nested too deeply") from None
 
 
 def _is_real(value: Any) -> bool:

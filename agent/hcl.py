@@ -160,9 +160,9 @@ class _Reader:
         name = names[0]
         if name in values:
             if _is_block(value) and _is_block(values[name]):
-                value = values[name] + value
-            else:
-                self.duplicates.append(name)
+                values[name] += value
+                return
+            self.duplicates.append(name)
         values[name] = value
 
     def _read(self) -> Any:

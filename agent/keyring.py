@@ -147,6 +147,7 @@ async def operate(
     *,
     relay_factor: int = 0,
     local_only: bool = False,
+    token: str = "",
 ) -> list[PoolKeys]:
     """Have every member of all pools change or list its keys.
 
@@ -156,6 +157,7 @@ async def operate(
         key: with which key; nothing for a list.
         relay_factor: each answer comes through so many other members too.
         local_only: the LAN pool of our own datacenter alone.
+        token: shown to the servers of other datacenters.
 
     Returns:
         The WAN pool, our LAN pool, and those of the other datacenters by name. What went wrong in one
@@ -167,7 +169,7 @@ async def operate(
     """
     if not agent.config.server:
         raise GossipError("keyring operations must run against a server node")
-    asked = _Asked(operation, key, relay_factor)
+    asked = _Asked(operation, key, relay_factor, token)
     own, *others = agent.datacenters()
     if local_only:
         return [await _ask_pool(agent.lan, own, asked)]
@@ -189,6 +191,7 @@ class _Asked:
     operation: KeyOperation
     key: bytes = field(repr=False)
     relay_factor: int
+    token: str = field(repr=False)
 
 
 async def _ask_pool(pool: Pool, datacenter: str, asked: _Asked, *, wan: bool = False) -> PoolKeys:
@@ -213,6 +216,7 @@ async def _ask_across(agent: Agent, datacenter: str, asked: _Asked) -> PoolKeys:
             json.dumps({"Key": encode_key(asked.key)}).encode() if asked.key else b"",
             deadline=asyncio.get_running_loop().time() + ACROSS_TIMEOUT,
             secret=True,
+            token=asked.token,
         )
         if answer.status != 200:
             raise GossipError(answer.body.decode("utf-8", "replace"))

@@ -24,7 +24,9 @@ from agent.election import Election
 from agent.leadership import LEAD_TAG, Claim, Record, load_record, may_lead, save_record
 from agent.logs import Value
 from agent.reconcile import Reconciler
+from agent.store.entries import TokenEntry
 from agent.store.store import Store
+from agent.store.writes import PutToken
 from agent.sync.catalogs import LeadersCatalog, StoredCatalog
 from gossip.errors import ConfigError, GossipError
 from gossip.events import (
@@ -95,6 +97,7 @@ class Leader:
         )
         self._name = config.node_name
         self._datacenter = config.datacenter
+        self._master_token = config.acl_master_token if config.keeps_tokens else ""
         self._changed = changed
         self._cluster: Cluster | None = None
         self._is_isolated: Callable[[], bool] = lambda: False
@@ -133,6 +136,9 @@ class Leader:
             ConfigError: the catalog, or the file that says who leads, cannot be used.
         """
         await self.store.start()
+        if self._master_token and self.store.tokens.get(self._master_token) is None:
+            token = TokenEntry(id=self._master_token, name="Master Token", management=True)
+            await self.store.write(PutToken(token))
         record = self._election.record
         if not record.leads:
             self.store.suspend(_reason(record))
@@ -224,11 +230,20 @@ class Leader:
                     await self._follow(record)
                     if record != self._election.certain:
                         self._tasks.spawn(self._contact(cluster, record))
-                elif await self._save(record):
+                elif await self._end_sessions() and await self._save(record):
                     await self._lead(cluster, record)
                 else:
                     self._election.turn_at = now + DISK_INTERVAL
                     return
+
+    async def _end_sessions(self) -> bool:
+        """End the sessions from our last term: the other leader may have given their locks away."""
+        try:
+            await self.store.end_all_sessions()
+        except GossipError as error:
+            log.error("cannot end the sessions of the last term error=%s", Value(error))
+            return False
+        return True
 
     async def _lead(self, cluster: Cluster, record: Record) -> None:
         old, self._election.record = self._election.record, record

@@ -25,17 +25,19 @@ class UnknownServiceError(GossipError):
     """There is no service with this ID."""
 
 
-async def maintain_node(state: LocalState, *, enable: bool, reason: str = "") -> None:
+async def maintain_node(
+    state: LocalState, *, enable: bool, reason: str = "", token: str = ""
+) -> None:
     """Take the node out of service for a reason, or bring it back; twice is as good as once.
 
     Raises:
         GossipError: it could not be kept on the disk.
     """
-    await _maintain(state, NODE_CHECK, "node", "", enable=enable, reason=reason)
+    await _maintain(state, NODE_CHECK, "node", "", enable=enable, reason=reason, token=token)
 
 
 async def maintain_service(
-    state: LocalState, service_id: str, *, enable: bool, reason: str = ""
+    state: LocalState, service_id: str, *, enable: bool, reason: str = "", token: str = ""
 ) -> None:
     """Likewise for a service.
 
@@ -46,11 +48,20 @@ async def maintain_service(
     if service_id not in state.services:
         raise UnknownServiceError(f'No service registered with ID "{service_id}"')
     check_id = f"{SERVICE_CHECK}{service_id}"
-    await _maintain(state, check_id, "service", service_id, enable=enable, reason=reason)
+    await _maintain(
+        state, check_id, "service", service_id, enable=enable, reason=reason, token=token
+    )
 
 
 async def _maintain(
-    state: LocalState, check_id: str, what: str, service_id: str, *, enable: bool, reason: str
+    state: LocalState,
+    check_id: str,
+    what: str,
+    service_id: str,
+    *,
+    enable: bool,
+    reason: str,
+    token: str,
 ) -> None:
     if enable == (state.checks.get(check_id) is not None):
         return
@@ -62,6 +73,7 @@ async def _maintain(
                 kind=MAINTENANCE,
                 notes=reason or NO_REASON.format(what),
                 service_id=service_id,
+                token=token,
             )
         )
     else:

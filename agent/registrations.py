@@ -5,9 +5,16 @@ A service is read by `agent.definitions.service_entry`, which knows both of its 
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from agent.definitions import DefinitionError
+from agent.definitions import (
+    DefinitionError,
+    check_service,
+    refuse_unsupported,
+    service_entry,
+    weights_problem,
+)
 from agent.durations import format_duration
 from agent.store.entries import CheckEntry, NodeEntry, Status
 
@@ -22,6 +29,7 @@ __all__ = [
     "node_of",
     "registration_data",
     "service_fields",
+    "service_of",
 ]
 
 
@@ -41,6 +49,15 @@ def node_of(body: Body) -> NodeEntry:
         tagged_addresses=body.mapping("TaggedAddresses"),
         meta=body.mapping("NodeMeta"),
     )
+
+
+def service_of(body: Body, node: str) -> ServiceEntry:
+    """A service; weights by which nobody can balance load are those of a service without any."""
+    entry = service_entry(body, node, "Service")
+    check_service(entry)
+    refuse_unsupported(body, "service")
+    body.known(*INDEXES)
+    return replace(entry, weights=(1, 1)) if weights_problem(entry.weights) else entry
 
 
 def check_of(body: Body, node: str) -> CheckEntry:

@@ -23,6 +23,7 @@ from collections import Counter
 from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
 
+from agent.acl.rights import DENIED, NOT_FOUND
 from agent.forward.envelope import SALT_SIZE, open_clear, open_sealed, seal
 from agent.forward.messages import (
     MAX_HOPS,
@@ -116,6 +117,11 @@ class Forwarder:
         self._challenges: dict[Address, str] = {}
         self._failed_at: dict[Address, float] = {}
 
+    @property
+    def sends_tokens(self) -> bool:
+        """Whether servers are verified, so that tokens may be sent to them."""
+        return may_send_token(self._tls())
+
     async def close(self) -> None:
         """Close all connections; requests in progress fail. Idempotent."""
         await self._poster.close()
@@ -133,6 +139,7 @@ class Forwarder:
         leader: bool = False,
         secret: bool = False,
         from_client: bool = True,
+        bare_errors: bool = False,
     ) -> Answer:
         """Have a server answer a request.
 
@@ -147,6 +154,7 @@ class Forwarder:
             leader: it is for the leader of the datacenter, to whom its other servers send it on.
             secret: send it sealed or not at all.
             from_client: false for the agent's own work, for which no endpoint is blocked.
+            bare_errors: return the server's errors without a prefix.
 
         Returns:
             The server's answer; an error among them has Consul's prefix.
@@ -175,7 +183,7 @@ class Forwarder:
             self.stats["timeouts"] += 1
             raise GossipError(f"{ACROSS}no answer in time") from None
         self.stats["sent"] += 1
-        return _from_across(answer)
+        return answer if bare_errors else _from_across(answer)
 
     def _candidates(
         self, datacenter: str, *, leader: bool = False, only: bool = False
@@ -252,7 +260,8 @@ def _open(envelope: bytes, key: bytes | None, salt: bytes) -> Received:
 
 def _from_across(answer: Answer) -> Answer:
     """An answer of another agent; mistakes of the client read as if they had been found here."""
-    if answer.status >= 500 or answer.status == 403:
+    is_acl = answer.body.startswith((DENIED.encode(), NOT_FOUND.encode()))
+    if answer.status >= 500 or (answer.status == 403 and not is_acl):
         answer.body = ACROSS.encode() + answer.body
     return answer
 

@@ -46,7 +46,7 @@ from agent.forward.trust import believes_address, opening_keys
 from agent.http.access_log import redact
 from agent.http.app import ROUTES
 from agent.http.endpoints import Endpoints
-from agent.http.errors import HttpError
+from agent.http.errors import HttpError, TooLargeError
 from agent.http.gate import GateLimits
 from agent.http.guard import Caller, Guard, proxy_header
 from agent.http.listener import ACCEPTED, Listener, local_ip, remote_ip
@@ -75,6 +75,7 @@ STRANGERS_BYTES = 16 * 1024 * 1024
 """Of envelopes that are on their way from addresses without a member; further ones are refused."""
 
 NOT_FOR_YOU = "This port answers members of the pool only"
+NEEDS_PROTECTION = "ACLs are on, so this port needs TLS or a gossip key"
 IN_THE_CLEAR = "Permission denied: this is answered only to requests that come sealed"
 
 
@@ -185,6 +186,8 @@ class ForwardListener(Listener):
                 return await self._serve_sealed(decode_request(message), key, salt_of(data))
             if not believes_address(self._servers, sender):
                 raise self._refusal("strangers", ip)
+            if self._agent.config.acl_datacenter and request.get_extra_info(ACCEPTED) is None:
+                raise self._refusal("tls", ip, answer=NEEDS_PROTECTION)
             message = open_clear(data)
             answer = await self._serve(decode_request(message), sealed=False)
             return seal(encode_answer(answer), None, b"")
@@ -249,13 +252,13 @@ class ForwardListener(Listener):
         if request.from_client:
             self._guard.check_path(target.path, self._agent.config.node_name)
         route, rest = self._router.find(target)
-        self._router.check_method(route, request.method)
+        route = self._router.check_method(route, request.method)
         if route.secret and not sealed:
             raise HttpError(403, IN_THE_CLEAR)
 
         async def read_body(limit: int) -> bytes:
             if len(request.body) > limit:
-                raise HttpError(413, f"The body of the request exceeds the limit of {limit} bytes")
+                raise TooLargeError(len(request.body), limit)
             return request.body
 
         call = Call(

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 __all__ = [
     "MAX_BODY",
     "MAX_HOPS",
+    "RAW_HEADERS",
     "TOKEN_HEADER",
     "Answer",
     "Challenge",
@@ -41,11 +42,13 @@ __all__ = [
 MAX_BODY = 1024 * 1024
 """Largest body of a request, bytes."""
 MAX_HEAD = 128 * 1024
-"""Largest JSON object, bytes; the HTTP interface takes 8 KiB of request line and as much of token, and JSON
+"""Largest JSON object, bytes; the HTTP interface takes 13 KiB of request line and 8 KiB of token, and JSON
 writes a byte in six at most."""
 MAX_HOPS = 3
 """From a client to a server of its datacenter, on to one of another, and on to the leader of that one."""
 TOKEN_HEADER = "X-Consul-Token"  # noqa: S105 - the name of a header
+RAW_HEADERS = {"Content-Type": "text/plain", "Content-Security-Policy": "sandbox"}
+"""For an answer that consists of a user's own bytes."""
 
 _LAYER = "forward"
 _LENGTH = struct.Struct(">I")
@@ -160,6 +163,8 @@ def decode_answer(data: bytes) -> Received:
     headers = _returned(_headers(head))
     if headers.get("Content-Type", _PLAIN) not in _BODY_TYPES:
         headers["Content-Type"] = _PLAIN
+    if headers.get("Content-Type") == RAW_HEADERS["Content-Type"]:
+        headers |= RAW_HEADERS
     return Answer(status, body, headers)
 
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import logging
+import re
 from typing import TYPE_CHECKING
+from urllib import parse
 
 from agent.http.query import unquote
 from agent.logs import Value
@@ -16,6 +18,8 @@ __all__ = ["log_access", "redact"]
 log = logging.getLogger(__name__)
 
 HIDDEN = "<hidden>"
+_TOKEN_IN_PATH = re.compile(r"/v1[/.]+acl[/.]+([^/.][^/]*)/.")
+"""Also matches paths that are only redirected, such as ``//v1/acl/./info/ID``."""
 
 
 def log_access(request: BaseRequest, remote: str | None, status: int, seconds: float) -> None:
@@ -34,9 +38,8 @@ def log_access(request: BaseRequest, remote: str | None, status: int, seconds: f
 def redact(target: str) -> str:
     """A request target without ``?token=`` and the ids of the ACL endpoints, which are secrets too."""
     path, mark, query = target.partition("?")
-    if path.startswith("/v1/acl/"):
-        verb, _, secret = path.removeprefix("/v1/acl/").partition("/")
-        path = f"/v1/acl/{verb}/<hidden>" if secret else path
+    if found := _TOKEN_IN_PATH.search(parse.unquote(path)):
+        path = f"/v1/acl/{found[1]}/{HIDDEN}"
     pairs = [_redact_pair(pair) for pair in query.split("&")]
     return path + mark + "&".join(pairs)
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from agent.description import Description
+from agent.http.access import lists, own_node, reads, writes
 from agent.http.coordinate import render_coordinate
 from agent.http.debug_config import debug_config
 from agent.http.errors import HttpError
@@ -36,13 +38,20 @@ RESTART_NEEDED = "X-Restart-Needed"
 def routes() -> tuple[Route, ...]:
     """The endpoints, in the order of the API document."""
     return (
-        Route("/v1/agent/members", Methods.READ, members, blocks=True, filters=MEMBER),
-        Route("/v1/agent/self", Methods.READ, describe),
-        Route("/v1/agent/join/", Methods.CONTROL, join),
-        Route("/v1/agent/force-leave/", Methods.CONTROL, force_leave),
-        Route("/v1/agent/leave", Methods.UPDATE, leave),
-        Route("/v1/agent/reload", Methods.UPDATE, reload),
-        Route("/v1/agent/monitor", Methods.READ, monitor),
+        Route(
+            "/v1/agent/members",
+            Methods.READ,
+            members,
+            lists("node", itemgetter("Name")),
+            blocks=True,
+            filters=MEMBER,
+        ),
+        Route("/v1/agent/self", Methods.READ, describe, reads("agent", own_node)),
+        Route("/v1/agent/join/", Methods.CONTROL, join, writes("agent", own_node)),
+        Route("/v1/agent/force-leave/", Methods.CONTROL, force_leave, writes("operator")),
+        Route("/v1/agent/leave", Methods.UPDATE, leave, writes("agent", own_node)),
+        Route("/v1/agent/reload", Methods.UPDATE, reload, writes("agent", own_node)),
+        Route("/v1/agent/monitor", Methods.READ, monitor, reads("agent", own_node)),
     )
 
 
@@ -170,7 +179,7 @@ def _config(description: Description) -> dict[str, Any]:
         "Bootstrap": config.bootstrap,
         "Server": config.server,
         "Datacenter": config.datacenter,
-        "PrimaryDatacenter": config.datacenter,
+        "PrimaryDatacenter": config.acl_datacenter or config.datacenter,
         "DataDir": config.data_dir,
         "DNSRecursor": "",
         "Domain": config.domain,
@@ -243,7 +252,7 @@ def _consul_stats(description: Description) -> dict[str, str]:
         "leader_addr": leader,
         "bootstrap": _truth(config.bootstrap),
         "known_datacenters": str(len(description.datacenters)),
-        "acl": "disabled",
+        "acl": "legacy" if config.acl_datacenter else "disabled",
     }
 
 

@@ -40,12 +40,14 @@ class Renderer:
         self._rendered: dict[Hashable, tuple[Hashable, bytes | asyncio.Task[bytes]]] = {}
         self._bytes = 0
 
-    async def render(self, route: Route, reply: Reply, *, pretty: bool) -> bytes:
-        """The JSON of the reply's data."""
+    async def render(
+        self, route: Route, reply: Reply, *, pretty: bool, rights: Hashable = None
+    ) -> bytes:
+        """Return the JSON of a reply. Only clients with the same `rights` share it."""
         if reply.version is None:
             making = _make(reply, pretty=pretty)
             return making if isinstance(making, bytes) else await making
-        question = (route.path, pretty, _question(reply.version))
+        question = (route.path, pretty, rights, _question(reply.version))
         version, known = self._rendered.get(question, (None, b""))
         if version != reply.version:
             known = _make(reply, pretty=pretty)
@@ -97,7 +99,7 @@ def _make(reply: Reply, *, pretty: bool) -> bytes | asyncio.Task[bytes]:
     data = reply.data() if callable(reply.data) else reply.data
     if not isinstance(data, Rows):
         return to_json(data, pretty=pretty)
-    if len(data.items) < LONG:
+    if len(data.items) < LONG and not data.large:
         return _rows_to_json(data, pretty=pretty)
     return asyncio.ensure_future(asyncio.to_thread(_rows_to_json, data, pretty=pretty))
 

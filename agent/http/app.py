@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from agent.addresses import UNIX
 from agent.forward.messages import TOKEN_HEADER, Answer
+from agent.http import acl as acl_routes
 from agent.http import agent as agent_routes
 from agent.http import catalog as catalog_routes
 from agent.http import checks as check_routes
@@ -22,13 +23,17 @@ from agent.http import coordinate as coordinate_routes
 from agent.http import event as event_routes
 from agent.http import health as health_routes
 from agent.http import host as host_routes
+from agent.http import kv as kv_routes
 from agent.http import local_health as local_health_routes
 from agent.http import local_service as local_service_routes
 from agent.http import operator as operator_routes
 from agent.http import queries as query_routes
 from agent.http import services as service_routes
+from agent.http import session as session_routes
 from agent.http import status as status_routes
 from agent.http import tokens as token_routes
+from agent.http import txn as txn_routes
+from agent.http.access import OPEN
 from agent.http.endpoints import Endpoints
 from agent.http.errors import HttpError
 from agent.http.gate import GateLimits
@@ -57,7 +62,7 @@ async def _root(_call: Call) -> Reply:
 
 
 ROUTES = (
-    Route("/", Methods.READ, _root),
+    Route("/", Methods.READ, _root, OPEN),
     *agent_routes.routes(),
     *token_routes.routes(),
     *check_routes.routes(),
@@ -68,6 +73,10 @@ ROUTES = (
     *event_routes.routes(),
     *catalog_routes.routes(),
     *health_routes.routes(),
+    *kv_routes.routes(),
+    *txn_routes.routes(),
+    *session_routes.routes(),
+    *acl_routes.routes(),
     *status_routes.routes(),
     *coordinate_routes.routes(),
     *operator_routes.routes(),
@@ -111,7 +120,8 @@ class HttpServer(Listener):
 
     def _apply_rules(self) -> None:
         config = self._agent.config
-        self._headers = BASE_HEADERS | dict(config.http_config.response_headers)
+        policy = {"X-Consul-Default-ACL-Policy": "allow" if config.acl_allows else "deny"}
+        self._headers = BASE_HEADERS | policy | dict(config.http_config.response_headers)
         self._guard = Guard.of(config)
 
     async def start(self) -> None:
@@ -170,7 +180,7 @@ class HttpServer(Listener):
         route, rest = self._router.find(target)
         if request.method == "OPTIONS":
             return Answer(200, headers=self._router.allow(route))
-        self._router.check_method(route, request.method)
+        route = self._router.check_method(route, request.method)
         if route.writes:
             self._guard.check_write(caller, by_get=route.changes_by_get(request.method))
         parameters = parse_parameters(target.query)
@@ -201,7 +211,7 @@ class HttpServer(Listener):
     async def _ask(self, target: str, token: str) -> Answer:
         parsed = Target.parse(target)
         route, rest = self._router.find(parsed)
-        self._router.check_method(route, "GET")
+        route = self._router.check_method(route, "GET")
 
         async def no_body(_limit: int) -> bytes:
             return b""

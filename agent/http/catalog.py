@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from agent.acl.needs import to_deregister, to_register
 from agent.decode import Body
-from agent.definitions import check_service, refuse_unsupported, service_entry, weights_problem
+from agent.http.access import OPEN, READABLE, Access, lists
 from agent.http.entries import node_data, node_json, row_data, row_json, service_data
 from agent.http.errors import HttpError
 from agent.http.filters.fields import NODE, ROW, SERVICE
@@ -22,13 +22,14 @@ from agent.http.reading import (
     version_of,
 )
 from agent.http.routing import Call, Forwards, Methods, Reply, Route, Rows
-from agent.registrations import INDEXES, check_of, node_of
+from agent.registrations import check_of, node_of, service_of
 from agent.store.entries import Deregistration, Registration, folded
 from agent.store.watch import NODES, SERVICES, Topic
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
+    from agent.acl.rights import Need, Rights
     from agent.store.catalog import Instance
     from agent.store.entries import NodeEntry, ServiceEntry
 
@@ -49,27 +50,70 @@ def routes() -> tuple[Route, ...]:
     service, name = check_read("Missing service name"), check_read("Missing node name")
     gateway = check_read("Missing gateway name")
     return (
-        Route("/v1/catalog/register", Methods.REGISTER, register, **write),
-        Route("/v1/catalog/deregister", Methods.REGISTER, deregister, **write),
+        Route("/v1/catalog/register", Methods.REGISTER, register, Access(_to_register), **write),
+        Route(
+            "/v1/catalog/deregister", Methods.REGISTER, deregister, Access(_to_deregister), **write
+        ),
         Route(
             "/v1/catalog/datacenters",
             Methods.READ,
             datacenters,
+            OPEN,
             forwards=Forwards.WAN,
             check=_check_mode,
         ),
-        Route("/v1/catalog/nodes", Methods.READ, nodes, check=check_read(), filters=NODE, **read),
         Route(
-            "/v1/catalog/services", Methods.READ, services, check=check_read(), filters=ROW, **read
+            "/v1/catalog/nodes",
+            Methods.READ,
+            nodes,
+            READABLE,
+            check=check_read(),
+            filters=NODE,
+            **read,
         ),
-        Route("/v1/catalog/service/", Methods.READ, instances, check=service, filters=ROW, **read),
-        Route("/v1/catalog/connect/", Methods.READ, connect, check=service, filters=ROW, **read),
-        Route("/v1/catalog/gateway-services/", Methods.READ, of_gateway, check=gateway, **read),
-        Route("/v1/catalog/node/", Methods.READ, node, check=name, filters=SERVICE, **read),
+        Route(
+            "/v1/catalog/services",
+            Methods.READ,
+            services,
+            lists("service", lambda instance: instance.service.service),
+            check=check_read(),
+            filters=ROW,
+            **read,
+        ),
+        Route(
+            "/v1/catalog/service/",
+            Methods.READ,
+            instances,
+            READABLE,
+            check=service,
+            filters=ROW,
+            **read,
+        ),
+        Route(
+            "/v1/catalog/connect/",
+            Methods.READ,
+            connect,
+            READABLE,
+            check=service,
+            filters=ROW,
+            **read,
+        ),
+        Route(
+            "/v1/catalog/gateway-services/",
+            Methods.READ,
+            of_gateway,
+            READABLE,
+            check=gateway,
+            **read,
+        ),
+        Route(
+            "/v1/catalog/node/", Methods.READ, node, READABLE, check=name, filters=SERVICE, **read
+        ),
         Route(
             "/v1/catalog/node-services/",
             Methods.READ,
             node_services,
+            READABLE,
             check=name,
             filters=SERVICE,
             **read,
@@ -87,6 +131,15 @@ def _datacenter(body: bytes) -> str:
 
 async def register(call: Call) -> Reply:
     """Have a node, perhaps with a service and checks, be there as the body says."""
+    await store_of(call).register(await _registration(call))
+    return Reply(data=True)
+
+
+async def _to_register(call: Call, _rights: Rights) -> Iterable[Need]:
+    return to_register(store_of(call).catalog, await _registration(call))
+
+
+async def _registration(call: Call) -> Registration:
     body = await _body(call)
     name = body.text("Node")
     service, one = body.object("Service"), body.object("Check")
@@ -96,27 +149,26 @@ async def register(call: Call) -> Reply:
             raise HttpError(400, f'check node "{other}" does not match node "{name}"')
     write = Registration(
         node=node_of(body),
-        service=None if service is None else _service(service, name),
+        service=None if service is None else service_of(service, name),
         checks=tuple(check_of(check, name) for check in many),
         keep_node=body.truth("SkipNodeUpdate"),
     )
     body.known("Datacenter", "WriteRequest")
     body.refuse_unknown()
-    await store_of(call).register(write)
-    return Reply(data=True)
-
-
-def _service(body: Body, node: str) -> ServiceEntry:
-    """A service; weights by which nobody can balance load are those of a service without any."""
-    entry = service_entry(body, node, "Service")
-    check_service(entry)
-    refuse_unsupported(body, "service")
-    body.known(*INDEXES)
-    return replace(entry, weights=(1, 1)) if weights_problem(entry.weights) else entry
+    return write
 
 
 async def deregister(call: Call) -> Reply:
     """Have a service with its checks, a check, or a whole node be gone; it may be so already."""
+    await store_of(call).deregister(await _deregistration(call))
+    return Reply(data=True)
+
+
+async def _to_deregister(call: Call, rights: Rights) -> list[Need]:
+    return [to_deregister(store_of(call).catalog, await _deregistration(call), rights)]
+
+
+async def _deregistration(call: Call) -> Deregistration:
     body = await _body(call)
     write = Deregistration(
         node=body.text("Node"),
@@ -126,8 +178,7 @@ async def deregister(call: Call) -> Reply:
     )
     body.known("Datacenter", "WriteRequest")
     body.refuse_unknown()
-    await store_of(call).deregister(write)
-    return Reply(data=True)
+    return write
 
 
 def _check_mode(call: Call) -> None:
@@ -163,7 +214,7 @@ async def services(call: Call) -> Reply:
     """List the names of the services, each with the tags of all its instances."""
     headers = await ready(call, SERVICES)
     catalog = store_of(call).catalog
-    if call.matches is None and not call.has("node-meta"):
+    if call.matches is None and call.shows is None and not call.has("node-meta"):
         return Reply(
             lambda: {name: _tags(found) for name, found in catalog.services().items()},
             headers,
@@ -232,8 +283,8 @@ async def _on_node(
     """The headers of an answer about a node, the node, and those of its services that are asked for."""
     headers = await ready(call, Topic("node", folded(call.rest)))
     found = store_of(call).catalog.node(call.rest)
-    if found is None:
+    if found is None or not call.visible([found.node]):
         return headers, None, []
-    services = [service_data(one) for one in found.services.values()]
+    services = call.filtered(list(found.services.values()), service_data)
     shown = node_data(found.node, call.agent.config.datacenter)
-    return headers, shown, call.filtered(services, dict)
+    return headers, shown, list(map(service_data, services))

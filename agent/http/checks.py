@@ -8,11 +8,18 @@ from typing import TYPE_CHECKING
 
 from agent.decode import Body
 from agent.definitions import check_definition, status_of
+from agent.http.access import own_node, writes
 from agent.http.answers import json_text
 from agent.http.entries import check_shown
 from agent.http.errors import HttpError
 from agent.http.filters.fields import CHECK
 from agent.http.guard import proxy_header
+from agent.http.local_access import (
+    CHANGE_CHECK,
+    LIST_CHECKS,
+    MAX_BODY,
+    REGISTER_CHECK,
+)
 from agent.http.query import parse_truth, token_of
 from agent.http.routing import Call, Methods, Reply, Route, Rows
 from agent.maintenance import maintain_node
@@ -25,8 +32,6 @@ if TYPE_CHECKING:
 
 __all__ = ["check_id", "check_scripts", "parse_enable", "reason_of", "routes"]
 
-MAX_BODY = 64 * 1024
-"""Bytes of a registration."""
 MAX_UPDATE = 512 * 1024
 """Bytes of an update, whose output is cut: a check does not lapse because it has too much to say."""
 
@@ -35,14 +40,14 @@ def routes() -> tuple[Route, ...]:
     """The endpoints, in the order of the API document."""
     tell = "/v1/agent/check/"
     return (
-        Route("/v1/agent/checks", Methods.READ, checks, filters=CHECK),
-        Route("/v1/agent/check/register", Methods.REGISTER, register),
-        Route("/v1/agent/check/deregister/", Methods.CONTROL, deregister),
-        Route(f"{tell}pass/", Methods.CONTROL, _teller(Status.PASSING)),
-        Route(f"{tell}warn/", Methods.CONTROL, _teller(Status.WARNING)),
-        Route(f"{tell}fail/", Methods.CONTROL, _teller(Status.CRITICAL)),
-        Route(f"{tell}update/", Methods.REGISTER, update),
-        Route("/v1/agent/maintenance", Methods.UPDATE, maintenance),
+        Route("/v1/agent/checks", Methods.READ, checks, LIST_CHECKS, filters=CHECK),
+        Route("/v1/agent/check/register", Methods.REGISTER, register, REGISTER_CHECK),
+        Route("/v1/agent/check/deregister/", Methods.CONTROL, deregister, CHANGE_CHECK),
+        Route(f"{tell}pass/", Methods.CONTROL, _teller(Status.PASSING), CHANGE_CHECK),
+        Route(f"{tell}warn/", Methods.CONTROL, _teller(Status.WARNING), CHANGE_CHECK),
+        Route(f"{tell}fail/", Methods.CONTROL, _teller(Status.CRITICAL), CHANGE_CHECK),
+        Route(f"{tell}update/", Methods.REGISTER, update, CHANGE_CHECK),
+        Route("/v1/agent/maintenance", Methods.UPDATE, maintenance, writes("node", own_node)),
     )
 
 
@@ -106,7 +111,12 @@ async def update(call: Call) -> Reply:
 async def maintenance(call: Call) -> Reply:
     """Take the node out of service, or bring it back."""
     enable = parse_enable(call)
-    await maintain_node(call.agent.local, enable=enable, reason=reason_of(call))
+    await maintain_node(
+        call.agent.local,
+        enable=enable,
+        reason=reason_of(call),
+        token=token_of(call.parameters, call.headers),
+    )
     await call.agent.sync.told()
     return Reply()
 

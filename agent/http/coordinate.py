@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import Any
 
+from agent.acl.rights import Need, Rights
+from agent.acl.rules import Policy
 from agent.coordinates import NodeCoordinate
 from agent.decode import Body, DecodeError
+from agent.http.access import OPEN, Access, in_path, lists, reads
 from agent.http.errors import HttpError
 from agent.http.query import blocking
 from agent.http.routing import Call, Forwards, Methods, Reply, Route
@@ -31,21 +35,33 @@ def routes() -> tuple[Route, ...]:
             "/v1/coordinate/datacenters",
             Methods.READ,
             datacenters,
+            OPEN,
             forwards=Forwards.WAN,
             check=_check_enabled,
         ),
-        Route("/v1/coordinate/nodes", Methods.READ, nodes, **options),
-        Route("/v1/coordinate/node/", Methods.READ, node, **options),
+        Route(
+            "/v1/coordinate/nodes",
+            Methods.READ,
+            nodes,
+            lists("node", attrgetter("node")),
+            **options,
+        ),
+        Route("/v1/coordinate/node/", Methods.READ, node, reads("node", in_path), **options),
         Route(
             "/v1/coordinate/update",
             Methods.UPDATE,
             update,
+            Access(_to_update),
             forwards=Forwards.LEADER,
             max_body=MAX_BODY,
             datacenter=lambda body: Body.parse(body).text("Datacenter"),
             check=_check_enabled,
         ),
     )
+
+
+async def _to_update(call: Call, _rights: Rights) -> list[Need]:
+    return [Need("node", Policy.WRITE, Body.parse(await call.read_body(MAX_BODY)).text("Node"))]
 
 
 async def datacenters(call: Call) -> Reply:
@@ -67,7 +83,7 @@ async def nodes(call: Call) -> Reply:
     found, headers = await _query(call)
     segment = call.parameters.get("segment")
     return Reply(
-        lambda: [_render(entry) for entry in found],
+        lambda: [_render(entry) for entry in call.visible(found)],
         headers,
         version=(segment, headers["X-Consul-Index"], call.agent.leads),
     )

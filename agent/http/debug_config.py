@@ -27,11 +27,15 @@ def debug_config(description: Description) -> dict[str, Any]:
     config, member = description.config, description.member
     pools = {"LAN": config.gossip_lan, "WAN": config.gossip_wan}
     shown = {
+        "ACLAgentMasterToken": HIDDEN,
         "ACLAgentToken": HIDDEN,
-        "ACLDatacenter": config.datacenter,
-        "ACLDefaultPolicy": "allow",
+        "ACLDatacenter": config.acl_datacenter or config.datacenter,
+        "ACLDefaultPolicy": "allow" if config.acl_allows else "deny",
+        "ACLDownPolicy": config.acl_down_policy,
+        "ACLMasterToken": HIDDEN,
         "ACLToken": HIDDEN,
-        "ACLsEnabled": False,
+        "ACLTokenTTL": format_duration(config.acl_ttl),
+        "ACLsEnabled": bool(config.acl_datacenter),
         "AdvertiseAddrLAN": member.addr,
         "AllowWriteHTTPFrom": list(config.http_config.allow_write_http_from),
         "BindAddr": config.bind_addr,

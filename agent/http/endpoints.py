@@ -11,12 +11,14 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING
 
+from agent.acl.resolver import NEEDS_TLS
+from agent.acl.rights import ANONYMOUS, AclError
 from agent.credentials import can_be_sent
 from agent.decode import DecodeError
 from agent.definitions import DefinitionError
 from agent.errors import BusyError
 from agent.forward.messages import Answer
-from agent.forward.trust import may_send_token
+from agent.http.access import OPEN, run_authorized
 from agent.http.access_log import redact
 from agent.http.answers import Renderer
 from agent.http.errors import HttpError
@@ -30,7 +32,7 @@ if TYPE_CHECKING:
 
     from agent.agent import Agent
     from agent.http.gate import Gate
-    from agent.http.routing import Call, Reply, Route
+    from agent.http.routing import Call, Route
 
 __all__ = ["FORWARD_TIMEOUT", "Endpoints"]
 
@@ -80,7 +82,7 @@ class Endpoints:
             _narrow(route, call)
         if route.check is not None:
             route.check(call)
-        if route.blocks and (call.get("index").strip("0") or call.get("hash")):
+        if route.blocks and call.waits:
             with self._gate.blocking_slot():
                 return await self._serve(route, call)
         if not route.writes:
@@ -92,33 +94,33 @@ class Endpoints:
         return await asyncio.shield(task)
 
     async def _serve(self, route: Route, call: Call) -> Answer:
+        try:
+            return await self._handle_or_forward(route, call)
+        except GossipError as error:
+            answer = _error_answer(error)
+            answer.headers.update(route.error_headers)
+            return answer
+
+    async def _handle_or_forward(self, route: Route, call: Call) -> Answer:
         datacenter = await self._datacenter(route, call)
         if self._belongs_elsewhere(route, datacenter):
             return await self._forward(route, call, datacenter)
-        reply = await route.handler(call)
+        has_acls = self._agent.config.acl_datacenter
+        reply = await (run_authorized(route, call) if has_acls else route.handler(call))
         if reply.lines is not None:
             return Answer(200, lines=reply.lines)
         if reply.data is NOTHING:
             return Answer(reply.status, reply.text.encode("utf-8", "replace"), reply.headers)
-        return await self._render(route, call, reply)
-
-    async def _render(self, route: Route, call: Call, reply: Reply) -> Answer:
-        pretty = self._agent.config.dev or call.has("pretty")
-        headers = {"Content-Type": "application/json"} | reply.headers
-        body = await self.renderer.render(route, reply, pretty=pretty)
-        return Answer(reply.status, body, headers)
+        if isinstance(reply.data, bytes):
+            return Answer(reply.status, reply.data, reply.headers)
+        body = await self.renderer.render(route, reply, pretty=call.pretty, rights=call.rights)
+        return Answer(reply.status, body, {"Content-Type": "application/json"} | reply.headers)
 
     async def _datacenter(self, route: Route, call: Call) -> str:
         """The datacenter that a request is for."""
-        named = ""
-        if route.datacenter is not None:
-            body = await call.read_body(route.max_body)
-            named = route.datacenter(body)
-
-            async def read_again(_limit: int) -> bytes:
-                return body
-
-            call.read_body = read_again
+        if route.forwards is Forwards.ACL:
+            return self._agent.config.acl_datacenter
+        named = route.datacenter(await call.read_body(route.max_body)) if route.datacenter else ""
         return named or call.get("dc") or self._agent.config.datacenter
 
     def _belongs_elsewhere(self, route: Route, datacenter: str) -> bool:
@@ -135,9 +137,10 @@ class Endpoints:
                 return False
             case Forwards.SERVER:
                 return not self._agent.config.server
-            case Forwards.LEADER | Forwards.LEADER_IF_ANY:
+            case Forwards.LEADER | Forwards.LEADER_IF_ANY | Forwards.ACL:
                 return not self._agent.leads and (
-                    route.forwards is Forwards.LEADER or self._agent.servers.has_leader_of_ours()
+                    route.forwards is not Forwards.LEADER_IF_ANY
+                    or self._agent.servers.has_leader_of_ours()
                 )
 
     async def _forward(self, route: Route, call: Call, datacenter: str) -> Answer:
@@ -145,26 +148,37 @@ class Endpoints:
         if route.blocks:
             query = blocking(call.parameters)  # a mistake is reported without a journey
             wait = query.wait * (1 + JITTER) if query.index else 0.0
-        body = await call.read_body(route.max_body) if route.max_body else b""
-        given = token_of(call.parameters, call.headers)
-        if not can_be_sent(given):
-            raise HttpError(400, "The token has characters that no token has, or too many")
-        if given and not may_send_token(self._agent.tls) and not self._warned_about_token:
-            self._warned_about_token = True
-            log.warning("%s", UNPROVED)
-        # Ours is for our own clients. What another agent forwards without a token stays without one.
-        default = "" if call.hops else self._agent.config.acl_token
+        if route.body is not None:
+            body = await route.body(call)
+        else:
+            body = await call.read_body(route.max_body) if route.max_body else b""
+        self._check_token_travels(route, call)
         return await self._agent.forwarder.request(
             datacenter,
             call.method,
             with_own_name(call),
             body,
-            token=given or default,
+            token=call.token,
             deadline=asyncio.get_running_loop().time() + FORWARD_TIMEOUT + wait,
             hops=call.hops,
             from_client=call.from_client,
-            leader=route.forwards in {Forwards.LEADER, Forwards.LEADER_IF_ANY},
+            leader=route.forwards in {Forwards.LEADER, Forwards.LEADER_IF_ANY, Forwards.ACL},
+            bare_errors=route.bare_errors,
         )
+
+    def _check_token_travels(self, route: Route, call: Call) -> None:
+        """Refuse a request whose token cannot be forwarded. Without ACLs a warning is enough."""
+        if not can_be_sent(call.token):
+            raise HttpError(400, "The token has characters that no token has, or too many")
+        if self._agent.forwarder.sends_tokens:
+            return
+        reads_token = route.access is not OPEN or route.forwards is Forwards.ACL
+        needs_token = reads_token and call.token not in {"", ANONYMOUS}
+        if self._agent.config.acl_datacenter and (route.has_tokens or needs_token):
+            raise AclError(NEEDS_TLS)
+        if token_of(call.parameters, call.headers) and not self._warned_about_token:
+            self._warned_about_token = True
+            log.warning("%s", UNPROVED)
 
     async def guarded(self, work: Awaitable[Answer], method: str, target: str) -> Answer:
         """Await an answer; errors become the answers that Consul gives to them.
@@ -178,17 +192,26 @@ class Endpoints:
             return await work
         except HttpError as error:
             return Answer(error.status, error.text.encode("utf-8", "replace"), error.headers)
-        except DecodeError as error:
-            return Answer(400, f"Request decode failed: {error}".encode())
-        except DefinitionError as error:
-            return Answer(400, str(error).encode("utf-8", "replace"))
-        except BusyError as error:
-            return Answer(429, str(error).encode(), {"Retry-After": "1"})
         except GossipError as error:
-            return Answer(500, str(error).encode("utf-8", "replace"))
+            return _error_answer(error)
         except Exception:
             log.exception("request failed method=%s url=%s", method, redact(target))
             return Answer(500, b"Internal error")
+
+
+def _error_answer(error: GossipError) -> Answer:
+    text = str(error).encode("utf-8", "replace")
+    match error:
+        case DecodeError():
+            return Answer(400, b"Request decode failed: " + text)
+        case DefinitionError():
+            return Answer(400, text)
+        case AclError():
+            return Answer(403, text)
+        case BusyError():
+            return Answer(429, text, {"Retry-After": "1"})
+        case _:
+            return Answer(500, text)
 
 
 def _narrow(route: Route, call: Call) -> None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["HttpError"]
+__all__ = ["HttpError", "TooLargeError"]
 
 
 class HttpError(Exception):
@@ -26,3 +26,15 @@ class HttpError(Exception):
         self.status = status
         self.text = text
         self.headers = dict(headers or {})
+
+
+class TooLargeError(HttpError):
+    """A request body exceeds its limit.
+
+    Attributes:
+        size: the announced length or, for a chunked body, the bytes read so far.
+    """
+
+    def __init__(self, size: int, limit: int) -> None:
+        super().__init__(413, f"The body of the request exceeds the limit of {limit} bytes")
+        self.size = size

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import base64
+from operator import attrgetter
 from typing import Any
 
 from agent.events import SIZE_LIMIT, UserEvent, check_event
+from agent.http.access import in_path, lists, writes
 from agent.http.errors import HttpError
 from agent.http.query import blocking, parse_truth
 from agent.http.routing import Call, Forwards, Methods, Reply, Route
@@ -20,11 +22,14 @@ def routes() -> tuple[Route, ...]:
             "/v1/event/fire/",
             Methods.UPDATE,
             fire,
+            writes("event", in_path),
             forwards=Forwards.DATACENTER,
             max_body=SIZE_LIMIT,
             check=_check_fire,
         ),
-        Route("/v1/event/list", Methods.READ, recent, blocks=True),
+        Route(
+            "/v1/event/list", Methods.READ, recent, lists("event", attrgetter("name")), blocks=True
+        ),
     )
 
 
@@ -82,7 +87,7 @@ async def recent(call: Call) -> Reply:
     )
     ends = (events[0].id, events[-1].id, len(events)) if events else None
     return Reply(
-        lambda: [_render(event) for event in events],
+        lambda: [_render(event) for event in call.visible(events)],
         {"X-Consul-Index": str(index)},
         version=(call.get("name"), ends),
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from agent.http.access import READABLE
 from agent.http.entries import check_data, check_json, instance_data, instance_json
 from agent.http.errors import HttpError
 from agent.http.filters.fields import CHECK, INSTANCE
@@ -41,18 +42,28 @@ def routes() -> tuple[Route, ...]:
             "/v1/health/node/",
             Methods.READ,
             of_node,
+            READABLE,
             check=check_read("Missing node name"),
             filters=CHECK,
             **read,
         ),
-        Route("/v1/health/checks/", Methods.READ, of_service, check=service, filters=CHECK, **read),
-        Route("/v1/health/service/", Methods.READ, instances, **of_instances),
-        Route("/v1/health/connect/", Methods.READ, behind_mesh, **of_instances),
-        Route("/v1/health/ingress/", Methods.READ, behind_mesh, **of_instances),
+        Route(
+            "/v1/health/checks/",
+            Methods.READ,
+            of_service,
+            READABLE,
+            check=service,
+            filters=CHECK,
+            **read,
+        ),
+        Route("/v1/health/service/", Methods.READ, instances, READABLE, **of_instances),
+        Route("/v1/health/connect/", Methods.READ, behind_mesh, READABLE, **of_instances),
+        Route("/v1/health/ingress/", Methods.READ, behind_mesh, READABLE, **of_instances),
         Route(
             "/v1/health/state/",
             Methods.READ,
             in_state,
+            READABLE,
             check=check_read("Missing check state"),
             filters=CHECK,
             **read,

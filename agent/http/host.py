@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from agent.http.access import reads
 from agent.http.routing import Call, Methods, Reply, Route
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ _MEMORY = {
 
 def routes() -> tuple[Route, ...]:
     """The endpoint."""
-    return (Route("/v1/agent/host", Methods.READ, host),)
+    return (Route("/v1/agent/host", Methods.READ, host, reads("operator")),)
 
 
 async def host(_call: Call) -> Reply:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from agent.file_limit import port_share
 from agent.http._aiohttp import BaseRequest, RequestHandler, Server, StreamResponse
 from agent.http.access_log import log_access
-from agent.http.errors import HttpError
+from agent.http.errors import HttpError, TooLargeError
 from agent.http.gate import Gate, GateLimits
 from agent.http.sending import TEXT, WholeAnswer
 from agent.listeners import listen_tcp, serve
@@ -37,6 +37,8 @@ LINGER = 2.0
 """Seconds for which the rest of a refused body is taken, so that the answer gets through."""
 SHUTDOWN_TIMEOUT = 1.0
 """Seconds for answers that are on their way when the listener closes."""
+MAX_LINE = 13 * 1024
+"""Bytes of a request line. The longest key fits even when every byte is percent-encoded."""
 ACCEPTED = "accepted"
 """What the transport of a TLS connection calls the one under it, by which the gate knows connections."""
 
@@ -108,6 +110,7 @@ class Listener(ABC):
             "auto_decompress": False,  # Consul takes bodies as they are, and a bomb is a body
             # The gate is the one that watches idle connections.
             "keepalive_timeout": 2 * self._limits.idle_timeout + 60,
+            "max_line_size": MAX_LINE,
             "lingering_time": min(LINGER, self._limits.body_timeout),
         }
         return _Protocol(self, self._server, loop=asyncio.get_running_loop(), **options)
@@ -142,12 +145,13 @@ class Listener(ABC):
         self, status: int, body: bytes, headers: dict[str, str] | None = None
     ) -> WholeAnswer:
         merged = {**self._headers, "Content-Type": TEXT, **(headers or {})}
+        if status == 404 and not body:  # as in Consul
+            del merged["Content-Type"]
         return WholeAnswer(status, merged, body)
 
     def respond_to_garbage(self, status: int, message: str) -> WholeAnswer:
         """The answer to bytes that are no request; the connection ends with it."""
-        first_line = (message or "").partition("\n")[0]
-        text = f"{status} {first_line.rstrip(':') or 'Bad Request'}"
+        text = f"{status} {message or 'Bad Request'}"
         response = self._respond(status, text.encode("utf-8", "replace"))
         response.force_close()
         return response
@@ -155,22 +159,28 @@ class Listener(ABC):
     # Bodies
 
     def _body_reader(self, request: BaseRequest) -> Any:
+        """Return a reader that may be called again: routing, ACLs and the handler each need the body."""
+        body = None
+
         async def read_body(limit: int) -> bytes:
-            return await self._read_body(request, limit)
+            nonlocal body
+            if body is None:
+                body = await self._read_body(request, limit)
+            return body
 
         return read_body
 
     async def _read_body(self, request: BaseRequest, limit: int) -> bytes:
         """The body, sent with a length or in chunks; never more than `limit` bytes are kept."""
-        if (request.content_length or 0) > limit:
-            raise _too_large(limit)
+        if (length := request.content_length or 0) > limit:
+            raise TooLargeError(length, limit)
         if request.headers.get("Expect", "").lower() == "100-continue":
             await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
             request.writer.output_size = 0
         if request.content.is_eof():  # it came with the headers
             body = request.content.read_nowait()
             if len(body) > limit:
-                raise _too_large(limit)
+                raise TooLargeError(len(body), limit)
             return body
         data = bytearray()
         started = asyncio.get_running_loop().time()
@@ -183,7 +193,7 @@ class Listener(ABC):
                     return bytes(data)
                 data += chunk
                 if len(data) > limit:
-                    raise _too_large(limit)
+                    raise TooLargeError(len(data), limit)
         except TimeoutError:
             self.gate.timed_out += 1
             raise HttpError(408, "The body of the request is too slow") from None
@@ -211,11 +221,13 @@ class _Protocol(RequestHandler):
     ) -> Any:
         if isinstance(exc, ConnectionError) or request.writer.output_size > 0:
             raise ConnectionError("the answer cannot be sent any more")
+        # After the colon aiohttp quotes the request, which may contain a token.
+        message = (message or "").partition("\n")[0].partition(":")[0]
         if status < 500:
             log.debug("no request from=%s reason=%s", remote_ip(request), message)
         else:
             log.error("request failed from=%s", remote_ip(request), exc_info=exc)
-        return self._listener.respond_to_garbage(status, message or "")
+        return self._listener.respond_to_garbage(status, message)
 
 
 def remote_ip(request: BaseRequest) -> str | None:
@@ -231,7 +243,3 @@ def local_ip(request: BaseRequest) -> str | None:
     """The IP address on which the client's connection came in, or None on a Unix socket."""
     own = request.get_extra_info("sockname")
     return plain_ip(own[0]) if isinstance(own, tuple) and own else None
-
-
-def _too_large(limit: int) -> HttpError:
-    return HttpError(413, f"The body of the request exceeds the limit of {limit} bytes")

@@ -10,8 +10,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from agent.definitions import MAINTENANCE
+from agent.http.access import in_path, reads
 from agent.http.entries import check_shown, service_shown
 from agent.http.errors import HttpError
+from agent.http.local_access import (
+    READ_SERVICE,
+)
 from agent.http.routing import Call, Methods, Reply, Route
 from agent.store.entries import Status
 
@@ -29,8 +33,8 @@ _FROM_BEST = list(_CODES)
 def routes() -> tuple[Route, ...]:
     """The endpoints."""
     return (
-        Route("/v1/agent/health/service/id/", Methods.READ, by_id),
-        Route("/v1/agent/health/service/name/", Methods.READ, by_name),
+        Route("/v1/agent/health/service/id/", Methods.READ, by_id, READ_SERVICE),
+        Route("/v1/agent/health/service/name/", Methods.READ, by_name, reads("service", in_path)),
     )
 
 

@@ -12,6 +12,9 @@ from hashlib import blake2b
 from agent.http.answers import json_text
 from agent.http.entries import service_shown
 from agent.http.errors import HttpError
+from agent.http.local_access import (
+    READ_SERVICE,
+)
 from agent.http.query import blocking
 from agent.http.routing import Call, Methods, Reply, Route
 
@@ -20,7 +23,7 @@ __all__ = ["routes"]
 
 def routes() -> tuple[Route, ...]:
     """The endpoint."""
-    return (Route("/v1/agent/service/", Methods.READ, service, blocks=True),)
+    return (Route("/v1/agent/service/", Methods.READ, service, READ_SERVICE, blocks=True),)
 
 
 async def service(call: Call) -> Reply:

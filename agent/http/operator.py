@@ -11,7 +11,10 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from agent.acl.rights import Need, Rights
+from agent.acl.rules import Policy
 from agent.decode import Body
+from agent.http.access import Access
 from agent.http.errors import HttpError
 from agent.http.query import parse_truth
 from agent.http.routing import Call, Forwards, Methods, Reply, Route
@@ -31,7 +34,20 @@ _OPERATIONS: dict[str, KeyOperation] = {method: name for name, method in METHODS
 
 def routes() -> tuple[Route, ...]:
     """The endpoint."""
-    return (Route(KEYRING_PATH, Methods.KEYRING, keyring, forwards=Forwards.HANDLER, secret=True),)
+    return (
+        Route(
+            KEYRING_PATH,
+            Methods.KEYRING,
+            keyring,
+            Access(_to_operate),
+            forwards=Forwards.HANDLER,
+            secret=True,
+        ),
+    )
+
+
+async def _to_operate(call: Call, _rights: Rights) -> list[Need]:
+    return [Need("keyring", Policy.READ if call.method == "GET" else Policy.WRITE)]
 
 
 async def keyring(call: Call) -> Reply:
@@ -55,6 +71,7 @@ async def keyring(call: Call) -> Reply:
         key,
         relay_factor=relay_factor,
         local_only=local_only or call.hops > 0,
+        token=call.token,
     )
     if call.hops:
         return Reply([answer.to_json() for answer in answers])

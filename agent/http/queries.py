@@ -9,6 +9,7 @@ import base64
 from typing import TYPE_CHECKING, Any
 
 from agent.durations import parse_duration
+from agent.http.access import in_path, writes
 from agent.http.errors import HttpError
 from agent.http.operator import relay_factor_of
 from agent.http.routing import Call, Methods, Reply, Route
@@ -34,7 +35,9 @@ PING = "_serf_ping"
 
 def routes() -> tuple[Route, ...]:
     """The endpoint."""
-    return (Route("/v1/agent/query/", Methods.UPDATE, query, check=_check),)
+    return (
+        Route("/v1/agent/query/", Methods.UPDATE, query, writes("event", in_path), check=_check),
+    )
 
 
 async def query(call: Call) -> Reply:

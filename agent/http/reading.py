@@ -26,13 +26,16 @@ if TYPE_CHECKING:
     from agent.store.watch import Topic
 
 __all__ = [
+    "FAILED_READ",
     "JITTER",
     "check_read",
+    "index_headers",
     "instance_filter",
     "nearness",
     "node_filter",
     "nodes_with_meta",
     "ready",
+    "require_name",
     "store_of",
     "version_of",
     "with_own_name",
@@ -45,6 +48,8 @@ WAIT = 300.0
 JITTER = 1 / 16
 """Waits are up to this part longer, so that clients that came together do not come back together; who
 forwards a query waits as long for its server."""
+FAILED_READ = {"X-Consul-Index": "1", "X-Consul-KnownLeader": "false", "X-Consul-LastContact": "0"}
+"""The headers of a read with their zero values, which Consul sends with some errors."""
 OURSELVES = "_agent"
 """What ``?near=`` says for the agent that was asked."""
 
@@ -66,24 +71,40 @@ def check_read(missing: str = "") -> Callable[[Call], None]:
     return check
 
 
+def require_name(missing: str) -> Callable[[Call], None]:
+    """Return a check that answers 400 with this text when nothing follows the route's path."""
+
+    def check(call: Call) -> None:
+        if not call.rest:
+            raise HttpError(400, missing)
+
+    return check
+
+
 def store_of(call: Call) -> Store:
     """The store of the agent, which has one or the request would not have come to its handler."""
     assert call.agent.store is not None  # noqa: S101 - see `Forwards.LEADER`
     return call.agent.store
 
 
-async def ready(call: Call, topic: Topic) -> dict[str, str]:
-    """The headers of an answer about a topic, once it has changed as the client wants it to."""
+async def index_headers(call: Call, topic: Topic, *, block: bool = True) -> dict[str, str]:
+    """Wait until a topic has changed past ``?index=``, and return the headers of a read."""
     query = blocking(call.parameters, default=WAIT)
-    index = await store_of(call).index_of(
-        topic, exceeding=query.index, wait=query.wait * (1 + random.uniform(0, JITTER))
-    )
+    exceeding = query.index if block else 0
+    wait = query.wait * (1 + random.uniform(0, JITTER)) if exceeding else 0.0
+    index = await store_of(call).index_of(topic, exceeding=exceeding, wait=wait)
     return {
         "X-Consul-Index": str(index),
         "X-Consul-KnownLeader": "true",
         "X-Consul-LastContact": "0",
-        "X-Consul-Effective-Consistency": consistency(call.parameters),
     }
+
+
+async def ready(call: Call, topic: Topic) -> dict[str, str]:
+    """Like `index_headers`, with the extra header of catalog and health reads."""
+    headers = await index_headers(call, topic)
+    headers["X-Consul-Effective-Consistency"] = consistency(call.parameters)
+    return headers
 
 
 def version_of(call: Call, headers: Mapping[str, str], *parameters: str) -> Hashable:

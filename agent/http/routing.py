@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import quote, urlsplit
 
 from agent.http.errors import HttpError
-from agent.http.query import parse_all, unquote
+from agent.http.query import parse_all, token_of, unquote
 
 if TYPE_CHECKING:
     from collections.abc import (
@@ -21,7 +21,9 @@ if TYPE_CHECKING:
         Sequence,
     )
 
+    from agent.acl.rights import Rights
     from agent.agent import Agent
+    from agent.http.access import Access
     from agent.http.filters.fields import Record
 
 __all__ = ["NOTHING", "Call", "Forwards", "Methods", "Reply", "Route", "Router", "Rows", "Target"]
@@ -39,6 +41,9 @@ class Methods(enum.Enum):
     """What a kind of endpoint answers to: by default, and in strict mode as modern Consul does."""
 
     READ = enum.auto()
+    GET = enum.auto()
+    """Like `READ`, but the Allow header omits HEAD, as Consul's does."""
+    DELETE = enum.auto()
     CONTROL = enum.auto()
     """Changes state, and is a GET in Consul's first API."""
     UPDATE = enum.auto()
@@ -55,6 +60,8 @@ class Methods(enum.Enum):
 
 _DEFAULT = {
     Methods.READ: ("GET", "HEAD"),
+    Methods.GET: ("GET", "HEAD"),
+    Methods.DELETE: ("DELETE",),
     Methods.CONTROL: ("PUT", "GET", "POST"),
     Methods.UPDATE: ("PUT",),
     Methods.REGISTER: ("PUT", "POST"),
@@ -62,6 +69,8 @@ _DEFAULT = {
 }
 _STRICT = {
     Methods.READ: ("GET",),
+    Methods.GET: ("GET",),
+    Methods.DELETE: ("DELETE",),
     Methods.CONTROL: ("PUT",),
     Methods.UPDATE: ("PUT",),
     Methods.REGISTER: ("PUT",),
@@ -82,6 +91,8 @@ class Forwards(enum.Enum):
     """These, and all others wherever the datacenter's catalog is not kept: its leader knows the answer."""
     LEADER_IF_ANY = enum.auto()
     """Like `LEADER` while the datacenter has a leader of ours, otherwise like `DATACENTER`."""
+    ACL = enum.auto()
+    """All go to the leader of the ACL datacenter; ``?dc=`` is ignored."""
     WAN = enum.auto()
     """On a client all, once it knows a server: it is about the WAN pool, and ``?dc=`` means nothing."""
     HANDLER = enum.auto()
@@ -105,6 +116,8 @@ class Call:
         local: it changes state, and whoever sent it is on this machine.
         from_client: false when an agent asks for itself.
         matches: tells which items of the answer ``?filter=`` leaves; None when it was not given.
+        rights: of the request's token; None while ACLs are off.
+        shows: tells which items of the answer the token may see; None means all.
     """
 
     agent: Agent
@@ -118,6 +131,28 @@ class Call:
     local: bool = False
     from_client: bool = True
     matches: Callable[[Any], bool] | None = None
+    rights: Rights | None = None
+    shows: Callable[[Any], bool] | None = None
+
+    @property
+    def token(self) -> str:
+        """The token in force. ``acl_token`` stands in for this agent's own clients only."""
+        given = token_of(self.parameters, self.headers)
+        return given or ("" if self.hops else self.agent.config.acl_token)
+
+    @property
+    def waits(self) -> bool:
+        """Whether this is a blocking query."""
+        return bool(self.get("index").strip("0") or self.get("hash"))
+
+    @property
+    def pretty(self) -> bool:
+        """Whether JSON is indented."""
+        return self.agent.config.dev or self.has("pretty")
+
+    def visible(self, items: Sequence[T]) -> Sequence[T]:
+        """Return the items that the token may see."""
+        return items if self.shows is None else list(filter(self.shows, items))
 
     def has(self, name: str) -> bool:
         """Tell whether a parameter is there, with a value or without."""
@@ -128,13 +163,13 @@ class Call:
         return self.parameters.get(name, "")
 
     def filtered(self, items: Sequence[T], data_of: Callable[[T], object]) -> Sequence[T]:
-        """The items that ``?filter=`` leaves.
+        """Return the visible items that match ``?filter=``.
 
         Args:
             items: all there are.
             data_of: what the JSON of an item is made from.
         """
-        matches = self.matches
+        matches, items = self.matches, self.visible(items)
         return items if matches is None else [item for item in items if matches(data_of(item))]
 
     def all(self, name: str) -> list[str]:
@@ -151,12 +186,14 @@ class Rows:
         render: makes the JSON of one; called on another thread.
         select: picks those that are shown, and puts them in order; likewise.
         key: of an item, likewise, when the JSON is an object instead of an array; it is in their order.
+        large: the items are so big that even a short list is rendered on a thread.
     """
 
     items: Sequence[Any]
     render: Callable[[Any], str]
     select: Callable[[Sequence[Any]], Sequence[Any]] = tuple
     key: Callable[[Any], str] | None = None
+    large: bool = False
 
 
 @dataclass(slots=True)
@@ -164,7 +201,7 @@ class Reply:
     """What a handler answers: JSON of `data`, a line of text, which may be empty, or lines as they come.
 
     Attributes:
-        data: the value, `Rows`, or a function that makes either.
+        data: the value, `Rows`, or a function that makes either. Bytes are sent as they are.
         lines: text that is sent piece by piece until there is no more or the client goes.
         version: when it is not None, the answers of this endpoint with an equal version have equal
             data, and the JSON is made once for all clients that wait for it.
@@ -184,9 +221,14 @@ class Route:
     """One endpoint. A path that ends in a slash takes whatever follows it.
 
     Attributes:
+        access: what the request's token must permit while ACLs are on.
         blocks: the request may wait for a change, see `agent.http.query.blocking`.
         forwards: which requests travel to a server instead of being handled here.
         max_body: bytes of the largest body that travels with them.
+        body: returns the body to forward, for routes where `max_body` is not enough.
+        bare_errors: errors from a server get no ``rpc error making call`` prefix.
+        error_headers: sent when the token is refused or no server answers.
+        has_tokens: the path, body or answer contains tokens, so forwarding needs verified TLS.
         datacenter: tells which one a body names, which counts more than ``?dc=``; empty if none.
         filters: the fields by which ``?filter=`` may narrow the answer; without any it is refused.
         secret: request or answer holds keys, so it is served on the way only in sealed envelopes.
@@ -197,9 +239,14 @@ class Route:
     path: str
     methods: Methods
     handler: Callable[[Call], Awaitable[Reply]]
+    access: Access
     blocks: bool = False
     forwards: Forwards = Forwards.NEVER
     max_body: int = 0
+    body: Callable[[Call], Awaitable[bytes]] | None = None
+    bare_errors: bool = False
+    error_headers: Mapping[str, str] = field(default_factory=dict, hash=False)
+    has_tokens: bool = False
     datacenter: Callable[[bytes], str] | None = None
     filters: Record | None = None
     secret: bool = False
@@ -208,7 +255,7 @@ class Route:
     @property
     def writes(self) -> bool:
         """It changes state, or shows what only those may see who may change it."""
-        return self.methods is not Methods.READ
+        return self.methods is not Methods.READ and self.methods is not Methods.GET
 
     def changes_by_get(self, method: str) -> bool:
         """Whether a request with this method changes state although it is a GET."""
@@ -304,7 +351,9 @@ class Router:
     def __init__(self, routes: Iterable[Route], *, strict: bool = False) -> None:
         self._exact: dict[str, Route] = {}
         self._prefixes: dict[str, Route] = {}
+        self._by_path: dict[str, list[Route]] = {}
         for route in routes:
+            self._by_path.setdefault(route.path, []).append(route)
             prefix = route.path.endswith("/") and route.path != "/"
             (self._prefixes if prefix else self._exact)[route.path] = route
         self._depth = max((path.count("/") for path in self._prefixes), default=0)
@@ -342,14 +391,19 @@ class Router:
         return found
 
     def allow(self, route: Route) -> dict[str, str]:
-        """The header that lists the methods of a route."""
-        return {"Allow": ",".join(("OPTIONS", *route.methods.allowed(strict=self.strict)))}
+        """Return the Allow header for the path of a route."""
+        methods = ["OPTIONS"]
+        for one in self._by_path[route.path]:
+            methods += one.methods.allowed(strict=self.strict or one.methods is Methods.GET)
+        return {"Allow": ",".join(methods)}
 
-    def check_method(self, route: Route, method: str) -> None:
-        """Let a method through that the route takes.
+    def check_method(self, route: Route, method: str) -> Route:
+        """Return the route that has the same path and accepts this method.
 
         Raises:
-            HttpError: 405.
+            HttpError: 405 if there is none.
         """
-        if method not in route.methods.allowed(strict=self.strict):
-            raise HttpError(405, f"method {method} not allowed", self.allow(route))
+        for one in self._by_path[route.path]:
+            if method in one.methods.allowed(strict=self.strict):
+                return one
+        raise HttpError(405, f"method {method} not allowed", self.allow(route))

@@ -19,7 +19,6 @@ BASE_HEADERS = {
     "X-Content-Type-Options": "nosniff",
     "X-Frame-Options": "DENY",
     "Referrer-Policy": "no-referrer",
-    "X-Consul-Default-ACL-Policy": "allow",
     "Server": "gossip-agent",
 }
 TEXT = "text/plain; charset=utf-8"

@@ -7,28 +7,37 @@ from operator import attrgetter
 
 from agent.decode import Body
 from agent.definitions import service_definition
+from agent.http.access import lists
 from agent.http.answers import json_text
 from agent.http.checks import check_id, check_scripts, parse_enable, reason_of
 from agent.http.entries import service_shown
 from agent.http.errors import HttpError
 from agent.http.filters.fields import SERVICE
+from agent.http.local_access import (
+    CHANGE_SERVICE,
+    MAX_BODY,
+    REGISTER_SERVICE,
+)
 from agent.http.query import parse_truth, token_of
 from agent.http.routing import Call, Methods, Reply, Route, Rows
 from agent.maintenance import UnknownServiceError, maintain_service
 
 __all__ = ["routes"]
 
-MAX_BODY = 64 * 1024
-"""Bytes of a registration; a service with all it may have takes a few kilobytes."""
-
 
 def routes() -> tuple[Route, ...]:
     """The endpoints, in the order of the API document."""
     return (
-        Route("/v1/agent/services", Methods.READ, services, filters=SERVICE),
-        Route("/v1/agent/service/register", Methods.REGISTER, register),
-        Route("/v1/agent/service/deregister/", Methods.CONTROL, deregister),
-        Route("/v1/agent/service/maintenance/", Methods.UPDATE, maintenance),
+        Route(
+            "/v1/agent/services",
+            Methods.READ,
+            services,
+            lists("service", attrgetter("service")),
+            filters=SERVICE,
+        ),
+        Route("/v1/agent/service/register", Methods.REGISTER, register, REGISTER_SERVICE),
+        Route("/v1/agent/service/deregister/", Methods.CONTROL, deregister, CHANGE_SERVICE),
+        Route("/v1/agent/service/maintenance/", Methods.UPDATE, maintenance, CHANGE_SERVICE),
     )
 
 
@@ -80,7 +89,13 @@ async def maintenance(call: Call) -> Reply:
         raise HttpError(400, "Missing service ID")
     enable = parse_enable(call)
     try:
-        await maintain_service(call.agent.local, call.rest, enable=enable, reason=reason_of(call))
+        await maintain_service(
+            call.agent.local,
+            call.rest,
+            enable=enable,
+            reason=reason_of(call),
+            token=token_of(call.parameters, call.headers),
+        )
     except UnknownServiceError as error:
         raise HttpError(404, str(error)) from None
     await call.agent.sync.told()

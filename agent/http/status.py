@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from agent.http.access import OPEN
 from agent.http.query import blocking
 from agent.http.routing import Call, Forwards, Methods, Reply, Route
 
@@ -14,8 +15,8 @@ def routes() -> tuple[Route, ...]:
     """The endpoints, in the order of the API document."""
     read: dict[str, Any] = {"forwards": Forwards.DATACENTER, "check": _check}
     return (
-        Route("/v1/status/leader", Methods.READ, leader, **read),
-        Route("/v1/status/peers", Methods.READ, peers, **read),
+        Route("/v1/status/leader", Methods.READ, leader, OPEN, **read),
+        Route("/v1/status/peers", Methods.READ, peers, OPEN, **read),
     )
 
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from agent.credentials import TOKENS, can_be_sent
 from agent.decode import Body
+from agent.http.access import own_node, writes
 from agent.http.errors import HttpError
 from agent.http.routing import Methods, Reply, Route
 from agent.tls import token_warnings
@@ -32,14 +33,16 @@ KINDS: Mapping[str, str] = {
     "agent_master": "acl_agent_master_token",
     "agent_recovery": "acl_agent_master_token",
     "replication": "acl_replication_token",
-    **{name: name for name in TOKENS},
+    **{name: name for name in TOKENS if name != "acl_master_token"},
 }
 """The setting behind each name of a token, new names and old ones."""
 
 
 def routes() -> tuple[Route, ...]:
     """The endpoint."""
-    return (Route("/v1/agent/token/", Methods.UPDATE, change, secret=True),)
+    return (
+        Route("/v1/agent/token/", Methods.UPDATE, change, writes("agent", own_node), secret=True),
+    )
 
 
 async def change(call: Call) -> Reply:

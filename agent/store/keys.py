@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING
 from agent.store.entries import PREFIX_END, KeyEntry
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from agent.store.changes import KeysRemoved
 
 __all__ = ["Keys"]
@@ -25,14 +27,18 @@ MAX_CACHED_PREFIXES = 1024
 
 
 class Keys:
-    """All keys. Lists are sorted by code point, which is also the order of their UTF-8 bytes."""
+    """All keys. Lists are sorted by code point, which is also the order of their UTF-8 bytes.
+
+    Attributes:
+        newest: index of the last change to any key.
+    """
 
     def __init__(self) -> None:
         self._entries: dict[str, KeyEntry] = {}
         self._names: list[str] = []
         self._tombstones: dict[str, int] = {}  # oldest first
         self._deleted_names: list[str] = []
-        self._floor = 1
+        self._floor = self.newest = 1
         self._prefix_indexes: dict[str, int] = {}
 
     def __len__(self) -> int:
@@ -45,6 +51,17 @@ class Keys:
     def tree(self, prefix: str) -> list[KeyEntry]:
         """Return every key that starts with a prefix."""
         return list(map(self._entries.__getitem__, self._names[_span(self._names, prefix)]))
+
+    def has_any(self, prefix: str, accepts: Callable[[KeyEntry], bool] | None = None) -> bool:
+        """Whether any key starts with a prefix and passes a test."""
+        span = _span(self._names, prefix)
+        entries = (self._entries[self._names[at]] for at in range(span.start, span.stop))
+        return any(accepts is None or accepts(entry) for entry in entries)
+
+    def is_unused(self, prefix: str) -> bool:
+        """Whether a prefix has neither keys nor tombstones."""
+        deleted = _span(self._deleted_names, prefix)
+        return deleted.start == deleted.stop and not self.has_any(prefix)
 
     def index(self, key: str) -> int:
         """Return the index of the last change to a key, whether or not the key exists."""
@@ -65,6 +82,7 @@ class Keys:
     def start_at(self, index: int) -> None:
         """Assume that any key may have been deleted up to this index."""
         self._floor = max(self._floor, index)
+        self.newest = max(self.newest, index)
         self._prefix_indexes.clear()
 
     def put(self, entry: KeyEntry) -> None:
@@ -72,6 +90,7 @@ class Keys:
         if entry.key not in self._entries:
             insort(self._names, entry.key)
         self._entries[entry.key] = entry
+        self.newest = max(self.newest, entry.modify_index)
         self._prefix_indexes.clear()
 
     def remove(self, change: KeysRemoved, index: int) -> list[str]:
@@ -79,6 +98,7 @@ class Keys:
         span = _span(self._names, change.key, recurse=change.recurse)
         names = self._names[span]
         del self._names[span]
+        self.newest = index
         new = [name for name in names if name not in self._tombstones]
         for name in names:
             del self._entries[name]

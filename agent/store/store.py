@@ -233,6 +233,11 @@ class Store:
             await self.watch.outlast(topic, exceeding, wait, self._current_index)
         if self._suspended:
             raise SuspendedError(self._suspended)
+        # As in Consul, a missing key reports the newest index. Unlike there, other keys do not wake it.
+        if (topic.kind == "key" and self.keys.get(topic.name) is None) or (
+            topic.kind == "prefix" and self.keys.is_unused(topic.name)
+        ):
+            return self.keys.newest
         return self._current_index(topic)
 
     def _current_index(self, topic: Topic) -> int:

@@ -172,7 +172,8 @@ class ForwardedCatalog:
         if answer.status == 429:
             raise BusyError(_text(answer))
         if answer.status != 200:
-            raise RefusedError(_text(answer), passing=answer.status >= 500)
+            # A token may be created, or given its rules, after the agent has started.
+            raise RefusedError(_text(answer), passing=answer.status >= 500 or answer.status == 403)
 
     async def _get(self, path: str) -> bytes:
         answer = await self._request("GET", path)

@@ -1,0 +1,214 @@
+"""Finds the rights of a token.
+
+The leader of the ACL datacenter looks tokens up in its store. Every other agent asks that leader and caches
+the answer for ``acl_ttl``. While the leader cannot be reached, ``acl_down_policy`` decides. With
+``extend-cache``, tokens in the cache keep their rights and all others are refused; Consul 1.8.7 lets
+unknown tokens through in that situation.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from dataclasses import dataclass
+from hmac import compare_digest
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
+
+from agent.acl.rights import ANONYMOUS, DENIED, NOT_FOUND, AclError, Rights
+from agent.acl.rules import Policy, Rules, parse_rules
+from agent.credentials import can_be_sent, digest
+from agent.decode import Body
+from agent.errors import BusyError
+from agent.logs import Value
+from gossip.errors import GossipError
+from gossip.tasks import Tasks
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from agent.config import AgentConfig
+    from agent.forward.forwarder import Forwarder
+    from agent.store.store import Store
+
+__all__ = ["NEEDS_TLS", "RESOLVE_PATH", "Grant", "Resolver"]
+
+log = logging.getLogger(__name__)
+K = TypeVar("K")
+V = TypeVar("V")
+
+RESOLVE_PATH = "/v1/internal/acl"
+"""Where agents ask for the `Grant` of the token that they send."""
+TIMEOUT = 5.0
+"""Seconds to wait for the ACL datacenter."""
+RETRY_INTERVAL = 2.0
+"""Seconds between attempts to look up one token while the ACL datacenter is unreachable."""
+MAX_CACHED = 4096
+"""Entries in each cache. Unknown tokens have a cache of their own, so they cannot evict known ones."""
+MAX_LOOKUPS = 256
+"""Different tokens being looked up at the same time."""
+
+UNREACHABLE = f"{DENIED}: the ACL datacenter cannot be reached to check the token"
+NEEDS_TLS = (
+    f"{DENIED}: tokens are sent to servers over verified TLS only."
+    " Set ca_file and verify_server_hostname on this agent; `gossip tls` makes certificates"
+)
+
+
+class Grant(NamedTuple):
+    """What the ACL datacenter knows about a token, including its own default policy."""
+
+    rules: str = ""
+    allow: bool = False
+    management: bool = False
+
+
+@dataclass(slots=True, frozen=True)
+class _Cached:
+    outcome: Grant | str  # or why the token is refused
+    expires_at: float
+
+
+class Resolver:
+    """Resolves tokens for one agent.
+
+    Args:
+        config: returns the configuration in force.
+        store: returns the store while this agent leads its datacenter, else None.
+        forwarder: reaches the ACL datacenter.
+    """
+
+    def __init__(
+        self,
+        config: Callable[[], AgentConfig],
+        store: Callable[[], Store | None],
+        forwarder: Forwarder,
+    ) -> None:
+        self._config = config
+        self._store = store
+        self._forwarder = forwarder
+        self._compiled: dict[Grant, Rights] = {}
+        self._known: dict[bytes, _Cached] = {}
+        self._unknown: dict[bytes, _Cached] = {}
+        self._lookups: dict[bytes, asyncio.Task[None]] = {}
+        self._is_down = False
+        self._tasks = Tasks(log)
+        rules = Rules()
+        rules.add("agent", config().node_name, Policy.WRITE)
+        rules.add("node", "", Policy.READ)
+        self._agent_master = Rights(rules, allow=False)
+
+    async def close(self) -> None:
+        """Cancel the lookups in progress."""
+        await self._tasks.cancel()
+
+    async def rights(self, token: str, *, local: bool = False) -> Rights:
+        """Return the rights of a token; an empty one is the anonymous token.
+
+        Args:
+            token: its ID.
+            local: the request concerns this agent alone, so ``acl_agent_master_token`` is valid.
+
+        Raises:
+            AclError: the token is unknown, or cannot be checked.
+            BusyError: too many tokens are being looked up.
+        """
+        master = self._config().acl_agent_master_token
+        if local and master and compare_digest(digest(token), digest(master)):
+            return self._agent_master
+        grant = await self.grant(token)
+        if grant not in self._compiled:
+            rules = await asyncio.to_thread(parse_rules, grant.rules)
+            rights = Rights(rules, allow=grant.allow, management=grant.management)
+            _remember(self._compiled, grant, self._compiled.get(grant, rights))
+        return self._compiled[grant]
+
+    async def grant(self, token: str) -> Grant:
+        """Return the uncompiled rights of a token; see `rights`."""
+        config, store, token = self._config(), self._store(), token or ANONYMOUS
+        if store is None or config.datacenter != config.acl_datacenter:
+            return await self._remote(token)
+        if entry := store.tokens.get(token):
+            return Grant(entry.rules, config.acl_allows, entry.management)
+        if token == ANONYMOUS:
+            return Grant(allow=config.acl_allows)
+        raise AclError(NOT_FOUND)
+
+    async def _remote(self, token: str) -> Grant:
+        if not can_be_sent(token):
+            raise AclError(NOT_FOUND)
+        if token != ANONYMOUS and not self._forwarder.sends_tokens:
+            raise AclError(NEEDS_TLS)
+        key = digest(token)
+        cached = self._known.get(key) or self._unknown.get(key)
+        if cached is None or cached.expires_at <= asyncio.get_running_loop().time():
+            if key not in self._lookups:
+                if key not in self._known and len(self._lookups) >= MAX_LOOKUPS:
+                    raise BusyError("too many tokens are being looked up")
+                self._lookups[key] = self._tasks.spawn(self._refresh(token, key))
+            await asyncio.shield(self._lookups[key])
+            cached = self._known.get(key) or self._unknown[key]
+        if isinstance(cached.outcome, str):
+            raise AclError(cached.outcome)
+        return cached.outcome
+
+    async def _refresh(self, token: str, key: bytes) -> None:
+        config, clock = self._config(), asyncio.get_running_loop().time
+        # On the servers of the ACL datacenter, changes take effect at once.
+        ttl = 0 if config.server and config.datacenter == config.acl_datacenter else config.acl_ttl
+        expires_at = clock() + ttl
+        try:
+            outcome = await self._fetch(token)
+        except GossipError as error:
+            if not self._is_down:
+                log.warning(
+                    "cannot reach the ACL datacenter acl_down_policy=%s error=%s",
+                    config.acl_down_policy,
+                    Value(error),
+                )
+            self._is_down = True
+            outcome, expires_at = self._while_down(key), clock() + min(ttl, RETRY_INTERVAL)
+        else:
+            if self._is_down:
+                log.info("the ACL datacenter answers again")
+            self._is_down = False
+        finally:
+            del self._lookups[key]
+        self._known.pop(key, None)
+        self._unknown.pop(key, None)
+        cache = self._unknown if isinstance(outcome, str) else self._known
+        _remember(cache, key, _Cached(outcome, expires_at))
+
+    async def _fetch(self, token: str) -> Grant | str:
+        """Ask the ACL datacenter. A refusal is an answer; only `GossipError` means that it is down."""
+        config = self._config()
+        answer = await self._forwarder.request(
+            config.acl_datacenter,
+            "GET",
+            RESOLVE_PATH,
+            token="" if token == ANONYMOUS else token,
+            deadline=asyncio.get_running_loop().time() + TIMEOUT,
+            leader=True,
+            from_client=False,
+            bare_errors=True,
+        )
+        if answer.status == 200:
+            body = Body.parse(answer.body)
+            # `deny` on either side counts, so an agent whose file lacks the setting is not open.
+            allow = body.truth("allow") and config.acl_allows
+            return Grant(body.text("rules"), allow, body.truth("management"))
+        text = answer.body[:512].decode("utf-8", "replace")
+        if answer.status >= 500:
+            raise GossipError(text)
+        return text if answer.status == 403 else f"{DENIED}: the server cannot check tokens: {text}"
+
+    def _while_down(self, key: bytes) -> Grant | str:
+        policy = self._config().acl_down_policy
+        if policy == "allow":
+            return Grant(allow=True)
+        return self._known[key].outcome if policy != "deny" and key in self._known else UNREACHABLE
+
+
+def _remember(cache: dict[K, V], key: K, value: V) -> None:
+    cache[key] = value
+    if len(cache) > MAX_CACHED:
+        del cache[next(iter(cache))]

@@ -1,0 +1,81 @@
+"""What a token may do. The rule with the longest matching prefix decides; without one, the default policy."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from agent.acl.rules import Policy, Rules, comparable
+from gossip.errors import GossipError
+
+__all__ = ["ANONYMOUS", "DENIED", "MANAGE", "NOT_FOUND", "AclError", "Need", "Rights"]
+
+ANONYMOUS = "anonymous"
+"""ID of the token for requests without one. It always exists, at first without rules."""
+DENIED = "Permission denied"
+NOT_FOUND = "ACL not found"
+
+
+class AclError(GossipError):
+    """A token is unknown or lacks a permission. The text never contains the token."""
+
+
+class Need(NamedTuple):
+    """One permission that a request requires.
+
+    Attributes:
+        resource: as in rules, for example ``key``.
+        name: of the key, node, service or event.
+        tree: the permission is also required for every name that starts with `name`.
+    """
+
+    resource: str
+    level: Policy
+    name: str = ""
+    tree: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.resource}:{self.level.name.lower()} on {self.name}"
+
+
+MANAGE = Need("acl", Policy.WRITE)
+"""Only management tokens have this permission, whatever the default policy."""
+
+
+class Rights:
+    """The compiled rules of one token. Immutable, so it may be used on any thread and as a cache key.
+
+    Attributes:
+        management: everything is allowed.
+    """
+
+    def __init__(self, rules: Rules, *, allow: bool, management: bool = False) -> None:
+        self.management = management
+        self._default = Policy.WRITE if allow else Policy.DENY
+        self._policies = rules.policies
+        self._lengths = {
+            resource: sorted(set(map(len, prefixes)), reverse=True)
+            for resource, prefixes in rules.policies.items()
+        }
+
+    def grants(self, need: Need) -> bool:
+        """Whether the token has a permission."""
+        if self.management or need == MANAGE:
+            return self.management
+        if self._policy(need.resource, need.name) < need.level:
+            return False
+        return not need.tree or all(
+            policy >= need.level
+            for prefix, policy in self._policies.get(need.resource, {}).items()
+            if prefix.startswith(need.name)
+        )
+
+    def reads(self, resource: str, name: str) -> bool:
+        """Whether the token may read something."""
+        return self.management or self._policy(resource, name) >= Policy.READ
+
+    def _policy(self, resource: str, name: str) -> Policy:
+        name = comparable(resource, name)
+        for length in self._lengths.get(resource, ()):
+            if (policy := self._policies[resource].get(name[:length])) is not None:
+                return policy
+        return self._default

@@ -1,0 +1,133 @@
+"""Parses the rules of a token, written in HCL or JSON."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, field
+from enum import IntEnum
+from typing import TYPE_CHECKING, Any
+
+from agent.store.entries import folded
+from gossip.errors import GossipError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+__all__ = ["Policy", "RuleError", "Rules", "comparable", "parse_rules"]
+
+MAX_RULES = 128 * 1024
+"""Characters of one token's rules, enough for about 3,000 of them."""
+
+_BY_PREFIX = frozenset({"agent", "event", "key", "node", "query", "service", "session"})
+_WHOLE = frozenset({"keyring", "operator"})
+_CASELESS = frozenset({"agent", "node", "service", "session"})
+
+
+class Policy(IntEnum):
+    """What a rule grants. Each level includes the lower ones."""
+
+    DENY = 0
+    READ = 1
+    LIST = 2
+    WRITE = 3
+
+
+class RuleError(GossipError):
+    """Rules cannot be parsed."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"ACL rule compilation failed: {reason}")
+
+
+@dataclass(slots=True)
+class Rules:
+    """Parsed rules.
+
+    Attributes:
+        policies: by resource, then by prefix. ``operator`` and ``keyring`` have the empty prefix.
+        ignored: resources that the legacy system does not have, such as ``key_prefix``.
+    """
+
+    policies: dict[str, dict[str, Policy]] = field(default_factory=dict)
+    ignored: list[str] = field(default_factory=list)
+
+    def add(self, resource: str, prefix: str, policy: Policy) -> None:
+        """Add a rule. Of two for the same prefix, ``deny`` wins, and otherwise the higher level."""
+        policies, prefix = self.policies.setdefault(resource, {}), comparable(resource, prefix)
+        both = (policy, policies.get(prefix, policy))
+        policies[prefix] = Policy.DENY if Policy.DENY in both else max(both)
+
+
+def comparable(resource: str, name: str) -> str:
+    """Fold the case of node and service names as the catalog does, or ``DB`` would evade a rule for ``db``."""
+    return folded(name) if resource in _CASELESS else name
+
+
+def parse_rules(text: str) -> Rules:
+    """Parse rules.
+
+    Raises:
+        RuleError: they are too long, malformed, or name an unknown policy.
+    """
+    rules = Rules()
+    for name, value in _items(_document(text), "the rules"):
+        resource = name.lower()
+        if resource in _WHOLE:
+            if value not in ("", None):
+                rules.add(resource, "", _policy(resource, value))
+        elif resource in _BY_PREFIX:
+            for prefix, block in _items(value, resource):
+                for policy in _policies(resource, prefix, block):
+                    rules.add(resource, prefix, policy)
+        else:
+            rules.ignored.append(name)
+    return rules
+
+
+def _document(text: str) -> Any:
+    if len(text) > MAX_RULES:
+        raise RuleError(f"{len(text)} characters exceed the limit of {MAX_RULES}")
+    text = text.removeprefix("\ufeff").replace("\r\n", "\n")
+    if not text.strip():
+        return None
+    try:
+        if text.lstrip().startswith("{"):
+            # Objects become tuples of pairs: a dict would drop a `deny` for a repeated prefix.
+            return json.loads(text, object_pairs_hook=tuple)
+        from agent.hcl import parse_hcl  # noqa: PLC0415 - most agents never parse rules
+
+        document, repeated = parse_hcl(text + "\n")
+    except (ValueError, RecursionError) as error:
+        raise RuleError(f"Failed to parse ACL rules: {error}") from None
+    if repeated:
+        raise RuleError(f"{repeated[0][:60]} is set twice")
+    return document
+
+
+def _items(block: Any, where: str) -> Iterator[tuple[str, Any]]:
+    """Yield the members of a block, or of all blocks in a list."""
+    for one in block if isinstance(block, list) else [block]:
+        if isinstance(one, dict):
+            yield from one.items()
+        elif isinstance(one, tuple):
+            yield from one
+        elif one is not None:
+            raise RuleError(f'{where} must be a block, as in: key "app/" {{ policy = "read" }}')
+
+
+def _policies(resource: str, prefix: str, block: Any) -> list[Policy]:
+    where = f'{resource} "{prefix[:60]}"'
+    found = [
+        _policy(resource, value) for key, value in _items(block, where) if key.lower() == "policy"
+    ]
+    if not found:
+        raise RuleError(f"{where} has no policy")
+    return found
+
+
+def _policy(resource: str, value: Any) -> Policy:
+    allowed = ("read", "list", "write", "deny") if resource == "key" else ("read", "write", "deny")
+    if not isinstance(value, str) or value.lower() not in allowed:
+        shown = f'"{value[:60]}"' if isinstance(value, str) else "the value"
+        raise RuleError(f"Invalid {resource} policy: {shown} is not one of {', '.join(allowed)}")
+    return Policy[value.upper()]

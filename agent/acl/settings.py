@@ -1,0 +1,52 @@
+"""Validation of the ACL settings."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from agent.config import AgentConfig
+
+__all__ = ["ROOT_IDS", "acl_problems", "acl_warnings"]
+
+ROOT_IDS = frozenset({"allow", "deny", "manage"})
+"""IDs that Consul reserves; no token may have one."""
+_CHOICES = {
+    "acl_default_policy": ("allow", "deny"),
+    "acl_down_policy": ("extend-cache", "async-cache", "allow", "deny"),
+}
+
+
+def acl_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+    """Yield the key and the reason for each setting that cannot be used."""
+    if not config.acl_datacenter:
+        return
+    if not re.fullmatch(r"[a-z0-9_-]+", config.acl_datacenter):
+        yield "acl_datacenter", f'"{config.acl_datacenter}" is not the name of a datacenter'
+    for key, choices in _CHOICES.items():
+        if (value := getattr(config, key)) and value not in choices:
+            yield key, f'"{value}" is not one of {", ".join(choices)}'
+    if config.acl_ttl < 0:
+        yield "acl_ttl", "is below 0s"
+    if config.acl_master_token in {*ROOT_IDS, "anonymous"}:
+        yield "acl_master_token", "is a reserved word: use a random text, such as a UUID"
+    if config.rpc_addr:
+        yield "rpc_addr", "Serf's RPC has no tokens and would bypass the ACLs: leave it out"
+
+
+def acl_warnings(config: AgentConfig) -> Iterator[str]:
+    """Yield a sentence for each setting that protects less, or permits less, than it seems to."""
+    if not config.acl_datacenter:
+        if config.acl_default_policy == "deny" or config.acl_master_token:
+            yield "ACLs are off, so their settings have no effect: acl_datacenter turns them on"
+        return
+    if not config.keeps_tokens and not config.tls.verify_server_hostname:
+        yield (
+            "ACLs are on, but requests with a token will be refused here: checking a token at a server"
+            " needs verify_server_hostname and ca_file (`gossip tls` makes certificates)"
+        )
+    if config.keeps_tokens and not config.acl_default_policy:
+        yield 'acl_default_policy is not set, so requests without a token may write: set it to "deny" or "allow"'

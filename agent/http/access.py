@@ -1,0 +1,114 @@
+"""Which token a route needs. Every route declares an `Access`, and `run_authorized` enforces it.
+
+The agent that runs the handler checks the token. For a forwarded request that is the server, so coming
+from a member grants nothing. Handlers of lists call `Call.visible` or `Call.filtered` and never look at
+tokens themselves.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from agent.acl.needs import may_read
+from agent.acl.rights import DENIED, MANAGE, AclError, Need, Rights
+from agent.acl.rules import Policy
+from agent.http.routing import Call, Forwards, Reply, Route
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterable
+
+__all__ = [
+    "MANAGEMENT",
+    "OPEN",
+    "READABLE",
+    "Access",
+    "in_path",
+    "lists",
+    "own_node",
+    "reads",
+    "run_authorized",
+    "writes",
+]
+
+
+@dataclass(slots=True, frozen=True)
+class Access:
+    """The ACL rule of one route.
+
+    Attributes:
+        needs: returns the permissions without which the request is refused.
+        shows: tells whether an item stays in the list that the route returns.
+        explains: a refusal names the missing permission, as Consul's does on this route.
+    """
+
+    needs: Callable[[Call, Rights], Awaitable[Iterable[Need]]] | None = None
+    shows: Callable[[Rights, Any], bool] | None = None
+    explains: bool = False
+
+
+def own_node(call: Call) -> str:
+    """Name this agent's node, for `reads` and `writes`."""
+    return call.agent.config.node_name
+
+
+def in_path(call: Call) -> str:
+    """Name what follows the route's path, for `reads` and `writes`."""
+    return call.rest
+
+
+def reads(resource: str, name: Callable[[Call], str] = lambda _: "") -> Access:
+    """Require the permission to read one resource."""
+    return _requiring(lambda call: Need(resource, Policy.READ, name(call)))
+
+
+def writes(resource: str, name: Callable[[Call], str] = lambda _: "") -> Access:
+    """Require the permission to write one resource."""
+    return _requiring(lambda call: Need(resource, Policy.WRITE, name(call)))
+
+
+def _requiring(need: Callable[[Call], Need]) -> Access:
+    async def needs(call: Call, _rights: Rights) -> list[Need]:
+        return [need(call)]
+
+    return Access(needs)
+
+
+OPEN = Access()
+"""The token is not looked at."""
+MANAGEMENT = _requiring(lambda _: MANAGE)
+READABLE = Access(shows=may_read)
+"""A list of the store's entries, without those that the token may not read."""
+
+
+def lists(resource: str, name: Callable[[Any], str]) -> Access:
+    """Leave out the items that the token may not read."""
+    return Access(shows=lambda rights, item: rights.reads(resource, name(item)))
+
+
+async def run_authorized(route: Route, call: Call) -> Reply:
+    """Check the token of a request, then run the handler.
+
+    Raises:
+        AclError: the token is unknown or lacks a permission.
+    """
+    if route.access is OPEN:
+        return await route.handler(call)
+    await _authorize(route, call)
+    if route.blocks and call.waits:
+        # The token may lose rights during the wait, so the answer comes from a second, immediate read.
+        await route.handler(call)
+        call.parameters = {**call.parameters, "index": "", "hash": ""}
+        await _authorize(route, call)
+    return await route.handler(call)
+
+
+async def _authorize(route: Route, call: Call) -> None:
+    access = route.access
+    rights = await call.agent.acl.rights(call.token, local=route.forwards is Forwards.NEVER)
+    for need in await access.needs(call, rights) if access.needs else ():
+        if not rights.grants(need):
+            raise AclError(f"{DENIED}: Missing {need}" if access.explains else DENIED)
+    call.rights = rights
+    call.shows = partial(access.shows, rights) if access.shows and not rights.management else None

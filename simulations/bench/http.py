@@ -20,7 +20,7 @@ import sys
 import tempfile
 import time
 from dataclasses import dataclass
-from itertools import repeat
+from itertools import cycle, islice, repeat
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -30,12 +30,12 @@ from simulations.bench.load import Answer, Client, LoadError, checked, load
 from simulations.bench.node import new_loop
 from simulations.bench.options import chosen
 from simulations.bench.report import Report
-from simulations.bench.served import SYSTEMS, Catalog, Served, cores, served
+from simulations.bench.served import SYSTEMS, WRITERS, Catalog, Served, cores, served
 from simulations.local.ports import Ports
 from simulations.peers import PeerMissingError, find_peer
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
 EVENTS = 300
 """Fired before anything is measured: more than the list holds."""
@@ -44,8 +44,10 @@ SLOWEST = 0.1
 REPEATS = 5
 """Requests to each endpoint of the full catalog after a change."""
 WAIT = "wait=120s"
+KEYS = "/v1/kv/bench/"
 EXAMPLES = """examples:
-  python -m simulations.bench.http                                  everything, about four minutes
+  python -m simulations.bench.http                                  everything, about five minutes
+  python -m simulations.bench.http -cases kv-get,kv-put,kv-wake,kv-tree    keys alone, no catalog
   python -m simulations.bench.http -cases members,fire -nodes 10    two cases, on a small catalog
   python -m simulations.bench.http -systems agent -format json      ours alone, as JSON
 
@@ -98,11 +100,11 @@ FULL = {
 """Endpoints of the full catalog."""
 
 
-def _request_group(name: str, request: Request) -> Group:
-    goal = Goal(request.goal, above=True, against="consul")
+def _request_group(name: str, about: str, ratio: float) -> Group:
+    goal = Goal(ratio, above=True, against="consul")
     return Group(
         name,
-        request.about,
+        about,
         (
             Quantity("core", "requests per CPU second", "/s", goal),
             Quantity("rate", "requests per second", "/s"),
@@ -114,7 +116,14 @@ def _request_group(name: str, request: Request) -> Group:
 
 _NEVER_SLOW = Goal(1e3 * SLOWEST, against=None)
 GROUPS: dict[str, Group] = {
-    **{name: _request_group(name, request) for name, request in REQUESTS.items()},
+    **{name: _request_group(name, one.about, one.goal) for name, one in REQUESTS.items()},
+    "kv-get": _request_group("kv-get", "read one key, each in turn", 1.5),
+    "kv-put": _request_group("kv-put", "change one key, each in turn, synced to disk", 1.0),
+    "kv-tree": Group(
+        "kv-tree",
+        "read all keys recursively, each time after one has changed",
+        (Quantity("median", f"answer, median of {REPEATS}", "ms", Goal(2.0, against="consul")),),
+    ),
     **{
         name: Group(
             name,
@@ -122,13 +131,14 @@ GROUPS: dict[str, Group] = {
             (
                 Quantity("first", "first", "ms"),
                 Quantity("median", "median", "ms"),
-                Quantity("p99", "p99", "ms", Goal(1.5, against="consul")),
+                Quantity("p99", "p99", "ms", Goal(ratio, against="consul")),
                 Quantity("last", "last", "ms"),
             ),
         )
-        for name, about in (
-            ("wake-event", "from firing an event"),
-            ("wake-health", "from registering a check"),
+        for name, about, ratio in (
+            ("wake-event", "from firing an event", 1.5),
+            ("wake-health", "from registering a check", 1.5),
+            ("kv-wake", "from changing a key", 0.5),
         )
     },
     "fill": Group(
@@ -160,6 +170,7 @@ class Bench:
         seconds: of one load.
         connections: of one load.
         waiters: clients that wait for one change.
+        keys: number of keys in the store, with values of 100 bytes.
         changes: made so far; each has another text.
     """
 
@@ -167,6 +178,7 @@ class Bench:
     seconds: float
     connections: int
     waiters: int
+    keys: int
     changes: int = 0
 
     async def prepare(self, server: Served) -> Samples:
@@ -183,10 +195,32 @@ class Bench:
             times = [await _time(client, server, target) for target in FULL.values()]
         return {**samples, "cold": [1e3 * max(times)]}
 
+    async def prepare_keys(self, server: Served) -> None:
+        """Create the keys."""
+        puts = islice(self._puts(server), self.keys)
+        async with server.connected(WRITERS) as clients:
+            await load(clients, lambda: next(puts, None), within=600)
+
+    def _puts(self, server: Served) -> Iterator[bytes]:
+        """Write each key in turn. Every value is new, because a server may skip an unchanged one."""
+        for number in cycle(range(self.keys)):
+            self.changes += 1
+            yield server.request("PUT", f"{KEYS}{number}", b"%0100d" % self.changes)
+
     async def measure(self, name: str, server: Served) -> Samples:
         """Measure one of `GROUPS` once."""
-        if name in REQUESTS:
-            return await self._load(server, REQUESTS[name])
+        if request := REQUESTS.get(name):
+            data = server.request(request.method, request.target, request.body)
+            return await self._load(server, repeat(data))
+        if name == "kv-get":
+            gets = [server.request("GET", f"{KEYS}{number}") for number in range(self.keys)]
+            return await self._load(server, cycle(gets))
+        if name == "kv-put":
+            return await self._load(server, self._puts(server))
+        if name == "kv-wake":
+            return await self._wake(server, f"{KEYS}0", next(self._puts(server)))
+        if name == "kv-tree":
+            return await self._tree(server)
         if name == "full":
             return await self._full(server)
         self.changes += 1
@@ -197,15 +231,14 @@ class Bench:
         change = server.request("PUT", "/v1/catalog/register", body)
         return await self._wake(server, f"/v1/health/service/{self.catalog.service(1)}", change)
 
-    async def _load(self, server: Served, request: Request) -> Samples:
-        data = server.request(request.method, request.target, request.body)
+    async def _load(self, server: Served, requests: Iterator[bytes]) -> Samples:
         async with server.connected(self.connections) as clients:
             for client in clients:  # a connection's first answer pays for the connection
-                await client.call(data)
+                await client.call(next(requests))
             before, deadline = server.cpu(), time.perf_counter() + self.seconds
             timing = await load(
                 clients,
-                lambda: data if time.perf_counter() < deadline else None,
+                lambda: next(requests) if time.perf_counter() < deadline else None,
                 within=self.seconds + 30,
             )
             spent = server.cpu() - before
@@ -248,6 +281,14 @@ class Bench:
         parts = {"first": 0.0, "median": 0.5, "p99": 0.99, "last": 1.0}
         return {key: [share(times, part)] for key, part in parts.items()}
 
+    async def _tree(self, server: Served) -> Samples:
+        times = []
+        async with server.connected(1) as (client,):
+            for put in islice(self._puts(server), REPEATS):
+                await client.call(put)  # invalidates any cached answer
+                times.append(await _time(client, server, f"{KEYS}?recurse"))
+        return {"median": [1e3 * share(sorted(times), 0.5)]}
+
     async def _full(self, server: Served) -> Samples:
         samples: Samples = {}
         async with server.connected(1) as (client,):
@@ -269,10 +310,13 @@ async def _time(client: Client, server: Served, target: str) -> float:
 
 async def compare(options: argparse.Namespace) -> Report:
     """Measure everything that was asked for."""
-    catalog = Catalog(options.nodes, options.services)
+    uses_keys = [name.startswith("kv-") for name in options.cases]
+    catalog = Catalog(0 if all(uses_keys) else options.nodes, options.services)
+    keys = options.keys if any(uses_keys) else 0
     about = {
         "nodes": catalog.nodes,
         "services": catalog.nodes * catalog.services,
+        "keys": keys,
         "connections": options.connections,
         "waiters": options.waiters,
         "seconds": options.seconds,
@@ -289,10 +333,12 @@ async def compare(options: argparse.Namespace) -> Report:
             to_stderr(f"{system}: starting")
             servers.append(await stack.enter_async_context(served(system, ports, folder / system)))
         os.sched_setaffinity(0, {cores()[1]})
-        bench = Bench(catalog, options.seconds, options.connections, options.waiters)
+        bench = Bench(catalog, options.seconds, options.connections, options.waiters, keys)
         for server in servers:
-            to_stderr(f"{server.system}: registering {about['services']} services")
-            report.add("fill", server.system, await bench.prepare(server))
+            to_stderr(f"{server.system}: storing {about['services']} services and {keys} keys")
+            if catalog.nodes:
+                report.add("fill", server.system, await bench.prepare(server))
+            await bench.prepare_keys(server)
         turn = 0
         for number in range(1, options.rounds + 1):
             for name in options.cases:
@@ -335,6 +381,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     )
     add("nodes", 1000, "nodes in the catalog")
     add("services", 10, "services on each node")
+    add("keys", 10_000, "keys in the store")
     add("rounds", 5, "of everything")
     add("seconds", 1.0, "length of one load", float)
     add("connections", 8, "of one load")
@@ -343,7 +390,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     options = parser.parse_args(arguments)
     options.systems = chosen(parser, "systems", options.systems, SYSTEMS)
     options.cases = chosen(parser, "cases", options.cases, cases)
-    for name in ("nodes", "services", "rounds", "seconds", "connections", "waiters"):
+    for name in ("nodes", "services", "keys", "rounds", "seconds", "connections", "waiters"):
         value = getattr(options, name)
         if not 0 < value < math.inf:
             parser.error(f"-{name} {value:g} is not above 0")

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from simulations.local.ports import Ports
 
-__all__ = ["SYSTEMS", "Catalog", "Served", "cores", "served"]
+__all__ = ["SYSTEMS", "WRITERS", "Catalog", "Served", "cores", "served"]
 
 WRITERS = 64
 """Connections that register."""

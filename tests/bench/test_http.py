@@ -33,11 +33,11 @@ async def bench(*arguments: str) -> dict[str, dict[str, Any]]:
 
 
 async def test_every_quantity_of_our_agent_is_measured() -> None:
-    rows = await bench("-systems", "agent", *TINY)
+    rows = await bench("-systems", "agent", "-keys", "20", *TINY)
 
     assert set(rows) == {f"{g.name}.{q.key}" for g in GROUPS.values() for q in g.quantities}
     assert all(row["median"]["agent"] > 0 for row in rows.values())
-    for woken in ("wake-event", "wake-health"):
+    for woken in ("wake-event", "wake-health", "kv-wake"):
         times = [rows[f"{woken}.{key}"]["median"]["agent"] for key in ("first", "p99", "last")]
         assert times == sorted(times)
 

@@ -1,0 +1,52 @@
+"""The programs of docs/leader-election.md, run unchanged."""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING
+
+import pytest
+
+from simulations.local.process import Process
+from simulations.local.wait import eventually
+from tests.pages import blocks, section
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from tests.helpers_clients import Pool
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+
+@pytest.mark.parametrize("heading", ["With py-consul", "With plain HTTP"])
+async def test_one_worker_leads_and_the_other_takes_over(
+    heading: str, pool: Pool, tmp_path: Path
+) -> None:
+    (program,) = blocks("python", section("leader-election", heading))
+
+    def worker(name: str) -> Process:
+        argv = sys.executable, "-u", "-c", program, name
+        environment = {"CONSUL_HTTP_ADDR": pool.address}
+        return Process(name, argv, log=tmp_path / name, environment=environment)
+
+    async def reports(process: Process, role: str, leader: bytes) -> None:
+        await eventually(lambda: process.tail().endswith(role), within=20, what=process.tail)
+        assert (await pool.server.call("GET", "/v1/kv/jobs/result?raw")).body == leader
+
+    async with worker("a") as a:
+        await reports(a, "leading", b"a")
+        async with worker("b") as b:
+            await reports(b, "following", b"a")
+
+            a.pause()  # destroying its session saves the wait for the TTL
+            (lock,) = (await pool.server.call("GET", "/v1/kv/jobs/leader")).json()
+            await pool.server.call("PUT", f"/v1/session/destroy/{lock['Session']}")
+            await reports(b, "leading", b"b")
+            a.resume()
+            await reports(a, "following", b"b")
+
+            assert await b.stop() == 0
+        await reports(a, "leading", b"a")
+        assert await a.stop() == 0
+    assert (await pool.server.call("GET", "/v1/session/list")).json() == []

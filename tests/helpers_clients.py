@@ -17,10 +17,23 @@ if TYPE_CHECKING:
 
     from simulations.local.ports import Ports
 
-__all__ = ["ID", "KEY", "SETTINGS", "WEB", "Pool", "complete", "ours", "settings"]
+__all__ = [
+    "ID",
+    "KEY",
+    "MASTER",
+    "RULES",
+    "SETTINGS",
+    "WEB",
+    "Pool",
+    "complete",
+    "ours",
+    "settings",
+]
 
 ID = "3d9a3f0a-5b6c-4f7e-9b3e-0123456789a{}"
 KEY = base64.b64encode(b"a" * 32).decode()
+MASTER = "5c0ffee0-0000-4000-8000-000000000001"
+RULES = 'key "app/" { policy = "write" }'
 SETTINGS = {
     "encrypt": KEY,
     "gossip_lan": {

@@ -1,7 +1,8 @@
 // Calls methods of the npm client `consul`: a line of JSON [number, method, ...arguments] on standard
 // input each, a line [number, error or null, result] on standard output each, in the order of the
 // answers. The method "watch" takes the name of another one and its options; every change is one more
-// line, and "end" with the number of a watch ends it.
+// line, and "end" with the number of a watch ends it. "lock" acquires a lock with version 0.x, the last
+// that has locks; every event is one more line, and "end" releases it.
 "use strict";
 
 const Consul = require("consul");
@@ -30,10 +31,20 @@ const watch = (number, name, options) => {
   watching.on("error", (error) => fail(number, error));
 };
 
+const lock = (number, options) => {
+  const mutex = require("consul-0")({ host, port }).lock(options);
+  watches.set(number, { end: () => mutex.release() });
+  for (const event of ["retry", "acquire", "release"]) mutex.once(event, () => tell(number, null, event));
+  mutex.on("error", (error) => fail(number, error));
+  mutex.acquire();
+};
+
 lines.on("line", async (line) => {
   const [number, method, ...parameters] = JSON.parse(line);
   if (method === "watch") {
     watch(number, ...parameters);
+  } else if (method === "lock") {
+    lock(number, ...parameters);
   } else if (method === "end") {
     watches.get(parameters[0]).end();
     tell(number, null, null);

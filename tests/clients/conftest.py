@@ -8,14 +8,17 @@ from typing import TYPE_CHECKING
 import pytest_asyncio
 
 from simulations.local.ports import Ports
+from simulations.local.wait import eventually
 from simulations.peers import ConsulAgent
-from tests.helpers_clients import ID, SETTINGS, WEB, Pool, complete, ours, settings
+from tests.helpers_clients import ID, MASTER, SETTINGS, WEB, Pool, complete, ours, settings
 from tests.helpers_peers import require
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     import pytest
+
+    from simulations.cluster import LocalAgent
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -66,3 +69,21 @@ async def genuine(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Poo
         await stack.enter_async_context(server)
         await server.elected()
         yield await complete(Pool(server, client, folder, ports, stack))
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def acl_server(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[LocalAgent]:
+    """A single server that denies by default. A client agent would need TLS to forward tokens."""
+    folder = tmp_path_factory.mktemp("acl")
+    acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": MASTER}
+    config = f"-config-file={settings(folder, 'acl', acl)}"
+    with Ports() as ports:
+        role = "-server", "-bootstrap", f"-server-port={ports.take()}"
+        server = ours("one", folder, ports, *role, config)
+
+        async def registered() -> bool:
+            return bool((await server.call("GET", f"/v1/health/node/one?token={MASTER}")).json())
+
+        async with server.process:
+            await eventually(registered, within=30, what=server.process.tail)
+            yield server

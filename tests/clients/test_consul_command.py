@@ -16,6 +16,7 @@ from agent.leadership import LEAD_TAG
 from agent.servers import FORWARD_TAG
 from gossip.wire.keyring import encode_key
 from simulations.cluster.agent import FAILED, LEFT
+from simulations.local.wait import eventually
 from tests.helpers_clients import KEY
 from tests.helpers_peers import require
 
@@ -44,6 +45,7 @@ async def command(agent: LocalAgent, *argv: str) -> AsyncIterator[asyncio.subpro
         require("consul"),
         *argv,
         env=os.environ | {"CONSUL_HTTP_ADDR": "{}:{}".format(*agent.http)},
+        stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
     )
@@ -53,6 +55,8 @@ async def command(agent: LocalAgent, *argv: str) -> AsyncIterator[asyncio.subpro
     finally:
         if process.returncode is None:
             process.kill()
+        assert process.stdin is not None
+        process.stdin.close()  # ends a child of `consul lock` that reads it
         await process.communicate()
 
 
@@ -290,3 +294,66 @@ async def test_leave_ends_the_agent_and_others_see_it_left(pool: Pool) -> None:
     await pool.until("leaver", LEFT)
     assert await consul(pool.server, "force-leave", "-prune", "leaver") == (0, "", "")
     await pool.until("leaver", None)
+
+
+async def test_kv_commands_and_key_watches_print_the_same(pool: Pool, genuine: Pool) -> None:
+    for status, line in [
+        (0, "kv put -flags=18446744073709551615 app/a one"),
+        (0, 'kv import [{"key":"app/dir/b","flags":7,"value":"dHdv"}]'),
+        (1, "kv put -cas -modify-index=1 app/a late"),
+        (1, "kv delete -cas -modify-index=1 app/a"),
+        (0, "kv get -detailed -stale app/a"),
+        (0, "kv get -keys app/"),
+        (0, "kv export app/"),
+        (0, "watch -type=key -key=app/a"),
+        (0, "watch -type=keyprefix -prefix=app/"),
+        (0, "kv delete -recurse app/"),
+        (1, "kv get app/a"),
+    ]:
+        ours, theirs = (
+            (code, re.sub(r"(Create|Modify)Index\W+\d+", "", out), err)
+            for code, out, err in await both(pool, genuine, *line.split())
+        )
+        assert ours == theirs, line
+        assert ours[0] == status, line
+
+
+@pytest.mark.parametrize("kind", ["-type=key -key=watched", "-type=keyprefix -prefix=watch"])
+async def test_a_key_watch_runs_its_handler_for_each_change(kind: str, pool: Pool) -> None:
+    await pool.server.call("PUT", "/v1/kv/watched", b"1")
+    async with command(pool.client, "watch", *kind.split(), "cat") as process:
+        assert b'"Value":"MQ=="' in await process.stdout.readline()
+        await pool.server.call("PUT", "/v1/kv/watched", b"2")
+        assert b'"Value":"Mg=="' in await process.stdout.readline()
+        await pool.server.call("DELETE", "/v1/kv/watched")
+        assert not json.loads(await process.stdout.readline())
+
+
+@pytest.mark.parametrize("limit", [1, 2], ids=["mutex", "semaphore"])
+async def test_lock_limits_its_holders_and_ends_a_child_on_loss(limit: int, pool: Pool) -> None:
+    lock, prefix = ["lock", f"-n={limit}", "-pass-stdin"], f"job-{limit}"
+    async with contextlib.AsyncExitStack() as stack:
+
+        async def contend(name: str) -> tuple[asyncio.subprocess.Process, str]:
+            async def session() -> str:
+                rows = (await pool.server.call("GET", "/v1/session/list")).json()
+                return next((row["ID"] for row in rows if row["Name"] == prefix + name), "")
+
+            argv = *lock, f"-name={prefix}{name}", prefix, "echo held; exec cat"
+            process = await stack.enter_async_context(command(pool.client, *argv))
+            return process, await eventually(session, within=20, what=f"the session of {name}")
+
+        for number in range(limit):
+            holder, _ = await contend(f"holder-{number}")
+            assert await holder.stdout.readline() == b"held\n"
+        waiter, session = await contend("waiter")
+        code, out, err = await consul(pool.client, *lock, "-timeout=100ms", prefix, "echo held")
+        assert (code, out) == (1, "")
+        assert "timeout during lock acquisition" in err
+
+        holder.stdin.close()
+        assert await waiter.stdout.readline() == b"held\n"
+        assert await holder.wait() == 0
+
+        await pool.server.call("PUT", f"/v1/session/destroy/{session}")
+        assert await waiter.stdout.read() == b"", "the child has ended"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import shutil
 from pathlib import Path
@@ -12,11 +13,13 @@ import pytest
 import pytest_asyncio
 
 from simulations.cluster.agent import ALIVE, FAILED, LEFT
+from tests.helpers_clients import MASTER, RULES
 from tests.helpers_peers import missing
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
+    from simulations.cluster import LocalAgent
     from tests.helpers_clients import Pool
 
 pytestmark = [pytest.mark.interop, pytest.mark.asyncio(loop_scope="module")]
@@ -76,10 +79,16 @@ class Client:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def client(pool: Pool) -> AsyncIterator[Client]:
+    async with connected(pool.server) as client:
+        yield client
+
+
+@contextlib.asynccontextmanager
+async def connected(agent: LocalAgent) -> AsyncIterator[Client]:
     node = shutil.which("node")
-    if node is None or not (FOLDER / "node_modules" / "consul").is_dir():
+    if node is None or not (FOLDER / "node_modules" / "consul-0").is_dir():
         missing("no npm package consul: install node, and run `npm ci --prefix tests/clients`")
-    host, port = pool.server.http
+    host, port = agent.http
     process = await asyncio.create_subprocess_exec(
         node,
         str(FOLDER / "calls.cjs"),
@@ -236,3 +245,64 @@ async def test_a_watch_of_health_sees_a_check_fail_and_pass_again(client: Client
 async def test_leader_and_peers_can_be_read(client: Client) -> None:
     leader = await client.call("status.leader")
     assert await client.call("status.peers") == [leader]
+
+
+async def test_keys_are_written_listed_watched_and_deleted(client: Client) -> None:
+    assert await client.call("kv.set", "app/é", "one", {"flags": 42}) is True
+    watch = client.send("watch", "kv.get", {"key": "app/é"})
+    entry = await client.next(watch)
+    assert (entry["Key"], entry["Value"], entry["Flags"]) == ("app/é", "one", 42)
+    for done in (True, None):  # the package turns `false` into undefined
+        assert await client.call("kv.set", "app/é", "two", {"cas": entry["ModifyIndex"]}) is done
+    assert (await client.next(watch))["Value"] == "two"
+    assert await client.call("kv.keys", "app/") == ["app/é"]
+    assert await client.call("kv.del", {"key": "app/", "recurse": True}) is True
+    assert await client.next(watch) is None
+    await client.call("end", watch)
+
+
+async def test_a_transaction_locks_a_key_only_while_its_session_exists(client: Client) -> None:
+    session = (await client.call("session.create", {"ttl": "60s", "lockdelay": "0s"}))["ID"]
+    shown = await client.call("session.get", session)
+    assert await client.call("session.renew", session) == [shown]
+    assert shown in await client.call("session.node", "one")
+    assert shown in await client.call("session.list")
+    lock = [{"KV": {"Verb": "lock", "Key": "txn", "Session": session}}]
+    assert (await client.call("transaction.create", lock))["Results"][0]["KV"]["Session"] == session
+    await client.call("session.destroy", session)
+    assert await client.call("session.get", session) is None
+    with pytest.raises(CallError, match="conflict"):
+        await client.call("transaction.create", lock)
+
+
+async def test_the_lock_of_version_0_is_handed_over_and_lost(client: Client) -> None:
+    options = {"key": "lock", "lockRetryTime": "10ms"}
+    first = client.send("lock", options)
+    assert await client.next(first) == "acquire"
+    second = client.send("lock", options)
+    assert await client.next(second) == "retry"
+    await client.call("end", first)
+    assert [await client.next(first), await client.next(second)] == ["release", "acquire"]
+    await client.call("session.destroy", (await client.call("kv.get", "lock"))["Session"])
+    assert await client.next(second) == "release"
+
+
+async def test_legacy_tokens_are_managed_and_enforced(acl_server: LocalAgent) -> None:
+    async with connected(acl_server) as client:
+
+        async def acl(verb: str, **options: str) -> Any:
+            return await client.call(f"acl.legacy.{verb}", {"token": MASTER, **options})
+
+        token = (await acl("create", name="app"))["ID"]
+        write = "kv.set", "app/a", "1", {"token": token}
+        with pytest.raises(CallError, match="Permission denied"):
+            await client.call(*write)
+        await acl("update", id=token, rules=RULES)
+        assert await client.call(*write) is True
+        clone = (await acl("clone", id=token))["ID"]
+        assert (await acl("get", id=clone))["Rules"] == RULES
+        assert {token, clone} <= by("ID", await acl("list")).keys()
+        await acl("destroy", id=token)
+        with pytest.raises(CallError, match="ACL not found"):
+            await client.call(*write)
+        assert (await client.call("acl.replication"))["Enabled"] is False

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import json
 from typing import TYPE_CHECKING, Any
 
 import consul
 import consul.aio
 import pytest
-from consul.exceptions import BadRequest
+from consul.exceptions import ACLDisabled, ACLPermissionDenied, BadRequest, ClientError, NotFound
 
 from simulations.cluster.agent import ALIVE, FAILED, LEFT
+from tests.helpers_clients import MASTER, RULES
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from simulations.cluster import LocalAgent
     from tests.helpers_clients import Pool
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -229,3 +232,63 @@ async def test_its_asyncio_client_waits_on_many_queries_at_once(pool: Pool) -> N
         fired = await client.event.fire("async", "x")
         assert (await client.event.list("async"))[1][0]["ID"] == fired["ID"]
         assert await client.agent.service.deregister("many")
+
+
+async def test_keys_are_written_listed_watched_and_deleted(pool: Pool) -> None:
+    kv = consul.Consul(*pool.client.http).kv
+    index, entry = kv.get("app/a b")
+    assert entry is None
+    index, entry = await meanwhile(
+        lambda: kv.get("app/a b", index=index, wait=WAIT),
+        lambda: kv.put("app/a b", b"\0\xff", flags=2**64 - 1),
+    )
+    assert (entry["Value"], entry["Flags"]) == (b"\0\xff", 2**64 - 1)
+    assert [kv.put("app/a b", "new", cas=cas) for cas in (0, index, index)] == [False, True, False]
+    assert kv.put("app/dir/empty", None) is True
+    assert kv.get("app/", keys=True, separator="/")[1] == ["app/a b", "app/dir/"]
+    assert [entry["Value"] for entry in kv.get("app/", recurse=True)[1]] == [b"new", None]
+    assert kv.delete("app/a b", cas=index) is False
+    assert kv.delete("app/", recurse=True) is True
+    assert kv.get("app/", recurse=True)[1] is None
+
+
+async def test_a_failed_transaction_raises_and_writes_nothing(client: consul.Consul) -> None:
+    write = {"KV": {"Verb": "set", "Key": "txn", "Value": "MQ=="}}
+    with pytest.raises(ClientError, match=r'409 .*"OpIndex":1'):
+        client.txn.put([write, {"KV": {"Verb": "get", "Key": "missing"}}])
+    assert client.kv.get("txn")[1] is None
+    done = client.txn.put([write, {"KV": {"Verb": "get", "Key": "txn"}}])
+    assert [result["KV"]["Value"] for result in done["Results"]] == [None, "MQ=="]
+
+
+async def test_a_session_holds_a_lock_until_it_is_destroyed(client: consul.Consul) -> None:
+    kv, sessions = client.kv, client.session
+    holder = sessions.create("holder", lock_delay=30, behavior="delete", ttl=60)
+    rival = sessions.create(node="two", checks=[])
+    shown = sessions.renew(holder)
+    assert (shown["Name"], shown["TTL"], shown["LockDelay"]) == ("holder", "60s", 30 * 10**9)
+    assert sessions.node("one")[1] == [sessions.info(holder)[1]] == [shown]
+    assert [session["ID"] for session in sessions.list()[1]] == sorted([holder, rival])
+    assert [kv.put("lock", "", acquire=session) for session in (rival, holder)] == [True, False]
+    assert [kv.put("lock", "", release=session) for session in (holder, rival)] == [False, True]
+    assert kv.put("lock", "", acquire=holder) is True
+    assert sessions.destroy(holder) is True
+    assert kv.get("lock")[1] is sessions.info(holder)[1] is None
+    assert kv.put("lock", "", acquire=rival) is False, "the lock delay applies"
+    with pytest.raises(NotFound):
+        sessions.renew(holder)
+
+
+async def test_acl_errors_raise_their_own_exceptions(
+    client: consul.Consul, acl_server: LocalAgent
+) -> None:
+    with pytest.raises(ACLDisabled):
+        client.acl.bootstrap()  # the only legacy ACL call that py-consul still has
+    body = json.dumps({"Rules": RULES}).encode()
+    created = await acl_server.call("PUT", f"/v1/acl/create?token={MASTER}", body)
+    app = consul.Consul(*acl_server.http, token=created.json()["ID"])
+    assert app.kv.put("app/a", "1") is app.kv.put("secret", "2", token=MASTER) is True
+    assert app.kv.get("", keys=True)[1] == ["app/a"]
+    for denied in (lambda: app.kv.get("secret"), app.session.create, app.acl.bootstrap):
+        with pytest.raises(ACLPermissionDenied, match="Permission denied"):
+            denied()

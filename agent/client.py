@@ -9,7 +9,7 @@ from __future__ import annotations
 import http.client
 import json
 import socket
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from urllib.parse import quote, urlencode, urlsplit
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
@@ -188,10 +188,12 @@ class Client:
         *,
         body: bytes | None = None,
         timeout: float = DEFAULT_TIMEOUT,
+        missing_ok: bool = False,
     ) -> Response:
         """Send a request and wait for its answer, at most `timeout` seconds between two bytes.
 
-        `path` is sent as it is: quote what it is made of with `segment`.
+        `path` is sent as it is: quote what it is made of with `segment`. With `missing_ok`, the 404 for a
+        missing key is returned as JSON ``null``. Unlike the 404 for an unknown route, it has an index.
 
         Raises:
             ApiError: no connection, no answer, or a status other than 200.
@@ -207,6 +209,8 @@ class Client:
             connection.close()
         if len(data) > MAX_BODY:
             raise ApiError(f"the answer of {self.address} exceeds {MAX_BODY} bytes", sent=True)
+        if missing_ok and answer.status == 404 and "X-Consul-Index" in answer.headers:
+            return Response(self.address, answer.headers, b"null")
         if answer.status != 200:
             raise _refusal(answer.status, data)
         if answer.headers.get_content_type() == "text/html":  # what was asked for may not be done
@@ -245,7 +249,9 @@ class Client:
     ) -> http.client.HTTPResponse:
         self._open(connection)
         connection.sock.settimeout(timeout)
-        connection.request(method, target, body, self._headers)
+        # An agent rejects an oversized body before reading all of it; its response names the limit.
+        with suppress(BrokenPipeError, ConnectionResetError):
+            connection.request(method, target, body, self._headers)
         return connection.getresponse()
 
     @contextmanager

@@ -145,7 +145,11 @@ def parse_bool(text: str) -> bool | None:
 
 
 def parse_flags(
-    flags: Sequence[Flag], argv: Sequence[str], *, flags_first: bool = False
+    flags: Sequence[Flag],
+    argv: Sequence[str],
+    *,
+    flags_first: bool = False,
+    secret_args: bool = False,
 ) -> ParsedFlags:
     """Read a command line; mistakes are listed in the result's `errors`, the rest is still read.
 
@@ -155,6 +159,7 @@ def parse_flags(
         flags: that are known.
         argv: the command line.
         flags_first: the first positional argument ends the flags, as in Go.
+        secret_args: errors do not quote the word after an unknown flag.
     """
     known = {name: flag for flag in flags for name in (flag.name, *flag.aliases)}
     parsed = ParsedFlags()
@@ -164,9 +169,15 @@ def parse_flags(
         if word == "--":
             parsed.args += rest
             break
-        if word.startswith("-") and word != "-":
+        if word.startswith("-") and word != "-" and not word[1].isdigit():  # -5 is an argument
             try:
-                _read_flag(word[2:] if word.startswith("--") else word[1:], rest, known, parsed)
+                _read_flag(
+                    word[2:] if word.startswith("--") else word[1:],
+                    rest,
+                    known,
+                    parsed,
+                    secret=secret_args,
+                )
             except UsageError as error:
                 parsed.errors += error.errors
         else:
@@ -177,14 +188,16 @@ def parse_flags(
     return parsed
 
 
-def _read_flag(word: str, rest: list[str], known: Mapping[str, Flag], parsed: ParsedFlags) -> None:
+def _read_flag(
+    word: str, rest: list[str], known: Mapping[str, Flag], parsed: ParsedFlags, *, secret: bool
+) -> None:
     """Read one flag, `word` without its dashes, taking its value from `rest` when it needs one."""
     name, equals, text = word.partition("=")
     flag = known.get(name)
     if flag is None:
         if not equals and rest and not rest[0].startswith("-"):
             text = rest.pop(0)  # most likely its value: one mistake, one error
-        raise UsageError([_unknown(name, text, known)])
+        raise UsageError([_unknown(name, "" if secret else text, known)])
     if not equals:
         if flag.value and not rest:
             raise UsageError([f"flag -{name}: needs a value: -{name}=<{flag.value}>"])

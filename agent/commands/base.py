@@ -132,6 +132,7 @@ class Command:
         run: carries it out and returns the exit code.
         parses: `run` reads the flags itself, mistakes included.
         flags_first: what follows the first positional argument belongs to it.
+        secret_args: positional arguments may be secrets, which errors must not quote.
         words: what the first positional argument may be, where that is a choice.
     """
 
@@ -146,6 +147,7 @@ class Command:
         run: Callable[[Context], int],
         parses: bool = False,
         flags_first: bool = False,
+        secret_args: bool = False,
         words: Sequence[str] = (),
     ) -> None:
         self.name = name
@@ -156,6 +158,7 @@ class Command:
         self.run = run
         self.parses = parses
         self.flags_first = flags_first
+        self.secret_args = secret_args
         self.words = words
 
     def help(self) -> str:
@@ -245,6 +248,22 @@ class Context:
         sys.stdout.write(f"{text}\n")
         if self.following:
             sys.stdout.flush()  # whoever follows wants each line when it happens
+
+    def print_bytes(self, data: bytes, end: bytes = b"\n") -> None:
+        """Print user data: unchanged to a pipe or file, with control characters escaped on a terminal."""
+        if sys.stdout.isatty():
+            text = (data + end).decode("utf-8", "backslashreplace")
+            sys.stdout.write("".join(c if c in "\n\t" else printable(c) for c in text))
+        else:
+            sys.stdout.flush()
+            sys.stdout.buffer.write(data + end)
+
+    def print_result(self, text: str, value: object) -> None:
+        """Print a one-line result, or `value` with ``-format json``."""
+        if self.json:
+            self.print_json(value)
+        else:
+            self.print(printable(text))
 
     def print_json(self, value: object) -> None:
         """The result as JSON: a document of its own, or a line when following."""

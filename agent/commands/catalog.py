@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from agent.client import ApiError, segment
+from agent.commands.arguments import subcommand
 from agent.commands.base import Command, columns, printable
 from agent.commands.http import heading
 from agent.commands.reading import NODE_FLAGS, read_query
@@ -29,18 +30,9 @@ _ONLY = {
 
 def run(context: Context) -> int:
     """Show the list that was asked for."""
-    what, *more = context.args or [""]
-    if what not in _ONLY:
-        raise UsageError(["expects nodes, services or datacenters"])
-    errors = [f"unexpected arguments: {' '.join(more)}"] if more else []
-    narrowing = {flag for flags in _ONLY.values() for flag in flags}
-    errors += [
-        f"flag -{name}: does not apply to gossip catalog {what}"
-        for name in context.flags.values
-        if name in narrowing and name not in _ONLY[what]
-    ]
-    if errors:
-        raise UsageError(errors)
+    what, more = subcommand(context, "catalog", _ONLY)
+    if more:
+        raise UsageError([f"unexpected arguments: {' '.join(more)}"])
     query = read_query(context)
     with heading(f"Error listing {what}"):
         client = context.client()

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.client import ApiError
 from agent.commands.base import CommandError, printable
+from agent.commands.http import with_next_step
 from agent.commands.keyring import PATH, ask, explained, key_argument, pool_name
 from gossip.keys import KeyResult, key_counts
 from gossip.rotation import RotationError, RotationStep
@@ -97,7 +98,7 @@ class _HttpKeys:
                 return self._verify()
             ask(self._client, action, encode_key(key), self._query)
         except ApiError as error:
-            raise RotationError(str(error)) from None
+            raise RotationError(with_next_step(error)) from None
         return KeyResult()
 
     async def failed(self) -> list[str]:
@@ -105,7 +106,7 @@ class _HttpKeys:
         try:
             return sorted(self._failed_here() | self._failed_elsewhere())
         except ApiError as error:
-            raise RotationError(str(error)) from None
+            raise RotationError(with_next_step(error)) from None
 
     def redacted(self, text: str) -> str:
         """The text without any key that is known."""

@@ -195,7 +195,7 @@ def test_watch_prints_a_line_per_change(fake: FakeAgent, gossip: Any, no_sleep: 
     assert code == 1
     assert err == (
         "Error retrieving members: Unexpected response code: 403 (Permission denied); "
-        "-token or CONSUL_HTTP_TOKEN gives a token that may\n"
+        "pass a token with this permission in -token, -token-file or CONSUL_HTTP_TOKEN\n"
     )
     queries = [request.query for request in fake.requests]
     assert queries[0] == {}

@@ -175,7 +175,7 @@ def test_an_agent_that_refuses_a_later_request_ends_the_watch(fake: FakeAgent, g
     code, _, err = gossip("watch", "-type=nodes", "cat >/dev/null")
     assert code == 1
     assert err.startswith(
-        "Error querying the agent: Unexpected response code: 403 (Permission denied); -token"
+        "Error querying the agent: Unexpected response code: 403 (Permission denied); pass a token"
     )
 
 

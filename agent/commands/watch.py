@@ -10,18 +10,19 @@ import subprocess
 import time
 
 from agent.client import ApiError
+from agent.commands.arguments import command_line
 from agent.commands.base import HTTP_FLAGS, Command, CommandError
 from agent.commands.http import ANSWER_TIMEOUT, WAIT, heading, passes
+from agent.commands.interrupts import Interrupts
 from agent.decode import Body
 from agent.flags import Flag, UsageError, parse_bool
-from agent.watches.plan import TYPES, PlanError, watch_plan
+from agent.watches.plan import KV_TYPES, TYPES, PlanError, watch_plan
 from agent.watches.progress import Progress
 from gossip.errors import GossipError
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
-    from typing import Any, Self
 
     from agent.client import Client
     from agent.commands.base import Context
@@ -43,9 +44,9 @@ def run(context: Context) -> int:
             # In ASCII: what came from the network cannot steer a terminal.
             context.print(json.dumps(next(changes).value, indent=4))
             return 0
-        args = _command_line(context)
+        args = command_line(context, context.args)
         context.following = True
-        with _Ending() as ending:
+        with Interrupts(signal.SIGINT, signal.SIGTERM) as ending:
             for news in changes:
                 _handle(args, news, ending)
     return 0
@@ -55,7 +56,7 @@ def _plan(context: Context) -> Plan:
     flags = context.flags
     values: dict[str, object] = {
         key: flags.text(key)
-        for key in ("type", "datacenter", "name", "service", "state")
+        for key in ("type", "datacenter", "name", "service", "state", "key", "prefix")
         if flags.text(key)
     }
     values |= {key: True for key in ("stale", "wan") if flags.on(key)}
@@ -83,7 +84,9 @@ def _changes(context: Context, client: Client, plan: Plan) -> Iterator[News]:
     while True:
         started = time.monotonic()
         try:
-            response = client.get(progress.target(), timeout=ANSWER_TIMEOUT)
+            response = client.request(
+                "GET", progress.target(), timeout=ANSWER_TIMEOUT, missing_ok=plan.kind in KV_TYPES
+            )
             news = progress.answered(response.index, response.body, time.monotonic() - started)
         except (ApiError, GossipError) as error:
             if first or (isinstance(error, ApiError) and not passes(error)):
@@ -98,26 +101,20 @@ def _changes(context: Context, client: Client, plan: Plan) -> Iterator[News]:
         time.sleep(progress.pause)
 
 
-def _command_line(context: Context) -> Sequence[str]:
-    if not context.flags.values.get("shell", True):
-        return context.args
-    return [os.environ.get("SHELL") or "/bin/sh", "-c", " ".join(context.args)]
-
-
-def _handle(args: Sequence[str], news: News, ending: _Ending) -> None:
+def _handle(args: Sequence[str], news: News, ending: Interrupts) -> None:
     """Run the handler, whose output is ours.
 
     Raises:
         CommandError: it failed.
     """
     environment = os.environ | {"CONSUL_INDEX": str(news.index)}
-    ending.held = True  # interrupted while it starts, it would be running and unknown to us
+    ending.deferred = True  # interrupted while it starts, it would be running and unknown to us
     try:
         process = subprocess.Popen(args, stdin=subprocess.PIPE, env=environment)
     except (OSError, ValueError) as error:
         raise CommandError(f"Error starting handler: {error}") from None
     try:
-        ending.release()
+        ending.resume()
         process.communicate(news.data)
     finally:
         _end(process)
@@ -141,43 +138,6 @@ def _end(process: subprocess.Popen[bytes]) -> None:
             process.stdin.close()
 
 
-class _Ending:
-    """Lets SIGTERM do what an interrupt does, so that no handler is left behind, and lets both wait.
-
-    Attributes:
-        held: they wait, until `release`.
-    """
-
-    def __init__(self) -> None:
-        self.held = False
-        self._asked = False
-        self._before: dict[signal.Signals, Any] = {}
-
-    def __enter__(self) -> Self:
-        for number in (signal.SIGINT, signal.SIGTERM):
-            self._before[number] = signal.signal(number, self._ask)
-        return self
-
-    def __exit__(self, *_error: object) -> None:
-        for number, handler in self._before.items():
-            signal.signal(number, handler)
-
-    def release(self) -> None:
-        """Raise what waited, and whatever comes from now on.
-
-        Raises:
-            KeyboardInterrupt: there was a signal.
-        """
-        self.held = False
-        if self._asked:
-            raise KeyboardInterrupt
-
-    def _ask(self, _number: int, _frame: object) -> None:
-        self._asked = True
-        if not self.held:
-            raise KeyboardInterrupt
-
-
 COMMAND = Command(
     "watch",
     "-type=<type> [options] [handler…]",
@@ -190,6 +150,8 @@ COMMAND = Command(
     "run as it is. Everything behind its first word belongs to it.",
     flags=(
         Flag("type", f"What to watch: {', '.join(TYPES)}.", value="type"),
+        Flag("key", "The key; with the type key.", value="key"),
+        Flag("prefix", "The prefix, or / for all keys; with the type keyprefix.", value="prefix"),
         Flag("name", "Only events of this name.", value="name"),
         Flag("service", "The service; with the type checks, only its checks.", value="name"),
         Flag("tag", "Only instances with this tag; with the type service.", value="tag", many=True),
@@ -215,6 +177,7 @@ COMMAND = Command(
             "Run a program when the healthy instances of a service change.",
         ),
         ("gossip watch -type=members -shell=false ./rewrite 'two words'", "Without a shell."),
+        ("gossip watch -type=keyprefix -prefix=app/ ./reload", "Run a program when keys change."),
         ("gossip watch -type=nodes", "Show the nodes once."),
     ),
     run=run,

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "EVENT",
+    "KV_TYPES",
     "MAX_WATCHES",
     "POOL",
     "QUERY",
@@ -39,8 +40,10 @@ HTTP_TIMEOUT = 10.0
 EVENT = "event"
 POOL = "pool"
 """Kind of the plans for Serf's event handlers, queries apart; no watch has this type."""
-TYPES = (EVENT, "nodes", "services", "service", "checks", "members")
-_STALE = frozenset({"nodes", "services", "service", "checks"})
+KV_TYPES = ("key", "keyprefix")
+"""Types for which a 404 is a result: the handler gets ``null``."""
+TYPES = (EVENT, *KV_TYPES, "nodes", "services", "service", "checks", "members")
+_STALE = frozenset({*KV_TYPES, "nodes", "services", "service", "checks"})
 
 
 class PlanError(GossipError, ValueError):
@@ -155,6 +158,8 @@ def _request(kind: str, body: Body) -> tuple[str, list[tuple[str, str]]]:
         case "event":
             name = body.text("Name")
             return "/v1/event/list", [("name", name)] if name else []
+        case "key" | "keyprefix":
+            return _kv_request(kind, body)
         case "members":
             return "/v1/agent/members", [("wan", "1")] if body.truth("WAN") else []
         case "service":
@@ -174,6 +179,13 @@ def _request(kind: str, body: Body) -> tuple[str, list[tuple[str, str]]]:
             return f"/v1/health/state/{_quoted(state or 'any')}", []
         case _:
             return f"/v1/catalog/{kind}", []
+
+
+def _kv_request(kind: str, body: Body) -> tuple[str, list[tuple[str, str]]]:
+    parameter, query = ("Key", []) if kind == "key" else ("Prefix", [("recurse", "")])
+    if not (name := body.text(parameter)):
+        raise PlanError(f"Must specify a single {parameter.lower()} to watch")
+    return "/v1/kv/" + quote(name.removeprefix("/"), errors="surrogateescape"), query
 
 
 def _tags(body: Body) -> tuple[str, ...]:

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from agent.asking import pause_after
-from agent.watches.plan import EVENT
+from agent.watches.plan import EVENT, KV_TYPES
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
@@ -34,6 +34,7 @@ __all__ = ["AnswerError", "News", "Progress"]
 RETRY = 5.0
 """Seconds, times the square of the number of failures in a row."""
 MAX_RETRY = 180.0
+_ENTRY_FIELDS = ("Key", "CreateIndex", "ModifyIndex", "LockIndex", "Flags", "Value", "Session")
 
 
 class AnswerError(GossipError):
@@ -102,6 +103,9 @@ class Progress:
         first = not self._told
         if self._plan.kind == EVENT:
             value = self._new_events(value)
+        elif self._plan.kind in KV_TYPES and value:
+            entries = _entries(value)
+            value = entries[0] if self._plan.kind == "key" else entries
         text = json.dumps(value, ensure_ascii=False, separators=(",", ":")) + "\n"
         data = text.encode("utf-8", "replace")  # halves of surrogate pairs are no text
         told = blake2b(data, digest_size=16).digest()
@@ -135,3 +139,10 @@ class Progress:
         # An empty list is that of an agent that began anew, where a Serf event may get the same ID again.
         self._last_event = ids[-1] if ids else ""
         return new
+
+
+def _entries(value: Any) -> list[dict[str, Any]]:
+    """Format KV entries as Consul's watches do: fields in this order, an empty Session for a free key."""
+    if not isinstance(value, list) or not all(isinstance(entry, dict) for entry in value):
+        raise AnswerError("the answer is not a list of keys")
+    return [{name: entry.get(name, "") for name in _ENTRY_FIELDS} for entry in value]

@@ -15,7 +15,7 @@ from agent.check_runners.names import Names
 from agent.dial import Dialer
 from agent.logs import Value
 from agent.watches.http import call_handler
-from agent.watches.plan import QUERY, HttpHandler, ScriptHandler
+from agent.watches.plan import KV_TYPES, QUERY, HttpHandler, ScriptHandler
 from agent.watches.pool_events import PoolEvents
 from agent.watches.progress import AnswerError, Progress
 from agent.watches.script import run_handler
@@ -110,7 +110,7 @@ class Watches:
         progress = Progress(plan, wait=WAIT)
         while True:
             try:
-                news = await self._next(progress, plan.token)
+                news = await self._next(progress, plan)
             except GossipError as error:
                 delay = progress.failed()
                 self._counts["errors"] += 1
@@ -121,7 +121,7 @@ class Watches:
                 await self._handle(plan, news)
             await asyncio.sleep(progress.pause)
 
-    async def _next(self, progress: Progress, token: str) -> News | None:
+    async def _next(self, progress: Progress, plan: Plan) -> News | None:
         """Ask once.
 
         Raises:
@@ -129,7 +129,9 @@ class Watches:
         """
         clock = asyncio.get_running_loop().time
         started = clock()
-        answer = await self._ask(progress.target(), token)
+        answer = await self._ask(progress.target(), plan.token)
+        if answer.status == 404 and plan.kind in KV_TYPES and "X-Consul-Index" in answer.headers:
+            return progress.answered(_index_of(answer), b"null", clock() - started)
         if answer.status != 200:
             text = answer.body[:MAX_SHOWN].decode("utf-8", "replace")
             raise GossipError(f"Unexpected response code: {answer.status} ({text})")

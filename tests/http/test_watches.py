@@ -77,6 +77,24 @@ async def test_a_program_gets_what_is_there_and_then_each_new_event_once(tmp_pat
     assert (stats["watching"], stats["errors"], stats["handlers_failed"]) == (1, 0, 0)
 
 
+async def test_key_watches_report_absence_creation_and_deletion(tmp_path: Path) -> None:
+    key, tree = tmp_path / "key", tmp_path / "tree"
+    plans = (
+        shell(f"cat >>{key}", "key", key="a/b c"),
+        shell(f"cat >>{tree}", "keyprefix", prefix="/"),
+    )
+    async with running(server=True, bootstrap=True) as one, watching(one, *plans):
+        await eventually(lambda: len(told(key)) == len(told(tree)) == 1)
+        await one.put("/v1/kv/a/b%20c", b"x")
+        await eventually(lambda: len(told(key)) == len(told(tree)) == 2)
+        await one.ask("DELETE", "/v1/kv/a/b%20c")
+        await eventually(lambda: len(told(key)) == len(told(tree)) == 3)
+
+    entry = told(key)[1]
+    assert (entry["Key"], entry["Value"], entry["Session"]) == ("a/b c", "eA==", "")
+    assert (told(key), told(tree)) == ([None, entry, None], [None, [entry], None])
+
+
 async def test_runs_never_overlap_and_what_happens_meanwhile_is_told_together(
     tmp_path: Path,
 ) -> None:

@@ -55,9 +55,11 @@ def test_each_type_asks_for_its_list(keys: dict[str, Any], asked: str) -> None:
     [
         ({}, "Watch type must be specified"),
         (
-            {"type": "key"},
-            f"Unsupported watch type: key; the types are {', '.join(TYPES)}",
+            {"type": "keys"},
+            f"Unsupported watch type: keys; the types are {', '.join(TYPES)}",
         ),
+        ({"type": "key"}, "Must specify a single key to watch"),
+        ({"type": "keyprefix"}, "Must specify a single prefix to watch"),
         ({"type": "service"}, "Must specify a single service to watch"),
         ({"type": "checks", "service": "a", "state": "any"}, "Cannot specify service and state"),
         ({"type": "nodes", "tag": "x", "service": "y"}, "Invalid parameters: [tag service]"),

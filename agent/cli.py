@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 __all__ = ["COMMANDS", "main"]
 
 COMMANDS = {
+    "acl": "Create, change or list ACL tokens",
     "agent": "Run an agent",
     "catalog": "List the nodes, services or datacenters of the catalog",
     "completion": "Print what a shell needs to complete commands by tab",
@@ -42,7 +43,9 @@ COMMANDS = {
     "join": "Make the agent join other members",
     "keygen": "Make a gossip key",
     "keyring": "List, change or rotate the gossip keys of the whole cluster",
+    "kv": "Read, write, delete, export or import keys",
     "leave": "Make the agent leave its cluster and stop",
+    "lock": "Run a program while holding a lock or a semaphore slot",
     "maint": "Take the node or a service out of service, or bring it back",
     "members": "List the members of the cluster, or follow their changes",
     "monitor": "Follow the log of the agent",
@@ -51,6 +54,7 @@ COMMANDS = {
     "reload": "Make the agent read its configuration again",
     "rtt": "Estimate the round trip time between two nodes",
     "services": "List, register or deregister the services of the agent",
+    "session": "List, show or destroy sessions",
     "tls": "Make certificates for TLS between agents",
     "version": "Show the version",
     "watch": "Run a program whenever something changes",
@@ -112,7 +116,9 @@ def _run(args: list[str]) -> int:
 
 def _run_command(name: str, argv: list[str]) -> int:
     command = command_of(name)
-    flags = parse_flags(command.flags, argv, flags_first=command.flags_first)
+    flags = parse_flags(
+        command.flags, argv, flags_first=command.flags_first, secret_args=command.secret_args
+    )
     if flags.on("help"):
         sys.stdout.write(command.help())
         return 0

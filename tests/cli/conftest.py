@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import io
 import os
 from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
+import pytest_asyncio
 
 from agent.cli import main
+from simulations.local.ports import Ports
+from simulations.local.wait import eventually
 from tests.cli.fake_agent import FakeAgent
+from tests.helpers_clients import ours, settings
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -33,6 +38,37 @@ def fake(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeAgent]:
     monkeypatch.setenv("CONSUL_HTTP_ADDR", agent.address)
     yield agent
     agent.close()
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def server(request, tmp_path_factory):
+    """A real server process with the test module's SETTINGS. Commands find it in the environment."""
+    folder = tmp_path_factory.mktemp("server")
+    config = f"-config-file={settings(folder, 'module', getattr(request.module, 'SETTINGS', {}))}"
+    with Ports() as ports, pytest.MonkeyPatch.context() as patch:
+        agent = ours(
+            "one", folder, ports, "-server", "-bootstrap", f"-server-port={ports.take()}", config
+        )
+        for name in [name for name in os.environ if name.startswith("CONSUL_HTTP")]:
+            patch.delenv(name)
+        patch.setenv("CONSUL_HTTP_ADDR", agent.url)
+
+        async def registered():
+            return (await agent.call("GET", "/v1/health/node/one")).json()
+
+        try:
+            await agent.start()
+            await agent.ready()
+            await eventually(registered, within=30, what="the server in its catalog")
+            yield agent
+        finally:
+            await agent.process.close()
+
+
+@pytest.fixture
+def stdin(monkeypatch):
+    """Sets the bytes that the next command reads from stdin."""
+    return lambda data: monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(data)))
 
 
 @pytest.fixture

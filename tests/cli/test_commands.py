@@ -478,7 +478,8 @@ def test_every_command_knows_both_forms_of_output(gossip: Any, name: str) -> Non
 def test_every_command_refuses_unknown_flags_with_1(gossip: Any, name: str) -> None:
     code, out, err = gossip(name, "-formt=json")
     assert (code, out) == (1, "")
-    assert 'unknown flag -formt (value "json"); did you mean -format?' in err
+    value = "" if name in {"acl", "kv"} else ' (value "json")'  # their arguments may be secrets
+    assert f"unknown flag -formt{value}; did you mean -format?" in err
     assert f"see gossip {name} -help" in err
 
 

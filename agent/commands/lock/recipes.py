@@ -1,0 +1,169 @@
+"""The mutex and semaphore recipes of Consul's Go client. Failures raise `ApiError`.
+
+Key names, flags and values match that client's, so both can contend for the same lock.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from abc import ABC, abstractmethod
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
+
+from agent.client import ApiError
+from agent.commands.http import passes, with_next_step
+from agent.commands.kv_client import value_of
+from agent.commands.lock.watchdog import now
+
+if TYPE_CHECKING:
+    from agent.commands.kv_client import KvClient
+
+__all__ = ["Lock", "Mutex", "Semaphore"]
+
+_WAIT = 15.0  # seconds of a blocking read
+_RETRY_INTERVAL = 1.0
+
+
+class ConflictError(ApiError):
+    """The lock's key is used for another purpose or with another limit."""
+
+
+class _State(NamedTuple):
+    holders: list[str]  # live sessions that hold the lock
+    cas: int  # ModifyIndex of the lock's key; 0 if it does not exist
+    read_index: int  # for the next blocking read
+
+
+@dataclass
+class Lock(ABC):
+    """One session's claim on the lock under `prefix`, which allows `limit` holders."""
+
+    kv: KvClient
+    prefix: str
+    session: str
+    limit: int
+
+    FLAGS: ClassVar[int]
+    """Marks the keys of this recipe."""
+    BEHAVIOR: ClassVar[str]
+    """The session behavior that this recipe needs."""
+
+    @property
+    def key(self) -> str:
+        """The key that records the holders."""
+        return f"{self.prefix}/.lock"
+
+    def acquire(self, deadline: float) -> bool:
+        """Wait for the lock, trying at least once. Return False if `deadline` passes first."""
+        state = self._read()
+        while not ((free := len(state.holders) < self.limit) and self._take(state)):
+            if (left := deadline - now()) <= 0:
+                return False
+            # A free lock can be refused during a lock delay, whose end wakes no reader.
+            state = self._read(state.read_index, min(left, _RETRY_INTERVAL if free else _WAIT))
+        return True
+
+    def wait_until_lost(self, retries: int) -> str:
+        """Block while the lock is held, then return why it was lost."""
+        index = failures = 0
+        while True:
+            try:
+                state = self._read(index, _WAIT)
+            except ApiError as error:
+                if failures >= retries or isinstance(error, ConflictError) or not passes(error):
+                    return with_next_step(error)
+                index, failures = 0, failures + 1
+                time.sleep(_RETRY_INTERVAL)
+                continue
+            if self.session not in state.holders:
+                return "its session ended or its key was changed"
+            index, failures = state.read_index, 0
+
+    def release(self) -> None:
+        """Release the lock if it is held, and delete its key if there are no other holders."""
+        while self.session in (state := self._read()).holders:
+            self._drop(state)
+        if state.cas and not state.holders:
+            self.kv.delete(self.key, cas=state.cas)
+
+    def _entry(self, entries: list[dict[str, Any]]) -> dict[str, Any]:
+        """Return the entry of the lock's key; empty if it does not exist."""
+        entry = next((entry for entry in entries if entry.get("Key") == self.key), {})
+        if entry and entry.get("Flags") != self.FLAGS:
+            raise ConflictError(
+                f"Existing key does not match {'lock' if self.limit == 1 else 'semaphore'} use; "
+                "use the same -n everywhere, or another prefix"
+            )
+        return entry
+
+    @abstractmethod
+    def _read(self, index: int = 0, wait: float = 0.0) -> _State: ...
+
+    @abstractmethod
+    def _take(self, state: _State) -> bool: ...
+
+    @abstractmethod
+    def _drop(self, state: _State) -> None: ...
+
+
+class Mutex(Lock):
+    """The holder is the session that has acquired the key."""
+
+    FLAGS = 0x2DDCCBC058A50C18
+    BEHAVIOR = "release"
+
+    def _read(self, index: int = 0, wait: float = 0.0) -> _State:
+        response = self.kv.get(self.key, index=index, wait=wait, consistent="")
+        entry = self._entry(response.objects())
+        holders = [entry["Session"]] if entry.get("Session") else []
+        return _State(holders, entry.get("ModifyIndex", 0), response.index)
+
+    def _take(self, _state: _State) -> bool:
+        return self.kv.put(self.key, b"", acquire=self.session, flags=self.FLAGS)
+
+    def _drop(self, _state: _State) -> None:
+        self.kv.put(self.key, b"", release=self.session, flags=self.FLAGS)
+
+
+class Semaphore(Lock):
+    """The key lists the holders. Each also locks a key of its own, which is deleted with its session."""
+
+    FLAGS = 0xE0F69A2BAA414DE0
+    BEHAVIOR = "delete"
+
+    def _read(self, index: int = 0, wait: float = 0.0) -> _State:
+        response = self.kv.get(f"{self.prefix}/", index=index, wait=wait, consistent="", recurse="")
+        entries = response.objects()
+        if not (entry := self._entry(entries)):
+            return _State([], 0, response.index)
+        live = {other.get("Session") for other in entries}
+        try:
+            record = json.loads(value_of(entry))
+            limit, holders = (
+                record["Limit"],
+                [one for one in record["Holders"] or () if one in live],
+            )
+        except (ValueError, TypeError, KeyError):
+            raise ConflictError(f"{self.key} is damaged; `gossip kv delete` removes it") from None
+        if limit != self.limit:
+            raise ConflictError(
+                f"semaphore limit conflict (lock: {limit}, local: {self.limit}); use -n={limit}"
+            )
+        return _State(holders, entry["ModifyIndex"], response.index)
+
+    def _take(self, state: _State) -> bool:
+        own_key = f"{self.prefix}/{self.session}"
+        if not self.kv.put(own_key, b"", acquire=self.session, flags=self.FLAGS):
+            return False
+        while not self._write([*state.holders, self.session], state.cas):
+            if len((state := self._read()).holders) >= self.limit:
+                return False
+        return True
+
+    def _drop(self, state: _State) -> None:
+        self._write([one for one in state.holders if one != self.session], state.cas)
+
+    def _write(self, holders: list[str], cas: int) -> bool:
+        record = {"Limit": self.limit, "Holders": dict.fromkeys(holders, True)}
+        return self.kv.put(self.key, json.dumps(record).encode(), cas=cas, flags=self.FLAGS)

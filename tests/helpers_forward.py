@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config import Ports
+from agent.http.access import OPEN
 from agent.http.routing import Call, Forwards, Methods, Route, Router
 from agent.servers import Server
 from agent.sync.schedule import Syncer
@@ -94,7 +95,7 @@ def serve(
     handler: Callable[[Call], Any], *agents: TestAgent, methods: Methods = Methods.READ
 ) -> None:
     """Give agents one endpoint, /x, that only servers serve."""
-    route = Route("/x", methods, handler, True, Forwards.SERVER, 1024)
+    route = Route("/x", methods, handler, OPEN, True, Forwards.SERVER, 1024)
     for agent in agents:
         agent.http._router = Router([route])
         if agent.forward is not None:

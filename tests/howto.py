@@ -116,7 +116,9 @@ def _agent(line: str) -> list[str]:
     wan = ["-wan"] if any(flag.endswith("-wan") for flag in others) else []
     return [
         f'{command} >>"$TMPDIR"/log 2>&1 &',
-        shlex.join(["before_long", "60", "at_least", "2" if others else "1", address, *wan]),
+        shlex.join(["before_long", "60", "at_least", "2", address, *wan])
+        if others
+        else f"before_long 60 curl -g -o /dev/null http://{address}/v1/status/leader 2>/dev/null",
     ]
 
 

@@ -50,7 +50,16 @@ gossip agent -node=two -bind=10.0.0.2 -data-dir=/var/lib/gossip -encrypt-file=ke
 # on 10.0.0.1
 """
 
+LEADER = (
+    ONE.replace("agent", "agent -server -bootstrap")
+    + "before_long 30 shows one 'gossip catalog nodes'\n"
+)
+
 HOW_TOS = [
+    HowTo("kv", "Keys", before=LEADER, shows={"gossip watch": "app/workers"}),
+    HowTo("kv", "Locks", before=LEADER, shows={"gossip lock -n=2": "two at a time"}),
+    HowTo("kv", "Sessions", before=LEADER, shows={"gossip lock": "serfHealth"}),
+    HowTo("acl", "Turn ACLs on", shows={"gossip acl list": "web +client"}),
     HowTo(
         "services",
         "Register a service",
@@ -218,7 +227,9 @@ async def test_a_how_to_does_what_it_says(how_to: HowTo, tmp_path: Path) -> None
         environment={
             "PYTHONPATH": str(ROOT),
             "TMPDIR": str(tmp_path),
-            "PATH": os.pathsep.join([*folders, os.environ["PATH"]]),
+            "PATH": os.pathsep.join(
+                [*folders, str(Path(sys.executable).parent), os.environ["PATH"]]
+            ),
         },
     )
     async with process:

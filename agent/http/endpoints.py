@@ -78,7 +78,7 @@ class Endpoints:
             HttpError: the answer is this error.
             GossipError: it failed behind the handler.
         """
-        if not route.writes:
+        if call.parameters and not route.writes:
             _narrow(route, call)
         if route.check is not None:
             route.check(call)

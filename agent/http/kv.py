@@ -66,6 +66,9 @@ async def read(call: Call) -> Reply:
         return Reply(headers=headers, status=404)
     if call.has("raw"):
         return Reply(entry.value, headers | RAW_HEADERS)
+    if len(entry.value) <= MAX_MEMO and not call.pretty:  # cheaper than the renderer's cache
+        headers["Content-Type"] = "application/json"
+        return Reply(f"[{key_json(entry)}]".encode(), headers)
     return Reply(lambda: Rows([entry], key_json), headers, version=(entry.key, entry.modify_index))
 
 

@@ -89,9 +89,10 @@ def store_of(call: Call) -> Store:
 
 async def index_headers(call: Call, topic: Topic, *, block: bool = True) -> dict[str, str]:
     """Wait until a topic has changed past ``?index=``, and return the headers of a read."""
-    query = blocking(call.parameters, default=WAIT)
-    exceeding = query.index if block else 0
-    wait = query.wait * (1 + random.uniform(0, JITTER)) if exceeding else 0.0
+    exceeding, wait = 0, 0.0
+    if block and call.has("index"):
+        query = blocking(call.parameters, default=WAIT)
+        exceeding, wait = query.index, query.wait * (1 + random.uniform(0, JITTER))
     index = await store_of(call).index_of(topic, exceeding=exceeding, wait=wait)
     return {
         "X-Consul-Index": str(index),

@@ -216,7 +216,7 @@ class Reply:
     status: int = 200
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True, eq=False)
 class Route:
     """One endpoint. A path that ends in a slash takes whatever follows it.
 
@@ -245,7 +245,7 @@ class Route:
     max_body: int = 0
     body: Callable[[Call], Awaitable[bytes]] | None = None
     bare_errors: bool = False
-    error_headers: Mapping[str, str] = field(default_factory=dict, hash=False)
+    error_headers: Mapping[str, str] = field(default_factory=dict)
     has_tokens: bool = False
     datacenter: Callable[[bytes], str] | None = None
     filters: Record | None = None
@@ -262,7 +262,7 @@ class Route:
         return self.methods is Methods.CONTROL and method == "GET"
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True)
 class Target:
     """A request target in one form.
 

@@ -97,8 +97,8 @@ CREATE TABLE sessions (
 CREATE INDEX sessions_by_node ON sessions (node);
 CREATE TABLE session_checks (
     session TEXT NOT NULL REFERENCES sessions ON DELETE CASCADE,
+    id TEXT NOT NULL,  -- key columns first, or the integrity check of SQLite 3.40 reports false NULLs
     node TEXT NOT NULL,
-    id TEXT NOT NULL,
     PRIMARY KEY (session, id)
 ) WITHOUT ROWID;
 CREATE INDEX sessions_by_check ON session_checks (node, id);

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config import Addresses
+from agent.http.access import OPEN
 from agent.http.access_log import redact
 from agent.http.answers import LONG, RENDERED, to_json
 from agent.http.app import ROUTES
@@ -51,12 +52,12 @@ READS = [
     for route in ROUTES
     if route.methods is Methods.READ and route.path not in ENDLESS | TOLD_BY_STATUS
 ]
-WRITES = [route.path for route in ROUTES if route.methods is not Methods.READ]
+WRITES = [route.path for route in ROUTES if route.writes]
 
 
 def serve(agent: TestAgent, handler: Any, methods: Methods = Methods.READ) -> None:
     """Give the agent one endpoint, /x."""
-    agent.http._router = Router([Route("/x", methods, handler)])
+    agent.http._router = Router([Route("/x", methods, handler, OPEN)])
 
 
 # Answers
@@ -288,12 +289,13 @@ async def test_a_mistake_of_ours_is_logged_and_not_shown(
 
 @pytest.mark.parametrize("path", [route.path for route in ROUTES])
 async def test_methods_an_endpoint_does_not_take_are_405(one: TestAgent, path: str) -> None:
-    route = next(route for route in ROUTES if route.path == path)
-    allowed = route.methods.allowed(strict=False)
+    kinds = [route.methods for route in ROUTES if route.path == path]
+    allowed = [method for kind in kinds for method in kind.allowed(strict=False)]
+    listed = [method for method in allowed if method != "HEAD" or Methods.READ in kinds]
     for method in {"GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "TRACE"} - set(allowed):
         answer = await one.ask(method, path)
         assert answer.status == 405
-        assert answer.headers["allow"] == ",".join(("OPTIONS", *allowed))
+        assert answer.headers["allow"] == ",".join(("OPTIONS", *listed))
         assert answer.text == ("" if method == "HEAD" else f"method {method} not allowed")
 
 
@@ -385,9 +387,9 @@ async def test_h10_configured_host_names_are_answered() -> None:
 
 @pytest.mark.parametrize("path", WRITES)
 async def test_h10_no_endpoint_changes_state_for_another_site(one: TestAgent, path: str) -> None:
-    route = next(route for route in ROUTES if route.path == path)
+    kinds = [route.methods for route in ROUTES if route.path == path and route.writes]
     target = path + "x" if path.endswith("/") else path
-    for method in route.methods.allowed(strict=False):
+    for method in [method for kind in kinds for method in kind.allowed(strict=False)]:
         for header, value in (("Origin", "https://evil.example"), ("Sec-Fetch-Site", "cross-site")):
             answer = await one.ask(method, target, headers={header: value})
             assert answer.status == 403

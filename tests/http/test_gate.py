@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Self
 import pytest
 
 from agent.config import Ports
+from agent.http.access import OPEN
 from agent.http.gate import GateLimits, client_of
 from agent.http.routing import Call, Methods, Reply, Route, Router
 from tests.helpers_agent import TestAgent, eventually, running
@@ -169,7 +170,7 @@ async def big(short: TestAgent) -> TestAgent:
     async def megabytes(_call: Call) -> Reply:
         return Reply("x" * (8 << 20), version=1)
 
-    short.http._router = Router([Route("/big", Methods.READ, megabytes)])
+    short.http._router = Router([Route("/big", Methods.READ, megabytes, OPEN)])
     return short
 
 

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from agent.http.app import ROUTES
 from agent.http.errors import HttpError
-from agent.http.routing import Methods, Router, Target
+from agent.http.routing import Router, Target
 
 router = Router(ROUTES)
 
@@ -191,20 +191,37 @@ METHODS = {
     "/v1/coordinate/node/": "GET,HEAD",
     "/v1/operator/keyring": "GET,POST,PUT,DELETE",
     "/v1/agent/query/": "PUT",
+    "/v1/kv/": "GET,PUT,DELETE",
+    "/v1/txn": "PUT",
+    "/v1/session/create": "PUT",
+    "/v1/session/destroy/": "PUT",
+    "/v1/session/renew/": "PUT",
+    "/v1/acl/create": "PUT",
+    "/v1/acl/update": "PUT",
+    "/v1/acl/destroy/": "PUT",
+    "/v1/acl/clone/": "PUT",
+    "/v1/acl/bootstrap": "PUT",
+    "/v1/session/info/": "GET",
+    "/v1/session/node/": "GET",
+    "/v1/session/list": "GET",
+    "/v1/acl/info/": "GET",
+    "/v1/acl/list": "GET",
+    "/v1/acl/replication": "GET",
+    "/v1/internal/acl": "GET",
 }
 
 
 def test_the_table_of_methods_covers_every_route() -> None:
     assert {
-        route.path: ",".join(route.methods.allowed(strict=False)) for route in ROUTES
+        route.path: router.allow(route)["Allow"].removeprefix("OPTIONS,") for route in ROUTES
     } == METHODS
 
 
-@pytest.mark.parametrize("path", [path for path in METHODS if path != "/v1/operator/keyring"])
+@pytest.mark.parametrize("path", [path for path in METHODS if "DELETE" not in METHODS[path]])
 def test_strict_mode_has_one_method_per_endpoint(path: str) -> None:
     strict = Router(ROUTES, strict=True)
     route, _ = strict.find(Target.parse(path))
-    only = "GET" if route.methods is Methods.READ else "PUT"
+    only = "PUT" if route.writes else "GET"
     assert strict.allow(route) == {"Allow": f"OPTIONS,{only}"}
     strict.check_method(route, only)
     assert refusal(strict.check_method, route, "HEAD").status == 405

@@ -187,6 +187,7 @@ WALL_CLOCK = {
 SHOWS_THE_TIME = {
     # Certificates are valid from one date to another, which only the wall clock can judge.
     "agent.certificates": {"now"},
+    "agent.commands.lock.watchdog": {"clock_gettime"},  # CLOCK_BOOTTIME, which is monotonic
     "agent.commands.tls": {"now"},
     "agent.tls_files": {"now"},
     "agent.commands.members": {"strftime"},  # of a change that -watch prints

@@ -50,7 +50,7 @@ def create(draft: Draft, session: SessionEntry) -> None:
             raise StoreError(f"Check '{check_id}' is in critical state")
     row = (session.id, node, body_of(session), draft.index, draft.index)
     draft.db.execute("INSERT INTO sessions VALUES (?, ?, ?, ?, ?)", row)
-    rows = [(session.id, node, check_id) for check_id in checks]
+    rows = [(session.id, check_id, node) for check_id in checks]
     draft.db.executemany("INSERT INTO session_checks VALUES (?, ?, ?)", rows)
     draft.changes.append(replace(session, create_index=draft.index, modify_index=draft.index))
 

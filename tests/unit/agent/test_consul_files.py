@@ -194,7 +194,7 @@ def test_keys_that_mean_nothing_here_are_listed_in_one_warning(tmp_path: Path) -
         "settings that have no effect here: addresses.dns, dns_config, ports.dns, recursors (no DNS is "
         "served); ports.grpc (no HTTPS, gRPC or Consul RPC is served); ui, ui_config (there is no web "
         "interface); connect (there is no service mesh); performance, raft_protocol (one server keeps the "
-        "catalog, without Raft); acl.default_policy, primary_datacenter (there are no ACLs); telemetry (no "
+        "catalog, without Raft); telemetry (no "
         "metrics are sent)"
     )
 
@@ -229,8 +229,6 @@ def test_turning_off_what_is_not_here_is_no_news(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("content", "error"),
     [
-        ({"acl": {"enabled": True}}, "key acl.enabled: this agent has no ACLs"),
-        ({"acl_datacenter": "dc1"}, "key acl_datacenter: it turns ACLs on"),
         ({"verify_incoming_https": True}, "key verify_incoming_https: HTTPS is not served"),
         ({"auto_encrypt": {"tls": True}}, "key auto_encrypt.tls: servers hand out no certificates"),
         (

@@ -17,10 +17,6 @@ if TYPE_CHECKING:
 FILES = {"ca_file": "ca", "cert_file": "cert", "key_file": "key"}
 ON = dict.fromkeys(("verify_incoming", "verify_outgoing", "verify_server_hostname"), True)
 ALL = TlsSettings(**FILES, **ON)
-ACLS = (
-    "this agent has no ACLs, so whoever reaches its HTTP interface may read everything: say "
-    "acl.enabled = false, and restrict client_addr and http_config.allow_write_http_from"
-)
 HTTPS = (
     "HTTPS is not served, and the HTTP interface asks nobody for a certificate: leave it out, and keep"
     " client_addr on loopback"
@@ -121,8 +117,8 @@ def test_tokens_have_old_and_new_keys_and_are_secrets(tmp_path: Path, content: A
             ],
         ),
         (
-            {"acl": {"enabled": True, "default_policy": "deny"}},
-            [f"key acl.enabled: {ACLS}"],
+            {"acl": {"enabled": True, "default_policy": "dny"}},
+            ['key acl.default_policy: "dny" is not one of allow, deny'],
         ),
         (
             {"acl": {"tokens": {"defualt": "s3cret"}}},
@@ -166,3 +162,17 @@ def test_tokens_that_are_not_sent_are_warned_about(tmp_path: Path) -> None:
         assert warned(content)
         assert warned(content | {"ca_file": "ca", "verify_outgoing": True})
         assert not warned(content | proved)
+
+
+@pytest.mark.parametrize(
+    ("content", "datacenter"),
+    [
+        ({"acl_datacenter": "East"}, "east"),
+        ({"acl": {"enabled": True}, "datacenter": "west"}, "west"),
+        ({"acl": {"enabled": True}, "primary_datacenter": "east"}, "east"),
+        ({"acl": {"enabled": False}, "acl_datacenter": "east"}, ""),
+        ({"primary_datacenter": "east"}, ""),
+    ],
+)
+def test_old_and_new_keys_turn_acls_on_as_in_consul(tmp_path, content, datacenter):
+    assert load(tmp_path, content).acl_datacenter == datacenter

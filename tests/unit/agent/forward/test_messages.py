@@ -10,6 +10,7 @@ import pytest
 from agent.forward.messages import (
     MAX_BODY,
     MAX_HEAD,
+    RAW_HEADERS,
     Answer,
     Challenge,
     Request,
@@ -63,7 +64,7 @@ def test_an_answer_keeps_consuls_headers_and_its_type_only() -> None:
         },
     )
     kept = {"Content-Type": "text/plain", "X-Consul-Index": "7", "Retry-After": "1"}
-    assert decode_answer(encode_answer(answer)) == Answer(429, b"\0body", kept)
+    assert decode_answer(encode_answer(answer)) == Answer(429, b"\0body", kept | RAW_HEADERS)
     smuggled = packed({"status": 200, "headers": {"Set-Cookie": "a=b", "X-Consul-Index": "1"}})
     assert decode_answer(smuggled) == Answer(200, b"", {"X-Consul-Index": "1"})
 
@@ -86,7 +87,8 @@ def test_the_body_of_an_answer_is_json_or_plain_text_whatever_its_server_says(
     name: str, sent: str, kept: str
 ) -> None:
     received = decode_answer(packed({"status": 200, "headers": {name: sent}}))
-    assert received == Answer(200, b"", {"Content-Type": kept})
+    sandbox = {"Content-Security-Policy": "sandbox"} if kept == "text/plain" else {}
+    assert received == Answer(200, b"", {"Content-Type": kept} | sandbox)
 
 
 def test_an_answer_has_one_content_type() -> None:

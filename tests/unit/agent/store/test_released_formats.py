@@ -8,15 +8,19 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from agent.store.entries import (
     CheckEntry,
     Deregistration,
+    KeyEntry,
     NodeEntry,
     Registration,
     ServiceEntry,
     Status,
 )
 from agent.store.store import Store
+from agent.store.writes import ConflictError, KeyOperation
 
 SAMPLES = Path(__file__).parents[3] / "data"
 TABLES = ("last", "nodes", "services", "checks")
@@ -113,9 +117,9 @@ CHECKS = [
 ]
 
 
-def sample(path: Path) -> Path:
+def sample(path: Path, version: int = 1) -> Path:
     path.touch(mode=0o600)
-    path.write_bytes(gzip.decompress((SAMPLES / "catalog-version-1.db.gz").read_bytes()))
+    path.write_bytes(gzip.decompress((SAMPLES / f"catalog-version-{version}.db.gz").read_bytes()))
     return path
 
 
@@ -172,5 +176,33 @@ async def test_a_server_of_version_1_that_was_killed_in_its_first_life_loses_not
     try:
         await store.start()
         assert [node.address for node in store.catalog.nodes()] == ["10.0.0.1"]
+    finally:
+        await store.close()
+
+
+async def test_a_catalog_of_version_1_accepts_keys(tmp_path):
+    path = sample(tmp_path / "catalog.db")
+    for expected in ([], ["a"]):
+        store = Store(path)
+        try:
+            await store.start()
+            assert [entry.key for entry in store.keys.tree("")] == expected
+            await store.write(KeyOperation("set", "a"))
+        finally:
+            await store.close()
+
+
+async def test_a_catalog_of_version_2_opens_with_keys_sessions_and_tokens(tmp_path):
+    store = Store(sample(tmp_path / "catalog.db", version=2))
+    try:
+        await store.start()
+        assert store.catalog.checks() == CHECKS
+        assert store.keys.get("é/held") == KeyEntry(
+            "é/held", b"\0\xff", 2**64 - 1, 1, "held", 12, 12
+        )
+        assert [(one.id, one.ttl) for one in store.sessions.all()] == [("held", "1h")]
+        assert store.tokens.get("root").management
+        with pytest.raises(ConflictError, match="lock delay"):
+            await store.write(KeyOperation("lock", "é/ended", session="held"))
     finally:
         await store.close()

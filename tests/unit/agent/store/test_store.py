@@ -438,9 +438,9 @@ async def test_a_file_of_a_newer_version_is_refused(tmp_path: Path) -> None:
     async with opened(path):
         pass
     with sqlite3.connect(path) as db:
-        db.execute("PRAGMA user_version = 2")
+        db.execute("PRAGMA user_version = 3")
     db.close()
-    with pytest.raises(ConfigError, match=r"newer version of this agent \(2\)"):
+    with pytest.raises(ConfigError, match=r"newer version of this agent \(3\)"):
         async with opened(path):
             pass
 

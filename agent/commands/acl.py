@@ -93,7 +93,9 @@ def _changes(context: Context) -> dict[str, str]:
 
 
 def _find(client: Client, token_id: str) -> dict[str, Any] | None:
-    return next(iter(client.get(f"/v1/acl/info/{segment(token_id)}").objects()), None)
+    # The anonymous token always exists, but is stored only once it has been updated.
+    builtin = {"ID": token_id, "Type": "client"} if token_id == "anonymous" else None  # noqa: S105
+    return next(iter(client.get(f"/v1/acl/info/{segment(token_id)}").objects()), builtin)
 
 
 def _print_id(context: Context, response: Response) -> None:

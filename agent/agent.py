@@ -44,10 +44,10 @@ from gossip.tasks import Tasks
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from agent.config import AgentConfig
+    from agent.config.reload import Reloader
+    from agent.config.schema import AgentConfig
     from agent.coordinates import DatacenterCoordinates
     from agent.leader import Leader
-    from agent.reload import Reloader
     from agent.servers import Server
     from agent.store.entries import NodeEntry
     from agent.store.store import Store
@@ -70,7 +70,7 @@ class Agent:
 
     Args:
         config: its settings.
-        node_id: its UUID, see `agent.node_id.ensure_node_id`.
+        node_id: its UUID, see `agent.config.node_id.ensure_node_id`.
         pool: settings of the LAN pool; None takes those that `config` gives.
         wan_pool: the same for the WAN pool of a server.
         logs: what watchers of the log see; None shows them nothing.

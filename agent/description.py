@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from agent.agent import Agent
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
     from gossip.events import Member
     from gossip.serf.coordinates import Coordinate
 

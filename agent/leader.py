@@ -42,7 +42,7 @@ from gossip.tasks import Tasks
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
 
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
     from agent.sync.catalogs import CatalogOfNode
     from gossip.aio import Cluster
 

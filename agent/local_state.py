@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from pathlib import Path
     from typing import Any
 
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
     from agent.definitions import CheckDefinition, ServiceDefinition
     from agent.forward.messages import Answer
     from agent.local_files import Key, State
@@ -161,7 +161,7 @@ class LocalState:
                 )
 
     def follow(self, config: AgentConfig) -> None:
-        """Take over what another configuration defines; see `agent.reload`."""
+        """Take over what another configuration defines; see `agent.config.reload`."""
         self._config = config
         gone = self._follow_services(config) | self._follow_checks(config, {})
         for check in self.checks:

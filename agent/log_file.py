@@ -15,7 +15,7 @@ from typing import IO, TYPE_CHECKING
 from gossip.errors import ConfigError
 
 if TYPE_CHECKING:
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
 
 __all__ = ["LogFile"]
 

@@ -23,13 +23,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.agent import Agent
+from agent.config.node_id import ensure_node_id
+from agent.config.reload import Reloader
 from agent.data_dir import data_dir
 from agent.file_limit import FileWatch, raise_file_limit
 from agent.http.app import HttpServer
 from agent.inherited import reap_inherited
 from agent.logs import LogHandler, Value, set_up
-from agent.node_id import ensure_node_id
-from agent.reload import Reloader
 from agent.version import PRODUCT, VERSION
 from agent.watches.watcher import Watches
 from gossip.errors import ConfigError, GossipError, JoinError
@@ -38,7 +38,7 @@ from gossip.tasks import Tasks
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
     from agent.forward.listener import ForwardListener
     from agent.rpc.server import RpcServer
 

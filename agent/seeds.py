@@ -26,7 +26,7 @@ from gossip.resolve import resolve
 from gossip.wire.address import plain_ip
 
 if TYPE_CHECKING:
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
     from gossip.aio import Cluster
     from gossip.wire.address import Address
 
@@ -40,7 +40,7 @@ FIRST_PAUSE = 2.5
 
 @dataclass(frozen=True, kw_only=True)
 class SeedSettings:
-    """Where one pool is looked for, named as in `agent.config.AgentConfig`."""
+    """Where one pool is looked for, named as in `agent.config.schema.AgentConfig`."""
 
     start_join: tuple[str, ...] = ()
     """Joined once at start."""

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
 
 __all__ = ["TLS_ONLY", "TlsSettings", "server_name", "tls_problems", "token_warnings"]
 

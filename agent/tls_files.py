@@ -23,7 +23,7 @@ from gossip.errors import ConfigError
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
     from agent.tls import TlsSettings
 
 __all__ = ["Tls", "load_tls"]

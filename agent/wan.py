@@ -32,7 +32,7 @@ from gossip.events import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
     from gossip.aio import Cluster
     from gossip.config import Config
     from gossip.events import Member

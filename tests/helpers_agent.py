@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
 from agent.agent import Agent
-from agent.config import AgentConfig, HttpConfig, Limits, Ports
+from agent.config.schema import AgentConfig, HttpConfig, Limits, Ports
 from agent.forward.listener import LIMITS, ForwardListener
 from agent.http.app import HttpServer
 from gossip.wire.address import join_host_port

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config import Ports
+from agent.config.schema import Ports
 from agent.http.access import OPEN
 from agent.http.routing import Call, Forwards, Methods, Route, Router
 from agent.servers import Server

@@ -26,7 +26,7 @@ from gossip.tasks import Tasks
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
     from agent.forward.forwarder import Forwarder
     from agent.store.store import Store
 

@@ -94,7 +94,7 @@ def _document(text: str) -> Any:
         if text.lstrip().startswith("{"):
             # Objects become tuples of pairs: a dict would drop a `deny` for a repeated prefix.
             return json.loads(text, object_pairs_hook=tuple)
-        from agent.hcl import parse_hcl  # noqa: PLC0415 - most agents never parse rules
+        from agent.config.hcl import parse_hcl  # noqa: PLC0415 - most agents never parse rules
 
         document, repeated = parse_hcl(text + "\n")
     except (ValueError, RecursionError) as error:

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.commands.base import FORMAT, Command, CommandError, check_flags
-from agent.config import AgentConfigError
-from agent.config_parse import AGENT_FLAGS, SECRET_FLAGS, parse
+from agent.config.parse import AGENT_FLAGS, SECRET_FLAGS, parse
+from agent.config.schema import AgentConfigError
 from agent.flags import UsageError, parse_flags
 from agent.loading import load
 from agent.secret_flags import SecretFlags

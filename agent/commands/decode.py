@@ -7,7 +7,7 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from agent.commands.base import FORMAT, Command, CommandError
-from agent.config_rules import decode_key
+from agent.config.rules import decode_key
 from agent.flags import Flag, UsageError
 from agent.secret_flags import file_flag, read_secret_file
 from gossip.errors import ConfigError, WireError

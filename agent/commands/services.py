@@ -177,7 +177,7 @@ def _from_file(path: str) -> list[dict[str, Any]]:
         raise CommandError(f"cannot read {path}: {error.strerror}") from None
     if len(data) > _MAX_FILE:
         raise CommandError(f"{path} exceeds the limit of {_MAX_FILE} bytes")
-    from agent.config_files import DocumentError, read_document  # noqa: PLC0415 - few commands need it
+    from agent.config.files import DocumentError, read_document  # noqa: PLC0415 - few commands need it
 
     try:
         document, _ = read_document(data, "json" if path.lower().endswith(".json") else "")

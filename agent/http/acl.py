@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from agent.acl.resolver import RESOLVE_PATH
 from agent.acl.rights import ANONYMOUS, DENIED, AclError
 from agent.acl.rules import parse_rules
-from agent.acl.settings import ROOT_IDS
+from agent.config.acl_rules import ROOT_IDS
 from agent.credentials import can_be_sent
 from agent.decode import Body
 from agent.http.access import MANAGEMENT, OPEN

@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.addresses import UNIX
+from agent.config.addresses import UNIX
 from agent.forward.messages import TOKEN_HEADER, Answer
 from agent.http import acl as acl_routes
 from agent.http import agent as agent_routes

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from agent.addresses import UNIX
+from agent.config.addresses import UNIX
 from agent.durations import format_duration
 from agent.version import REVISION, VERSION
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
-    from agent.config import GossipTuning
+    from agent.config.schema import GossipTuning
     from agent.description import Description
 
 __all__ = ["debug_config"]

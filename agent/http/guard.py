@@ -24,14 +24,14 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, TypeAlias
 from urllib.parse import urlsplit
 
-from agent.addresses import UNIX
+from agent.config.addresses import UNIX
 from agent.http.errors import HttpError
 from gossip.interfaces import is_own
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
 
 __all__ = ["LOCAL_NAMES", "Caller", "Guard", "host_name", "parse_ip", "proxy_header"]
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Any
 
-from agent.config_rules import RESERVED_TAGS
+from agent.config.rules import RESERVED_TAGS
 from agent.logs import Value
 from agent.patterns import PatternError, compile_pattern, searches
 from agent.rpc.errors import RpcError

@@ -21,7 +21,7 @@ from gossip.errors import GossipError
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
     from agent.forward.forwarder import Forwarder
     from agent.forward.messages import Answer
     from agent.store.entries import CatalogWrite, CheckEntry, NodeEntry, ServiceEntry

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from agent.store.entries import NodeEntry
 
 if TYPE_CHECKING:
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
 
 __all__ = ["node_entry"]
 

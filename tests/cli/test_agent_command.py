@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config import AgentConfig, AgentConfigError
+from agent.config.schema import AgentConfig, AgentConfigError
 from gossip.errors import ConfigError
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config import AgentConfig
+from agent.config.schema import AgentConfig
 from gossip import Cluster, Config, JoinError, MemberStatus
 from gossip.serf.queries import IN_THE_CLEAR
 from gossip.wire.keyring import encode_key

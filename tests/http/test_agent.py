@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.config import Ports
+from agent.config.schema import Ports
 from agent.version import REVISION, VERSION
 from gossip.events import NameConflictLost
 from gossip.serf.leave import Lifecycle

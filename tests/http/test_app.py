@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config import Addresses
+from agent.config.schema import Addresses
 from agent.http.access import OPEN
 from agent.http.access_log import redact
 from agent.http.answers import LONG, RENDERED, to_json

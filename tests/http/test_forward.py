@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.config import Ports
+from agent.config.schema import Ports
 from agent.forward.forwarder import ATTEMPTS
 from agent.forward.listener import ForwardListener
 from agent.http.routing import Call, Methods, Reply

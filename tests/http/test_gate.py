@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Self
 
 import pytest
 
-from agent.config import Ports
+from agent.config.schema import Ports
 from agent.http.access import OPEN
 from agent.http.gate import GateLimits, client_of
 from agent.http.routing import Call, Methods, Reply, Route, Router

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config import Addresses, Ports
+from agent.config.schema import Addresses, Ports
 from agent.rpc.server import RpcServer
 from agent.run import banner
 from gossip.errors import ConfigError

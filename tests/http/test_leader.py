@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config import Ports
+from agent.config.schema import Ports
 from gossip.errors import ConfigError
 from gossip.events import MemberStatus
 from tests.helpers_agent import TestAgent, eventually, running

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config import Ports
+from agent.config.schema import Ports
 from agent.names import Identities
 from agent.sync import schedule
 from gossip.events import MemberStatus

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config import AgentConfig, GossipTuning, HttpConfig, Limits, Ports
-from agent.reload import Reloader, take_over
+from agent.config.reload import Reloader, take_over
+from agent.config.schema import AgentConfig, GossipTuning, HttpConfig, Limits, Ports
 from gossip.errors import ConfigError, GossipError
 from gossip.events import MemberStatus
 from tests.helpers_agent import WAN, TestAgent, eventually, running

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent import seeds
-from agent.config import Ports
+from agent.config.schema import Ports
 from gossip.errors import JoinError
 from gossip.events import Member, MemberStatus
 from tests.helpers_agent import TestAgent, eventually, running

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from agent.config import Ports
+from agent.config.schema import Ports
 from tests.helpers_agent import TestAgent, eventually, running
 
 PORTS = Ports(http=0, serf_lan=0, server=21299)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.reload import take_over
+from agent.config.reload import take_over
 from agent.store.entries import SERF_CHECK
 from agent.sync import schedule
 from gossip import Cluster, Config

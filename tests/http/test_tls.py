@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config import AgentConfig
+from agent.config.reload import take_over
+from agent.config.schema import AgentConfig
 from agent.forward.envelope import seal
 from agent.forward.messages import Request, encode_request
 from agent.forward.post import FORWARD_PATH
 from agent.http.gate import GateLimits
 from agent.http.routing import Call, Methods, Reply
-from agent.reload import take_over
 from agent.tls import TlsSettings
 from agent.tls_files import load_tls
 from gossip.errors import ConfigError

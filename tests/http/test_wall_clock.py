@@ -8,7 +8,7 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING
 
-from agent.config import Ports
+from agent.config.schema import Ports
 from agent.logs import LogHandler
 from gossip.events import MemberStatus
 from simulations.local.ports import Ports as LeasedPorts

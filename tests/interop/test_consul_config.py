@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.config import AgentConfigError
-from agent.config_parse import parse
+from agent.config.parse import parse
+from agent.config.schema import AgentConfigError
 from tests.helpers_peers import require
 
 if TYPE_CHECKING:

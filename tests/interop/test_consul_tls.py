@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.config import AgentConfig
+from agent.config.schema import AgentConfig
 from agent.tls import TlsSettings
 from agent.tls_files import load_tls
 from tests.helpers_peers import require

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config import Ports
+from agent.config.schema import Ports
 from gossip import MemberStatus, UserEvent
 from gossip.wire.address import join_host_port
 from simulations.cluster import LocalCluster

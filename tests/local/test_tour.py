@@ -8,7 +8,7 @@ import time
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
-from agent.config import AgentConfig, GossipTuning
+from agent.config.schema import AgentConfig, GossipTuning
 from simulations.bounds import Bounds
 from simulations.cluster import LocalCluster
 from simulations.local.wait import eventually

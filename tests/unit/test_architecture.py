@@ -298,7 +298,11 @@ def test_r10_pure_modules_call_no_clock_or_chance_of_the_interpreter() -> None:
         ("gossip.swim.probe", "from gossip.serf.node import Node", "(floor 1) imports gossip.serf"),
         ("gossip.wire.codec", "import gossip.swim.probe", "(floor 0) imports gossip.swim.probe"),
         ("gossip.serf.node", "from gossip.aio import Cluster", "(floor 2) imports gossip.aio"),
-        ("gossip.aio", "from agent.config import AgentConfig", "(floor 3) imports agent.config"),
+        (
+            "gossip.aio",
+            "from agent.config.schema import AgentConfig",
+            "(floor 3) imports agent.config",
+        ),
         ("gossip.aio", "from simulations.world import World", "not part of the protocol"),
         ("gossip.wire.serf", "import msgpack", "which belongs in ['gossip.wire.codec']"),
         ("gossip.serf.queries", "import re2", "imports re2 before it is needed"),

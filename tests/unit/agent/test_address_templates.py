@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent import address_templates
-from agent.address_templates import expand
-from agent.config import AgentConfigError
-from agent.config_parse import parse
+from agent.config import address_templates
+from agent.config.address_templates import expand
+from agent.config.parse import parse
+from agent.config.schema import AgentConfigError
 from gossip.errors import ConfigError
 from gossip.interfaces import BROADCAST, LOOPBACK, UP, InterfaceAddress
 

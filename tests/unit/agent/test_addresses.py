@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.addresses import announced_ip, bound_ip, bound_places
 from agent.client import ApiError, Client
-from agent.config import AgentConfig, AgentConfigError
-from agent.config_parse import parse
+from agent.config.addresses import announced_ip, bound_ip, bound_places
+from agent.config.parse import parse
+from agent.config.schema import AgentConfig, AgentConfigError
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from agent.config import AgentConfig, AgentConfigError, Ports, decode_key
-from agent.config_parse import AGENT_FLAGS, parse
-from agent.settings import DECLARED, SETTINGS
-from agent.spellings import unify_keys
+from agent.config.parse import AGENT_FLAGS, parse
+from agent.config.schema import AgentConfig, AgentConfigError, Ports, decode_key
+from agent.config.settings import DECLARED, SETTINGS
+from agent.config.spellings import unify_keys
 from agent.version import VERSION
 from gossip.errors import ConfigError
 

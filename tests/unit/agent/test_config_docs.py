@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from agent.config_files import read_document
-from agent.config_parse import AGENT_FLAGS
-from agent.consul_keys import CONSUL_FLAGS, REFUSED, WITHOUT_EFFECT
-from agent.serf_files import SAME, TRANSLATED
-from agent.serf_files import WITHOUT_EFFECT as SERF_WITHOUT_EFFECT
-from agent.settings import SETTINGS
+from agent.config.consul_keys import CONSUL_FLAGS, REFUSED, WITHOUT_EFFECT
+from agent.config.files import read_document
+from agent.config.parse import AGENT_FLAGS
+from agent.config.serf_files import SAME, TRANSLATED
+from agent.config.serf_files import WITHOUT_EFFECT as SERF_WITHOUT_EFFECT
+from agent.config.settings import SETTINGS
 
 PAGE = (Path(__file__).parents[3] / "docs" / "configuration.md").read_text()
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config import AgentConfig, AgentConfigError
-from agent.config_parse import parse
+from agent.config.parse import parse
+from agent.config.schema import AgentConfig, AgentConfigError
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config import AgentConfig, AgentConfigError
-from agent.config_parse import parse
-from agent.consul_keys import CONSUL_FLAGS
+from agent.config.consul_keys import CONSUL_FLAGS
+from agent.config.parse import parse
+from agent.config.schema import AgentConfig, AgentConfigError
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -140,7 +140,7 @@ def test_keys_come_in_any_case_and_blocks_as_lists_of_one(tmp_path: Path) -> Non
 
 
 def test_null_is_no_value_for_any_key(tmp_path: Path) -> None:
-    from agent.config_layers import _ALL_KEYS  # noqa: PLC0415 - every key that a file may have
+    from agent.config.layers import _ALL_KEYS  # noqa: PLC0415 - every key that a file may have
 
     content: dict[str, Any] = {}
     for key in sorted(_ALL_KEYS, key=lambda key: key.count(".")):

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from agent.config_files import DocumentError, read_document
-from agent.hcl import HclError, parse_hcl
+from agent.config.files import DocumentError, read_document
+from agent.config.hcl import HclError, parse_hcl
 
 
 @pytest.mark.parametrize(

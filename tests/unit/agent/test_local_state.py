@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
     from agent.definitions import CheckDefinition, ServiceDefinition
 
 TTL = {"TTL": "10s"}

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.config_parse import parse
-from agent.node_id import ensure_node_id
+from agent.config.node_id import ensure_node_id
+from agent.config.parse import parse
 from gossip.errors import ConfigError
 
 if TYPE_CHECKING:

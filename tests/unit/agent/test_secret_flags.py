@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.config import AgentConfigError
-from agent.config_parse import SECRET_FLAGS, parse
+from agent.config.parse import SECRET_FLAGS, parse
+from agent.config.schema import AgentConfigError
 from agent.secret_flags import SecretFlags
 
 if TYPE_CHECKING:

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config import AgentConfigError
-from agent.config_parse import parse
+from agent.config.parse import parse
+from agent.config.schema import AgentConfigError
 
 if TYPE_CHECKING:
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
 
 KEY = "AAECAwQFBgcICQoLDA0ODw=="
 ID = "3d9a3f0a-5b6c-4f7e-9b3e-0123456789ab"

@@ -2,7 +2,7 @@
 
 Sources are read in the order defaults, files as named on the command line, flags; a later scalar replaces
 an earlier one, lists and maps grow, and null takes back what was said before. Nothing here decides whether
-a value makes sense, only whether it has the right type; `agent.config` judges the result as a whole.
+a value makes sense, only whether it has the right type; `agent.config.schema` judges the result as a whole.
 """
 
 from __future__ import annotations
@@ -11,15 +11,15 @@ import json
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from agent.config_files import MAX_FILE, DocumentError, read_document
+from agent.config.consul_keys import CONSUL_FLAGS, judge, known_keys
+from agent.config.files import MAX_FILE, DocumentError, read_document
+from agent.config.serf_files import DEFAULTS, WITHOUT_EFFECT, is_serf_file, names_serf, translate
+from agent.config.settings import SETTINGS, Kind
 from agent.config_secrets import secrets_in
-from agent.consul_keys import CONSUL_FLAGS, judge, known_keys
 from agent.decode import Body
 from agent.definitions import check_definition, service_definition
 from agent.durations import parse_duration
 from agent.flags import looks_secret, suggest
-from agent.serf_files import DEFAULTS, WITHOUT_EFFECT, is_serf_file, names_serf, translate
-from agent.settings import SETTINGS, Kind
 from agent.watches.plan import watch_definition
 from gossip.errors import GossipError
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from pathlib import Path
 
-    from agent.settings import Setting
+    from agent.config.settings import Setting
 
 __all__ = ["Layers"]
 
@@ -84,7 +84,7 @@ class Layers:
 
         Args:
             path: of the file.
-            form: JSON or HCL, see `agent.config_files.read_document`; empty goes by the name.
+            form: JSON or HCL, see `agent.config.files.read_document`; empty goes by the name.
         """
         try:
             with path.open("rb") as file:

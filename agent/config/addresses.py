@@ -3,10 +3,10 @@
 An address to bind or to announce is an IP address and nothing else; ports are settings of their own. It
 may stand in brackets, as in a URL, and be IPv4 written as IPv6. A zone (``fe80::1%eth0``) is kept where
 it decides something: for a link-local address that is bound here. What cannot be read stays as it was
-typed, for `agent.config_rules` to refuse with the flag or key that it came from.
+typed, for `agent.config.rules` to refuse with the flag or key that it came from.
 
 Instead of an address there may be a template such as ``{{ GetInterfaceIP "eth0" }}``, see
-`agent.address_templates`. One that gives no address is refused at once, as nobody would know the result.
+`agent.config.address_templates`. One that gives no address is refused at once, as nobody would know the result.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def expanded(text: str) -> str:
     """
     if "{{" not in text:
         return text
-    from agent.address_templates import expand  # noqa: PLC0415 - few configurations have any
+    from agent.config.address_templates import expand  # noqa: PLC0415 - few configurations have any
 
     return expand(text)
 

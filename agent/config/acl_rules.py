@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
 
 __all__ = ["ROOT_IDS", "acl_problems", "acl_warnings"]
 

@@ -104,7 +104,7 @@ def _parse_json(text: str) -> tuple[dict[str, Any], list[str]]:
 
 
 def _parse_hcl(text: str) -> tuple[dict[str, Any], list[str]]:
-    from agent.hcl import HclError, parse_hcl  # noqa: PLC0415 - only where a file needs it
+    from agent.config.hcl import HclError, parse_hcl  # noqa: PLC0415 - only where a file needs it
 
     try:
         return parse_hcl(text)

@@ -11,7 +11,7 @@ from gossip.files import write_private
 from gossip.ownership import problem_with
 
 if TYPE_CHECKING:
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
 
 __all__ = ["ensure_node_id"]
 

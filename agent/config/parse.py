@@ -10,7 +10,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from agent.config import (
+from agent.config.consul_keys import explain
+from agent.config.files import FORMATS, config_files
+from agent.config.layers import Layers
+from agent.config.rules import MISSING_DATA_DIR
+from agent.config.schema import (
     WAN_TUNING,
     Addresses,
     AgentConfig,
@@ -20,14 +24,10 @@ from agent.config import (
     Limits,
     Ports,
 )
-from agent.config_files import FORMATS, config_files
-from agent.config_layers import Layers
-from agent.config_rules import MISSING_DATA_DIR
-from agent.consul_keys import explain
+from agent.config.settings import CONFIG_FLAGS, SETTINGS
+from agent.config.spellings import unify_keys
 from agent.flags import FORMAT, Flag, parse_flags
 from agent.secret_flags import SecretFlags, file_flag
-from agent.settings import CONFIG_FLAGS, SETTINGS
-from agent.spellings import unify_keys
 from agent.tls import TlsSettings
 
 if TYPE_CHECKING:

@@ -1,6 +1,6 @@
 """The rules that the settings of an agent have to keep, and what deserves a warning.
 
-Each group of rules looks at one part of an `agent.config.AgentConfig` and yields the dotted key of a
+Each group of rules looks at one part of an `agent.config.schema.AgentConfig` and yields the dotted key of a
 value together with what is wrong with it; the caller knows where the value came from.
 """
 
@@ -16,8 +16,8 @@ from dataclasses import fields
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.acl.settings import acl_problems, acl_warnings
-from agent.addresses import UNIX, bind_problem, decode_rpc_addr, ip_problem
+from agent.config.acl_rules import acl_problems, acl_warnings
+from agent.config.addresses import UNIX, bind_problem, decode_rpc_addr, ip_problem
 from agent.credentials import MAX_TOKEN, TOKENS, can_be_sent
 from agent.definitions import MAX_CHECKS, MAX_SERVICES
 from agent.durations import format_duration
@@ -36,7 +36,7 @@ from gossip.wire.limits import KEY_SIZES
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
 
 __all__ = ["decode_key", "find_problems", "find_warnings"]
 

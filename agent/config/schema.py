@@ -1,6 +1,6 @@
 """The configuration of an agent: all settings, checked as a whole.
 
-The attributes of `AgentConfig` are named after Consul's configuration keys; `agent.config_parse` makes one
+The attributes of `AgentConfig` are named after Consul's configuration keys; `agent.config.parse` makes one
 from flags and files. `AgentConfig.gossip_config` turns it into the settings of the LAN pool, with the member
 tags by which Consul 1.8 recognises the agents of its datacenter; `AgentConfig.wan_gossip_config` makes those
 of the WAN pool.
@@ -13,8 +13,8 @@ from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from agent.addresses import decode_rpc_addr
-from agent.config_rules import (
+from agent.config.addresses import decode_rpc_addr
+from agent.config.rules import (
     decode_key,
     find_problems,
     find_warnings,
@@ -459,7 +459,7 @@ class AgentConfig:
         """The settings of the LAN pool, with Consul's values where they differ from Serf's.
 
         Args:
-            node_id: UUID of this node, see `agent.node_id.ensure_node_id`.
+            node_id: UUID of this node, see `agent.config.node_id.ensure_node_id`.
             keys: gossip keys, primary first; None takes the configured one.
             settings: further fields of `gossip.config.Config`, which win.
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from agent.agent import Agent
-    from agent.config import AgentConfig
+    from agent.config.schema import AgentConfig
 
 __all__ = ["RELOADABLE", "Reloader", "take_over"]
 

@@ -1,7 +1,7 @@
 """The settings that flags and files know.
 
 Every setting has one entry in `SETTINGS`: its key in a file, the flag of the same meaning if there is
-one, and its kind. `agent.config_layers` reads and merges their values.
+one, and its kind. `agent.config.layers` reads and merges their values.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from agent.addresses import announced_ip, bound_ip, bound_places, expanded, joined_addresses
-from agent.consul_keys import CONSUL_FLAGS
+from agent.config.addresses import announced_ip, bound_ip, bound_places, expanded, joined_addresses
+from agent.config.consul_keys import CONSUL_FLAGS
 from agent.credentials import TOKENS
 from agent.flags import Flag
 

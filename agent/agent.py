@@ -14,23 +14,23 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from agent.acl.resolver import Resolver
-from agent.coordinate_table import CoordinateTable
-from agent.coordinates import datacenter_coordinates
 from agent.errors import BusyError
-from agent.events import EventBuffer, UserEvent, new_event
 from agent.forward.forwarder import Forwarder
 from agent.local_state import LocalState
 from agent.log_stream import LogStream
 from agent.logs import Value
-from agent.merge import address_problem, lan_problem
-from agent.pool import Pool
-from agent.seeds import SeedSettings
-from agent.servers import Servers, server_of
+from agent.pools.coordinate_table import CoordinateTable
+from agent.pools.coordinates import datacenter_coordinates
+from agent.pools.events import EventBuffer, UserEvent, new_event
+from agent.pools.merge import address_problem, lan_problem
+from agent.pools.pool import Pool
+from agent.pools.seeds import SeedSettings
+from agent.pools.servers import Servers, server_of
+from agent.pools.user_events import NEW_LEADER, UserEvents
+from agent.pools.wan import WanPool
 from agent.sync.catalogs import ForwardedCatalog
 from agent.sync.node import node_entry
 from agent.sync.schedule import Syncer
-from agent.user_events import NEW_LEADER, UserEvents
-from agent.wan import WanPool
 from gossip.errors import GossipError
 from gossip.events import (
     MemberJoined,
@@ -46,9 +46,9 @@ if TYPE_CHECKING:
 
     from agent.config.reload import Reloader
     from agent.config.schema import AgentConfig
-    from agent.coordinates import DatacenterCoordinates
     from agent.leader import Leader
-    from agent.servers import Server
+    from agent.pools.coordinates import DatacenterCoordinates
+    from agent.pools.servers import Server
     from agent.store.entries import NodeEntry
     from agent.store.store import Store
     from agent.tls_files import Tls

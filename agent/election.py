@@ -20,7 +20,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from agent.leadership import Claim, Record, follows, may_lead, rank_of
-from agent.servers import tag_port
+from agent.pools.servers import tag_port
 from gossip.events import MemberStatus
 
 if TYPE_CHECKING:

@@ -24,7 +24,8 @@ from typing import TYPE_CHECKING
 
 from agent.definitions import CONSUL_SERVICE
 from agent.logs import Value
-from agent.servers import server_of
+from agent.pools.servers import server_of
+from agent.pools.user_events import NEW_LEADER
 from agent.store.entries import (
     SERF_CHECK,
     CheckEntry,
@@ -37,7 +38,6 @@ from agent.store.entries import (
     are_two_nodes,
     folded,
 )
-from agent.user_events import NEW_LEADER
 from gossip.errors import GossipError
 from gossip.events import (
     MemberFailed,

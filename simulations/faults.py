@@ -88,7 +88,7 @@ class Faults:
     def stay_joined(self, host: Host, *, again: bool = False) -> None:
         """Try seeds that are missing from the host's pool, for as long as it runs.
 
-        As an agent with ``retry_join`` does (agent/seeds.py): often while alone, else rarely. The seeds
+        As an agent with ``retry_join`` does (agent/pools/seeds.py): often while alone, else rarely. The seeds
         are the oldest processes that run, as a service registry would tell.
         """
         if not host.running or host.node.lifecycle is not Lifecycle.ALIVE:

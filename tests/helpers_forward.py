@@ -11,7 +11,7 @@ import pytest
 from agent.config.schema import Ports
 from agent.http.access import OPEN
 from agent.http.routing import Call, Forwards, Methods, Route, Router
-from agent.servers import Server
+from agent.pools.servers import Server
 from agent.sync.schedule import Syncer
 from tests.helpers_agent import TestAgent, eventually, running
 

@@ -18,7 +18,7 @@ import logging
 from dataclasses import fields, is_dataclass
 from typing import TYPE_CHECKING, Any
 
-from agent.seeds import SeedSettings
+from agent.pools.seeds import SeedSettings
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:

@@ -36,7 +36,7 @@ from agent.forward.messages import (
 from agent.forward.post import Poster, PostError, RefusedError, UnreachedError
 from agent.forward.trust import may_send_token, sealing_key, without_token
 from agent.logs import Value
-from agent.servers import leader_of
+from agent.pools.servers import leader_of
 from gossip.errors import GossipError, WireError
 from gossip.wire.address import join_host_port
 
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from agent.forward.messages import Received
-    from agent.servers import Server, Servers
+    from agent.pools.servers import Server, Servers
     from agent.tls_files import Tls
     from gossip.wire.address import Address
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import unquote_plus
 
 if TYPE_CHECKING:
-    from agent.servers import Servers
+    from agent.pools.servers import Servers
     from agent.tls_files import Tls
     from gossip.aio import Cluster
 

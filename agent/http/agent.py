@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Sequence
 
     from agent.log_stream import LogStream
-    from agent.pool import Pool
+    from agent.pools.pool import Pool
     from gossip.events import Member
 
 __all__ = ["render_member", "routes"]

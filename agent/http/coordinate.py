@@ -7,12 +7,12 @@ from typing import Any
 
 from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
-from agent.coordinates import NodeCoordinate
 from agent.decode import Body, DecodeError
 from agent.http.access import OPEN, Access, in_path, lists, reads
 from agent.http.errors import HttpError
 from agent.http.query import blocking
 from agent.http.routing import Call, Forwards, Methods, Reply, Route
+from agent.pools.coordinates import NodeCoordinate
 from gossip.serf.coordinates import DIMENSIONS, Coordinate, is_usable
 
 __all__ = ["render_coordinate", "routes"]

@@ -18,7 +18,7 @@ from agent.http.access import Access
 from agent.http.errors import HttpError
 from agent.http.query import parse_truth
 from agent.http.routing import Call, Forwards, Methods, Reply, Route
-from agent.keyring import KEYRING_PATH, METHODS, error_text, operate
+from agent.pools.keyring import KEYRING_PATH, METHODS, error_text, operate
 from gossip.wire.keyring import KeyringError, decode_key
 
 if TYPE_CHECKING:

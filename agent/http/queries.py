@@ -14,7 +14,7 @@ from agent.http.errors import HttpError
 from agent.http.operator import relay_factor_of
 from agent.http.routing import Call, Methods, Reply, Route
 from agent.patterns import PatternError, compile_pattern
-from agent.replies import Expected
+from agent.pools.replies import Expected
 from gossip.events import QueryAck, QueryAnswer
 from gossip.serf.queries import INTERNAL_PREFIX
 

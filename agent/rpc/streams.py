@@ -9,11 +9,11 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Any
 
-from agent.event_filters import Filter, FilterError
-from agent.event_filters import parse_filters as parse_event_filters
 from agent.log_stream import LogEntry, lost
 from agent.logs import level_of
-from agent.merged_events import MEMBER_KINDS
+from agent.pools.event_filters import Filter, FilterError
+from agent.pools.event_filters import parse_filters as parse_event_filters
+from agent.pools.merged_events import MEMBER_KINDS
 from agent.rpc.commands import render_member
 from agent.rpc.errors import RpcError
 from gossip.events import Gap, QueryReceived, UserEvent
@@ -22,7 +22,7 @@ from gossip.wire.codec import text, u64
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
-    from agent.merged_events import Shown
+    from agent.pools.merged_events import Shown
     from agent.rpc.session import Session
     from gossip.subscriptions import Subscription
     from gossip.wire.rpc import Request
@@ -50,7 +50,7 @@ def parse_filters(expression: str) -> list[Filter]:
 
 
 async def stream(session: Session, request: Request) -> None:
-    """Send the events to come that pass the filter, merged as `agent.merged_events` tells."""
+    """Send the events to come that pass the filter, merged as `agent.pools.merged_events` tells."""
     filters = parse_filters(text(request.body, b"Type"))
     subscription = session.events.subscribe(QUEUE, session.counter("rpc_events_dropped"))
     records = _send_events(session, request.seq, subscription, filters)

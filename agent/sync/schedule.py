@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 
 from agent.changes import Kind
 from agent.logs import Value
-from agent.names import NAME_ADVICE
+from agent.pools.names import NAME_ADVICE
 from agent.store.entries import Deregistration, Registration, are_two_nodes
 from agent.sync.catalogs import NobodyError, RefusedError
 from agent.sync.differences import differences, is_told

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from urllib.parse import quote, urlsplit
 
 from agent.decode import DecodeError
-from agent.event_filters import QUERY, Filter
+from agent.pools.event_filters import QUERY, Filter
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:

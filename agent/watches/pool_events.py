@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from agent.check_runners.output import MAX_OUTPUT, Tail
 from agent.logs import Value
-from agent.merged_events import MEMBER_KINDS, MergedEvents
+from agent.pools.merged_events import MEMBER_KINDS, MergedEvents
 from agent.programs import run_program
 from agent.watches.plan import QUERY, ScriptHandler
 from agent.watches.serf_handlers import member_event, query, user_event
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from agent.agent import Agent
-    from agent.merged_events import Shown
+    from agent.pools.merged_events import Shown
     from agent.watches.plan import Plan
     from agent.watches.serf_handlers import Invocation
 

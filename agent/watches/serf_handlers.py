@@ -16,7 +16,7 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from agent.event_filters import QUERY, USER, Filter, FilterError, parse_filters
+from agent.pools.event_filters import QUERY, USER, Filter, FilterError, parse_filters
 from agent.watches.plan import POOL, Plan, PlanError, ScriptHandler
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.config.schema import Ports
-from agent.coordinates import datacenter_coordinates
+from agent.pools.coordinates import datacenter_coordinates
 from gossip import Cluster, Config, distance
 from tests.helpers_agent import TestAgent, eventually, running
 

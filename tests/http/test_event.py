@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.events import EVENT_PREFIX, UserEvent, encode_event
 from agent.http.gate import GateLimits
+from agent.pools.events import EVENT_PREFIX, UserEvent, encode_event
 from gossip.events import UserEvent as SerfEvent
 from tests.helpers_agent import Answer, TestAgent, eventually, running
 
@@ -216,7 +216,7 @@ async def test_cve_2025_11374_a_broken_length_is_a_bad_request(one: TestAgent) -
 async def test_too_many_waiting_events_are_told_to_come_back(
     one: TestAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agent.user_events.MAX_FIRING", 0)
+    monkeypatch.setattr("agent.pools.user_events.MAX_FIRING", 0)
     answer = await one.put("/v1/event/fire/x")
     assert (answer.status, answer.headers["retry-after"]) == (429, "1")
     assert one.agent.cluster.stats()["event_time"] == "1"

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent import merged_events as merged
 from agent.decode import Body
+from agent.pools import merged_events as merged
 from agent.watches.plan import PlanError, watch_definition
 from agent.watches.serf_handlers import event_handler_plans
 from agent.watches.watcher import Watches

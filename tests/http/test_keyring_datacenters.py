@@ -12,7 +12,7 @@ from agent.forward.messages import Answer as Forwarded
 from agent.forward.messages import Request, decode_answer, encode_request
 from agent.forward.post import Poster
 from agent.http.routing import Call, Methods, Reply
-from agent.keyring import NOT_OURS, PoolKeys
+from agent.pools.keyring import NOT_OURS, PoolKeys
 from gossip.errors import WireError
 from gossip.events import MemberStatus
 from gossip.wire.keyring import encode_key

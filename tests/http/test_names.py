@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config.schema import Ports
-from agent.names import Identities
+from agent.pools.names import Identities
 from agent.sync import schedule
 from gossip.events import MemberStatus
 from simulations.local.ports import Ports as LeasedPorts

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent import seeds
 from agent.config.schema import Ports
+from agent.pools import seeds
 from gossip.errors import JoinError
 from gossip.events import Member, MemberStatus
 from tests.helpers_agent import TestAgent, eventually, running
@@ -175,8 +175,8 @@ async def test_r17_attempts_in_isolation_grow_rarer(monkeypatch: pytest.MonkeyPa
         pauses.append(seconds)
         await real(0)
 
-    monkeypatch.setattr("agent.seeds.asyncio.sleep", sleep)
-    monkeypatch.setattr("agent.seeds.random.uniform", lambda _a, _b: 1.0)
+    monkeypatch.setattr("agent.pools.seeds.asyncio.sleep", sleep)
+    monkeypatch.setattr("agent.pools.seeds.random.uniform", lambda _a, _b: 1.0)
     keeper = keeper_of(Pool(), "10.0.0.9")
     task = asyncio.ensure_future(keeper.stay_joined())
     while len(pauses) < 14:

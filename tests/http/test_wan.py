@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent import wan
+from agent.pools import wan
 from gossip import Cluster, Config, JoinError
 from gossip.events import Member, MemberStatus
 from tests.helpers_agent import WAN, TestAgent, eventually, running

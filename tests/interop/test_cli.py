@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config.parse import parse
-from agent.servers import FORWARD_TAG
+from agent.pools.servers import FORWARD_TAG
 from simulations.peers import find_peer
 from tests.helpers_agent import eventually
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.events import EVENT_PREFIX, decode_event, encode_event
+from agent.pools.events import EVENT_PREFIX, decode_event, encode_event
 from gossip import UserEvent
 from simulations.local.http import Response, request
 from simulations.local.wait import eventually

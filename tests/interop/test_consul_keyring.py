@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.keyring import NOT_OURS
+from agent.pools.keyring import NOT_OURS
 from gossip.wire.keyring import decode_key, encode_key, fingerprint
 from simulations.local.http import request
 from simulations.local.wait import eventually

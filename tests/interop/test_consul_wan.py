@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.leadership import LEAD_TAG
-from agent.servers import FORWARD_TAG
+from agent.pools.servers import FORWARD_TAG
 from simulations.cluster.agent import ALIVE, FAILED, LEFT
 from simulations.local.http import HttpError
 from simulations.local.wait import eventually

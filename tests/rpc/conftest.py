@@ -12,7 +12,7 @@ import msgpack
 import pytest
 import uvloop
 
-from agent import merged_events as merged
+from agent.pools import merged_events as merged
 from agent.rpc.server import RpcLimits, RpcServer
 from gossip.wire.rpc import encode_request
 from simulations.peers import SerfRpc

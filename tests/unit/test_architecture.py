@@ -202,7 +202,7 @@ SHOWS_THE_TIME = {
     "agent.log_stream": {"gmtime", "localtime", "strftime", "time"},  # of a line of the log
     # Where the index of the members begins, so that it is higher than in the run before. Set back,
     # the clock makes it lower, which Consul's clients know as a sign to begin anew.
-    "agent.pool": {"time"},
+    "agent.pools.pool": {"time"},
     "agent.store.catalog_file": {"gmtime", "strftime", "time"},  # age of the copy, for an operator
 }
 

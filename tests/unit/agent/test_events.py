@@ -15,8 +15,8 @@ import re2
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent import events as module
-from agent.events import (
+from agent.pools import events as module
+from agent.pools.events import (
     EventBuffer,
     EventError,
     UserEvent,

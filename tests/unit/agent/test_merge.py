@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.merge import (
+from agent.pools.merge import (
     address_problem,
     has_wan_name,
     lan_problem,

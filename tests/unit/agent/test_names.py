@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from agent.names import ID_ADVICE, MIN_PURGE, NAME_ADVICE, Identities
-from agent.pool import Pool
-from agent.seeds import SeedSettings
+from agent.pools.names import ID_ADVICE, MIN_PURGE, NAME_ADVICE, Identities
+from agent.pools.pool import Pool
+from agent.pools.seeds import SeedSettings
 from agent.version import BUILD
 from gossip.events import Member, MemberStatus
 from tests.helpers_agent import agent_config, eventually

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
-from agent.servers import Server, Servers, server_of
+from agent.pools.servers import Server, Servers, server_of
 from gossip.events import Member, MemberStatus
 
 if TYPE_CHECKING:

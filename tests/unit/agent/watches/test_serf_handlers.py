@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.event_filters import Filter
+from agent.pools.event_filters import Filter
 from agent.watches.plan import POOL, QUERY, PlanError, ScriptHandler
 from agent.watches.serf_handlers import event_handler_plans, member_event, query, user_event
 from gossip.events import Member, MemberStatus

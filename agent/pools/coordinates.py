@@ -1,7 +1,7 @@
 """Network coordinates as Consul's catalog lists them: by node, and by datacenter.
 
 Consul's agents send theirs to a server now and then. Ours learn them from the acks to their probes, so a
-member that has not been probed yet is missing. See `agent.coordinate_table` for those sent over HTTP.
+member that has not been probed yet is missing. See `agent.pools.coordinate_table` for those sent over HTTP.
 """
 
 from __future__ import annotations

@@ -7,13 +7,13 @@ import contextlib
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
-from agent.coordinates import node_coordinates
+from agent.pools.coordinates import node_coordinates
 from agent.store.entries import folded
 from agent.store.watch import NODES
 
 if TYPE_CHECKING:
-    from agent.coordinates import NodeCoordinate
-    from agent.pool import Pool
+    from agent.pools.coordinates import NodeCoordinate
+    from agent.pools.pool import Pool
     from agent.store.store import Store
     from gossip.serf.coordinates import Coordinate
 

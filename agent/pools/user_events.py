@@ -6,7 +6,8 @@ import logging
 from typing import TYPE_CHECKING
 
 from agent.errors import BusyError
-from agent.events import (
+from agent.logs import Value
+from agent.pools.events import (
     EVENT_PREFIX,
     REMOTE_EXEC,
     VERSION,
@@ -18,14 +19,13 @@ from agent.events import (
     is_for_us,
     serf_event,
 )
-from agent.logs import Value
 from gossip.errors import LimitError, WireError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from agent.events import EventBuffer
     from agent.local_state import LocalService
+    from agent.pools.events import EventBuffer
     from gossip.aio import Cluster
     from gossip.events import UserEvent as SerfEvent
 

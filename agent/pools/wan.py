@@ -14,10 +14,10 @@ import random
 from typing import TYPE_CHECKING
 
 from agent.logs import Value
-from agent.merge import address_problem, wan_address, wan_problem
-from agent.pool import Pool
-from agent.seeds import SeedSettings
-from agent.servers import server_of
+from agent.pools.merge import address_problem, wan_address, wan_problem
+from agent.pools.pool import Pool
+from agent.pools.seeds import SeedSettings
+from agent.pools.servers import server_of
 from gossip.errors import JoinError
 from gossip.events import (
     Gap,

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from agent.agent import Agent
-    from agent.pool import Pool
+    from agent.pools.pool import Pool
     from gossip.keys import KeyOperation, KeyResult
 
 __all__ = ["KEYRING_PATH", "METHODS", "PoolKeys", "error_text", "operate"]

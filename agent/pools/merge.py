@@ -6,7 +6,7 @@ pools are about to merge, which then happens completely or not at all.
 
 The rules are Consul's (``lanMergeDelegate``, ``wanMergeDelegate``) and two of our own: a ``dc`` tag counts
 whatever the role is; and the LAN and the WAN pool of one datacenter never merge, although all their servers
-would satisfy both. That names and node IDs are unique is up to `agent.names`.
+would satisfy both. That names and node IDs are unique is up to `agent.pools.names`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from __future__ import annotations
 import ipaddress
 from typing import TYPE_CHECKING
 
-from agent.servers import server_of, tag_port
+from agent.pools.servers import server_of, tag_port
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:

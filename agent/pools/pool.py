@@ -1,7 +1,7 @@
 """Pool: one gossip pool that the agent is in, the LAN or the WAN pool.
 
 It owns a `Cluster` and knows how to find the others, who may come in, and what an operator asks about
-members. What the two pools do differently is given to it, or done by `agent.wan.WanPool`.
+members. What the two pools do differently is given to it, or done by `agent.pools.wan.WanPool`.
 """
 
 from __future__ import annotations
@@ -11,10 +11,10 @@ import logging
 import time
 from typing import TYPE_CHECKING
 
-from agent.coordinates import node_coordinates
 from agent.logs import Value
-from agent.names import Identities
-from agent.seeds import Seeds
+from agent.pools.coordinates import node_coordinates
+from agent.pools.names import Identities
+from agent.pools.seeds import Seeds
 from gossip.aio import Cluster
 from gossip.errors import GossipError, JoinError
 from gossip.events import Gap, MemberStatus
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Sequence
     from pathlib import Path
 
-    from agent.coordinates import NodeCoordinate
-    from agent.seeds import SeedSettings
+    from agent.pools.coordinates import NodeCoordinate
+    from agent.pools.seeds import SeedSettings
     from gossip.config import Config
     from gossip.events import Member, MemberEvent
 

@@ -26,10 +26,10 @@ from gossip.errors import GossipError
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
+    from agent.catalog.definitions import CheckDefinition
     from agent.changes import Changes
     from agent.check_runners.periodic import Result
     from agent.check_runners.runners import Runner, Runners
-    from agent.definitions import CheckDefinition
     from agent.store.entries import ServiceEntry
 
 __all__ = ["Check", "Checks", "Source"]

@@ -11,7 +11,7 @@ from agent.watches.plan import HttpHandler
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from agent.definitions import CheckDefinition, ServiceDefinition
+    from agent.catalog.definitions import CheckDefinition, ServiceDefinition
     from agent.watches.plan import Plan
 
 __all__ = ["secrets_in"]

@@ -20,10 +20,10 @@ import logging
 import time
 from typing import TYPE_CHECKING
 
+from agent.catalog.reconcile import Reconciler
 from agent.election import Election
 from agent.leadership import LEAD_TAG, Claim, Record, load_record, may_lead, save_record
 from agent.logs import Value
-from agent.reconcile import Reconciler
 from agent.store.entries import TokenEntry
 from agent.store.store import Store
 from agent.store.writes import PutToken

@@ -22,11 +22,11 @@ from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
+from agent.catalog.definitions import MAINTENANCE, check_definition, service_definition, status_of
+from agent.catalog.registrations import service_fields
 from agent.decode import Body
-from agent.definitions import MAINTENANCE, check_definition, service_definition, status_of
 from agent.durations import format_duration
 from agent.logs import Value
-from agent.registrations import service_fields
 from gossip.errors import GossipError
 from gossip.files import remove_private, write_private
 from gossip.ownership import problem_with
@@ -36,7 +36,7 @@ from gossip.worker import Worker
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from agent.definitions import CheckDefinition, ServiceDefinition
+    from agent.catalog.definitions import CheckDefinition, ServiceDefinition
     from agent.store.entries import Status
 
 __all__ = ["Folder", "LocalFiles", "State", "Stored", "check_data", "service_data"]

@@ -16,14 +16,14 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from agent.changes import Changes, Kind
-from agent.check_runners.runners import Runners
-from agent.checks import Checks, Source
-from agent.definitions import (
+from agent.catalog.definitions import (
     MAINTENANCE,
     MAX_CHECKS,
     MAX_SERVICES,
 )
+from agent.changes import Changes, Kind
+from agent.check_runners.runners import Runners
+from agent.checks import Checks, Source
 from agent.local_files import Folder, LocalFiles, check_data, service_data
 from agent.logs import Value
 from gossip.errors import ConfigError, GossipError, LimitError
@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     from pathlib import Path
     from typing import Any
 
+    from agent.catalog.definitions import CheckDefinition, ServiceDefinition
     from agent.config.schema import AgentConfig
-    from agent.definitions import CheckDefinition, ServiceDefinition
     from agent.forward.messages import Answer
     from agent.local_files import Key, State
     from agent.store.entries import ServiceEntry, Status

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from agent.definitions import MAINTENANCE, CheckDefinition
+from agent.catalog.definitions import MAINTENANCE, CheckDefinition
 from agent.logs import Value
 from gossip.errors import GossipError
 

@@ -16,7 +16,7 @@ from agent.store.entries import Status
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
-    from agent.definitions import CheckDefinition
+    from agent.catalog.definitions import CheckDefinition
     from agent.forward.messages import Answer
 
 __all__ = ["ALIAS", "Aliased", "ask_catalog", "judge"]

@@ -20,7 +20,7 @@ from agent.store.entries import Status
 from agent.url_secrets import hide, shown_url, url_secrets
 
 if TYPE_CHECKING:
-    from agent.definitions import CheckDefinition
+    from agent.catalog.definitions import CheckDefinition
     from agent.dial import Dialer
     from agent.http_client import Response
 

@@ -22,8 +22,8 @@ from gossip.tasks import Tasks
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from agent.catalog.definitions import CheckDefinition
     from agent.check_runners.periodic import Probe
-    from agent.definitions import CheckDefinition
     from agent.forward.messages import Answer
 
 __all__ = ["Runner", "Runners"]

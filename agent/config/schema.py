@@ -32,7 +32,7 @@ from gossip.errors import ConfigError
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from agent.definitions import CheckDefinition, ServiceDefinition
+    from agent.catalog.definitions import CheckDefinition, ServiceDefinition
     from agent.watches.plan import Plan
 
 __all__ = [

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from agent.acl.resolver import RESOLVE_PATH
 from agent.acl.rights import ANONYMOUS, DENIED, AclError
 from agent.acl.rules import parse_rules
+from agent.catalog.registrations import INDEXES
 from agent.config.acl_rules import ROOT_IDS
 from agent.credentials import can_be_sent
 from agent.decode import Body
@@ -20,7 +21,6 @@ from agent.http.errors import HttpError
 from agent.http.reading import FAILED_READ, check_read, index_headers, require_name, store_of
 from agent.http.routing import Call, Forwards, Methods, Reply, Route, Rows
 from agent.logs import Value
-from agent.registrations import INDEXES
 from agent.store.entries import TokenEntry
 from agent.store.watch import TOKENS
 from agent.store.writes import ConflictError, DeleteToken, PutToken

@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from agent.acl.needs import to_deregister, to_register
+from agent.catalog.registrations import check_of, node_of, service_of
 from agent.decode import Body
 from agent.http.access import OPEN, READABLE, Access, lists
 from agent.http.entries import node_data, node_json, row_data, row_json, service_data
@@ -22,7 +23,6 @@ from agent.http.reading import (
     version_of,
 )
 from agent.http.routing import Call, Forwards, Methods, Reply, Route, Rows
-from agent.registrations import check_of, node_of, service_of
 from agent.store.entries import Deregistration, Registration, folded
 from agent.store.watch import NODES, SERVICES, Topic
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
+from agent.catalog.definitions import check_definition, status_of
 from agent.decode import Body
-from agent.definitions import check_definition, status_of
 from agent.http.access import own_node, writes
 from agent.http.answers import json_text
 from agent.http.entries import check_shown
@@ -28,7 +28,7 @@ from agent.store.entries import Status
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
-    from agent.definitions import CheckDefinition
+    from agent.catalog.definitions import CheckDefinition
 
 __all__ = ["check_id", "check_scripts", "parse_enable", "reason_of", "routes"]
 

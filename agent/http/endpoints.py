@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 
 from agent.acl.resolver import NEEDS_TLS
 from agent.acl.rights import ANONYMOUS, AclError
+from agent.catalog.definitions import DefinitionError
 from agent.credentials import can_be_sent
 from agent.decode import DecodeError
-from agent.definitions import DefinitionError
 from agent.errors import BusyError
 from agent.forward.messages import Answer
 from agent.http.access import OPEN, run_authorized

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 from agent.acl.needs import to_write
 from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
+from agent.catalog.definitions import CheckDefinition, check_definition, service_definition
 from agent.decode import Body
-from agent.definitions import CheckDefinition, check_definition, service_definition
 from agent.http.access import Access, own_node
 from agent.http.errors import HttpError
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from agent.definitions import MAINTENANCE
+from agent.catalog.definitions import MAINTENANCE
 from agent.http.access import in_path, reads
 from agent.http.entries import check_shown, service_shown
 from agent.http.errors import HttpError

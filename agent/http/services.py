@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from operator import attrgetter
 
+from agent.catalog.definitions import service_definition
 from agent.decode import Body
-from agent.definitions import service_definition
 from agent.http.access import lists
 from agent.http.answers import json_text
 from agent.http.checks import check_id, check_scripts, parse_enable, reason_of

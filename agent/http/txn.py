@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.acl.needs import may_read, to_run
 from agent.acl.rights import DENIED, Need, Rights
+from agent.catalog.registrations import INDEXES, check_of, node_of, service_of
 from agent.decode import Body, DecodeError
 from agent.http.access import Access
 from agent.http.answers import json_text, to_json
@@ -18,7 +19,6 @@ from agent.http.kv import key_json, read_limited
 from agent.http.query import blocking, check_scope
 from agent.http.reading import store_of
 from agent.http.routing import Call, Forwards, Methods, Reply, Route
-from agent.registrations import INDEXES, check_of, node_of, service_of
 from agent.store.entries import CheckEntry, Entry, KeyEntry, NodeEntry, ServiceEntry
 from agent.store.writes import CatalogOperation, KeyOperation, Operation, Result, Txn, TxnError
 

@@ -9,8 +9,8 @@ from dataclasses import dataclass, fields
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
+from agent.catalog.definitions import CONSUL_SERVICE
 from agent.changes import Kind
-from agent.definitions import CONSUL_SERVICE
 from agent.store.entries import SERF_CHECK, CheckEntry, ServiceEntry
 
 if TYPE_CHECKING:

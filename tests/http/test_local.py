@@ -9,8 +9,8 @@ from urllib.parse import quote
 
 import pytest
 
+from agent.catalog.definitions import check_definition, service_definition
 from agent.decode import Body
-from agent.definitions import check_definition, service_definition
 from agent.http.checks import MAX_BODY, MAX_UPDATE
 from tests.helpers_agent import Answer, TestAgent, eventually, running
 from tests.helpers_processes import is_alive

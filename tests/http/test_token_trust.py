@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 import pytest
 
-from agent.definitions import ServiceDefinition
+from agent.catalog.definitions import ServiceDefinition
 from agent.forward.envelope import is_sealed, open_clear, open_sealed, salt_of, seal
 from agent.forward.messages import Answer, Request, decode_request, encode_answer
 from agent.http.routing import Call, Reply

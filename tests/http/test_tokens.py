@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.definitions import ServiceDefinition
+from agent.catalog.definitions import ServiceDefinition
 from agent.http.routing import Forwards
 from agent.http.tokens import routes
 from agent.store.entries import ServiceEntry

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from agent.catalog.definitions import DefinitionError, service_entry
+from agent.catalog.registrations import check_of, node_of
 from agent.decode import Body, DecodeError
-from agent.definitions import DefinitionError, service_entry
-from agent.registrations import check_of, node_of
 from agent.store.catalog import Catalog
 from agent.store.entries import (
     SERF_CHECK,

@@ -9,14 +9,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.decode import Body, DecodeError
-from agent.definitions import (
+from agent.catalog.definitions import (
     CheckDefinition,
     DefinitionError,
     ServiceDefinition,
     check_definition,
     service_definition,
 )
+from agent.decode import Body, DecodeError
 from agent.local_files import check_data, service_data
 from agent.store.entries import Status
 

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent import local_state as module
+from agent.catalog.definitions import check_definition, service_definition
 from agent.changes import Kind
 from agent.decode import Body
-from agent.definitions import check_definition, service_definition
 from agent.local_files import Folder, State
 from agent.local_state import LocalState
 from agent.maintenance import UnknownServiceError, maintain_node, maintain_service
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
+    from agent.catalog.definitions import CheckDefinition, ServiceDefinition
     from agent.config.schema import AgentConfig
-    from agent.definitions import CheckDefinition, ServiceDefinition
 
 TTL = {"TTL": "10s"}
 

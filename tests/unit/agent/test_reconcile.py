@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, get_args
 
 import pytest
 
-from agent.reconcile import ALIVE, FAILED, Reconciler, wanted
+from agent.catalog.reconcile import ALIVE, FAILED, Reconciler, wanted
 from agent.store.entries import (
     CheckEntry,
     Deregistration,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
+from agent.catalog.definitions import service_entry
+from agent.catalog.registrations import check_of, deregistration_data, node_of, registration_data
 from agent.decode import Body
-from agent.definitions import service_entry
-from agent.registrations import check_of, deregistration_data, node_of, registration_data
 from agent.store.entries import (
     CheckEntry,
     Deregistration,

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from agent.catalog.definitions import check_definition
 from agent.check_runners import http
 from agent.check_runners.http import MAX_BODY
 from agent.check_runners.names import Names
 from agent.decode import Body
-from agent.definitions import check_definition
 from agent.dial import Dialer
 from agent.http_client import MAX_HEAD
 from agent.store.entries import Status

@@ -6,11 +6,11 @@ import asyncio
 from functools import partial
 from typing import TYPE_CHECKING
 
+from agent.catalog.definitions import check_definition
 from agent.check_runners import runners as module
 from agent.check_runners.periodic import Result
 from agent.check_runners.runners import Runners
 from agent.decode import Body
-from agent.definitions import check_definition
 from agent.store.entries import Status
 from tests.virtual_time import in_virtual_time
 

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from agent.catalog.definitions import check_definition, service_definition
 from agent.changes import Kind
 from agent.decode import Body
-from agent.definitions import check_definition, service_definition
 from agent.errors import BusyError
 from agent.local_state import LocalState
 from agent.store.entries import (

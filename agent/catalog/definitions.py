@@ -12,8 +12,8 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+from agent.catalog.metadata import meta_problem
 from agent.durations import format_duration
-from agent.metadata import meta_problem
 from agent.store.entries import SERF_CHECK, ServiceEntry, Status
 from gossip.errors import GossipError
 

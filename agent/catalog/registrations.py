@@ -1,6 +1,6 @@
 """The bodies that change the catalog, read by its leader and written by those who tell it of their node.
 
-A service is read by `agent.definitions.service_entry`, which knows both of its spellings.
+A service is read by `agent.catalog.definitions.service_entry`, which knows both of its spellings.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from agent.definitions import (
+from agent.catalog.definitions import (
     DefinitionError,
     check_service,
     refuse_unsupported,
@@ -132,7 +132,7 @@ def deregistration_data(write: Deregistration) -> dict[str, Any]:
 
 
 def service_fields(service: ServiceEntry, name: str) -> dict[str, Any]:
-    """A service in the words that `agent.definitions` reads; `name` is the key of its name."""
+    """A service in the words that `agent.catalog.definitions` reads; `name` is the key of its name."""
     passing, warning = service.weights
     return {
         "ID": service.id,

@@ -22,7 +22,7 @@ import logging
 from collections import deque
 from typing import TYPE_CHECKING
 
-from agent.definitions import CONSUL_SERVICE
+from agent.catalog.definitions import CONSUL_SERVICE
 from agent.logs import Value
 from agent.pools.servers import server_of
 from agent.pools.user_events import NEW_LEADER

@@ -1,0 +1,1 @@
+"""Turns requests, files and gossip into catalog entries. `agent.store` stores them."""

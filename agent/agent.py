@@ -16,7 +16,10 @@ from typing import TYPE_CHECKING
 from agent.acl.resolver import Resolver
 from agent.errors import BusyError
 from agent.forward.forwarder import Forwarder
-from agent.local_state import LocalState
+from agent.local.anti_entropy.catalogs import ForwardedCatalog
+from agent.local.anti_entropy.own_entry import node_entry
+from agent.local.anti_entropy.schedule import Syncer
+from agent.local.state import LocalState
 from agent.log_stream import LogStream
 from agent.logs import Value
 from agent.pools.coordinate_table import CoordinateTable
@@ -28,9 +31,6 @@ from agent.pools.seeds import SeedSettings
 from agent.pools.servers import Servers, server_of
 from agent.pools.user_events import NEW_LEADER, UserEvents
 from agent.pools.wan import WanPool
-from agent.sync.catalogs import ForwardedCatalog
-from agent.sync.node import node_entry
-from agent.sync.schedule import Syncer
 from gossip.errors import GossipError
 from gossip.events import (
     MemberJoined,

@@ -9,7 +9,7 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.local_files import Folder
+from agent.local.files import Folder
 from agent.logs import Value
 from gossip.errors import ConfigError
 from gossip.files import make_private_folder, remove_unfinished

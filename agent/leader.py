@@ -23,11 +23,11 @@ from typing import TYPE_CHECKING
 from agent.catalog.reconcile import Reconciler
 from agent.election import Election
 from agent.leadership import LEAD_TAG, Claim, Record, load_record, may_lead, save_record
+from agent.local.anti_entropy.catalogs import LeadersCatalog, StoredCatalog
 from agent.logs import Value
 from agent.store.entries import TokenEntry
 from agent.store.store import Store
 from agent.store.writes import PutToken
-from agent.sync.catalogs import LeadersCatalog, StoredCatalog
 from gossip.errors import ConfigError, GossipError
 from gossip.events import (
     Gap,
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
 
     from agent.config.schema import AgentConfig
-    from agent.sync.catalogs import CatalogOfNode
+    from agent.local.anti_entropy.catalogs import CatalogOfNode
     from gossip.aio import Cluster
 
 __all__ = ["Leader"]

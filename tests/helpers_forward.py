@@ -11,8 +11,8 @@ import pytest
 from agent.config.schema import Ports
 from agent.http.access import OPEN
 from agent.http.routing import Call, Forwards, Methods, Route, Router
+from agent.local.anti_entropy.schedule import Syncer
 from agent.pools.servers import Server
-from agent.sync.schedule import Syncer
 from tests.helpers_agent import TestAgent, eventually, running
 
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ from agent.http.local_access import (
 )
 from agent.http.query import parse_truth, token_of
 from agent.http.routing import Call, Methods, Reply, Route, Rows
-from agent.maintenance import maintain_node
+from agent.local.maintenance import maintain_node
 from agent.store.entries import Status
 
 if TYPE_CHECKING:

@@ -20,8 +20,8 @@ from agent.http.routing import Call, Methods, Reply, Route
 from agent.store.entries import Status
 
 if TYPE_CHECKING:
-    from agent.checks import Check
-    from agent.local_state import LocalService, LocalState
+    from agent.local.checks import Check
+    from agent.local.state import LocalService, LocalState
 
 __all__ = ["routes"]
 

@@ -20,7 +20,7 @@ from agent.http.local_access import (
 )
 from agent.http.query import parse_truth, token_of
 from agent.http.routing import Call, Methods, Reply, Route, Rows
-from agent.maintenance import UnknownServiceError, maintain_service
+from agent.local.maintenance import UnknownServiceError, maintain_service
 
 __all__ = ["routes"]
 

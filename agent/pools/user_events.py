@@ -24,7 +24,7 @@ from gossip.errors import LimitError, WireError
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from agent.local_state import LocalService
+    from agent.local.state import LocalService
     from agent.pools.events import EventBuffer
     from gossip.aio import Cluster
     from gossip.events import UserEvent as SerfEvent

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config.schema import Ports
+from agent.local.anti_entropy import schedule
 from agent.pools.names import Identities
-from agent.sync import schedule
 from gossip.events import MemberStatus
 from simulations.local.ports import Ports as LeasedPorts
 from tests.helpers_agent import TestAgent, eventually, running

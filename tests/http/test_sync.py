@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config.reload import take_over
+from agent.local.anti_entropy import schedule
 from agent.store.entries import SERF_CHECK
-from agent.sync import schedule
 from gossip import Cluster, Config
 from gossip.wire.address import join_host_port
 from tests.helpers_agent import TestAgent, agent_config, eventually, running

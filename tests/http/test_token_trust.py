@@ -109,7 +109,7 @@ async def ask_with_tokens(web: TestAgent, status: int) -> None:
 async def test_a_member_that_calls_itself_a_server_gets_no_token(
     key: bytes | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agent.sync.schedule.SERVER_INTERVAL", 0.0)
+    monkeypatch.setattr("agent.local.anti_entropy.schedule.SERVER_INTERVAL", 0.0)
     service = ServiceDefinition(
         service=ServiceEntry(node="web", id="db", service="db"), token=SECRETS[2]
     )

@@ -10,8 +10,8 @@ import pytest
 from agent.catalog.definitions import ServiceDefinition
 from agent.http.routing import Forwards
 from agent.http.tokens import routes
+from agent.local.anti_entropy.catalogs import ForwardedCatalog
 from agent.store.entries import ServiceEntry
-from agent.sync.catalogs import ForwardedCatalog
 from tests.helpers_agent import eventually, running
 from tests.helpers_forward import join, server
 from tests.helpers_tls import PROVED, Certificates
@@ -97,7 +97,7 @@ def test_the_route_declares_that_it_is_secret_and_serves_this_agent_only() -> No
 async def test_each_write_travels_with_the_token_that_consul_uses_for_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agent.sync.schedule.SERVER_INTERVAL", 0.0)
+    monkeypatch.setattr("agent.local.anti_entropy.schedule.SERVER_INTERVAL", 0.0)
     certificates = Certificates(tmp_path)
     services = tuple(
         ServiceDefinition(service=ServiceEntry(node="web", id=name, service=name), token=token)

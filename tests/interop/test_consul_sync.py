@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.sync import schedule
+from agent.local.anti_entropy import schedule
 from simulations.local.http import request
 from simulations.local.wait import eventually
 from tests.helpers_agent import FAST, running

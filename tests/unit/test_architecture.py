@@ -196,7 +196,7 @@ SHOWS_THE_TIME = {
     "agent.leader": {"time"},
     # Until when the status of a TTL check holds, which goes on while no agent runs. Set back or forth,
     # the clock makes it hold one more TTL, or not at all, which is what happens without the file.
-    "agent.local_files": {"time"},
+    "agent.local.files": {"time"},
     "agent.http.host": {"time", "time_ns"},  # what the machine says of itself
     "agent.log_file": {"time_ns"},  # in the names of files
     "agent.log_stream": {"gmtime", "localtime", "strftime", "time"},  # of a line of the log

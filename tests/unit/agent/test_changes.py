@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from agent import changes as module
-from agent.changes import Changes, Kind
+from agent.local import changes as module
+from agent.local.changes import Changes, Kind
 
 if TYPE_CHECKING:
     import pytest

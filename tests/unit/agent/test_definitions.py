@@ -17,7 +17,7 @@ from agent.catalog.definitions import (
     service_definition,
 )
 from agent.decode import Body, DecodeError
-from agent.local_files import check_data, service_data
+from agent.local.files import check_data, service_data
 from agent.store.entries import Status
 
 RUN = {"Interval": "10s"}

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent import local_state as module
 from agent.catalog.definitions import check_definition, service_definition
-from agent.changes import Kind
 from agent.decode import Body
-from agent.local_files import Folder, State
-from agent.local_state import LocalState
-from agent.maintenance import UnknownServiceError, maintain_node, maintain_service
+from agent.local import state as module
+from agent.local.changes import Kind
+from agent.local.files import Folder, State
+from agent.local.maintenance import UnknownServiceError, maintain_node, maintain_service
+from agent.local.state import LocalState
 from agent.store.entries import Status
 from gossip.errors import ConfigError, GossipError, LimitError
 from tests.helpers_agent import agent_config

@@ -13,10 +13,12 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.catalog.definitions import check_definition, service_definition
-from agent.changes import Kind
 from agent.decode import Body
 from agent.errors import BusyError
-from agent.local_state import LocalState
+from agent.local.anti_entropy.catalogs import Held, NobodyError, RefusedError
+from agent.local.anti_entropy.schedule import GRACE, PATIENCE, RETRY_INTERVAL, Syncer, scale
+from agent.local.changes import Kind
+from agent.local.state import LocalState
 from agent.store.entries import (
     CheckEntry,
     Deregistration,
@@ -25,8 +27,6 @@ from agent.store.entries import (
     ServiceEntry,
     Status,
 )
-from agent.sync.catalogs import Held, NobodyError, RefusedError
-from agent.sync.schedule import GRACE, PATIENCE, RETRY_INTERVAL, Syncer, scale
 from gossip.errors import GossipError
 from tests.helpers_agent import agent_config
 from tests.virtual_time import in_virtual_time
@@ -597,7 +597,7 @@ async def test_changes_wait_while_the_catalog_is_out_of_reach() -> None:
 def test_a_server_that_takes_a_minute_to_start_is_no_warning(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    caplog.set_level(logging.INFO, "agent.sync")
+    caplog.set_level(logging.INFO, "agent.local.anti_entropy")
 
     def levels() -> set[str]:
         return {record.levelname for record in caplog.records}
@@ -631,7 +631,7 @@ async def test_output_that_waited_long_enough_asks_nobody_who_is_out_of_reach() 
 
 
 def test_a_failure_is_one_line_until_it_is_another(caplog: pytest.LogCaptureFixture) -> None:
-    caplog.set_level(logging.INFO, "agent.sync")
+    caplog.set_level(logging.INFO, "agent.local.anti_entropy")
 
     async def fail() -> None:
         rig = Rig()

@@ -10,7 +10,7 @@ from agent.logs import Value
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
-    from agent.local_state import LocalState
+    from agent.local.state import LocalState
 
 __all__ = ["UnknownServiceError", "maintain_node", "maintain_service"]
 

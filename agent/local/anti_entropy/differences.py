@@ -10,16 +10,16 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from agent.catalog.definitions import CONSUL_SERVICE
-from agent.changes import Kind
+from agent.local.changes import Kind
 from agent.store.entries import SERF_CHECK, CheckEntry, ServiceEntry
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from typing import Any
 
-    from agent.local_state import LocalState
+    from agent.local.anti_entropy.catalogs import Held
+    from agent.local.state import LocalState
     from agent.store.entries import NodeEntry
-    from agent.sync.catalogs import Held
 
 __all__ = ["Difference", "differences", "is_told"]
 

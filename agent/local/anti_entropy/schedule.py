@@ -22,22 +22,22 @@ import math
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from agent.changes import Kind
+from agent.local.anti_entropy.catalogs import NobodyError, RefusedError
+from agent.local.anti_entropy.differences import differences, is_told
+from agent.local.changes import Kind
 from agent.logs import Value
 from agent.pools.names import NAME_ADVICE
 from agent.store.entries import Deregistration, Registration, are_two_nodes
-from agent.sync.catalogs import NobodyError, RefusedError
-from agent.sync.differences import differences, is_told
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Callable, Iterable
 
-    from agent.changes import Change
-    from agent.local_state import LocalState
+    from agent.local.anti_entropy.catalogs import CatalogOfNode
+    from agent.local.changes import Change
+    from agent.local.state import LocalState
     from agent.store.entries import CatalogWrite, CheckEntry, NodeEntry
-    from agent.sync.catalogs import CatalogOfNode
 
 __all__ = ["Syncer", "scale"]
 

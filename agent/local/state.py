@@ -21,10 +21,10 @@ from agent.catalog.definitions import (
     MAX_CHECKS,
     MAX_SERVICES,
 )
-from agent.changes import Changes, Kind
 from agent.check_runners.runners import Runners
-from agent.checks import Checks, Source
-from agent.local_files import Folder, LocalFiles, check_data, service_data
+from agent.local.changes import Changes, Kind
+from agent.local.checks import Checks, Source
+from agent.local.files import Folder, LocalFiles, check_data, service_data
 from agent.logs import Value
 from gossip.errors import ConfigError, GossipError, LimitError
 from gossip.tasks import Tasks
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from agent.catalog.definitions import CheckDefinition, ServiceDefinition
     from agent.config.schema import AgentConfig
     from agent.forward.messages import Answer
-    from agent.local_files import Key, State
+    from agent.local.files import Key, State
     from agent.store.entries import ServiceEntry, Status
 
 __all__ = ["LocalService", "LocalState"]

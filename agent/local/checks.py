@@ -3,7 +3,7 @@
     definition --runner--> result --as many in a row as it takes--> status, output --> changes
 
 A status that a run brings may have to repeat before it counts; what a client tells a TTL check counts at
-once. Nothing here waits or writes: `agent.local_state` owns the order of things and the files.
+once. Nothing here waits or writes: `agent.local.state` owns the order of things and the files.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from agent.changes import Kind
 from agent.check_runners.alias import ALIAS, Aliased, judge
 from agent.check_runners.output import cut
 from agent.check_runners.ttl import TtlClock
-from agent.local_files import State
+from agent.local.changes import Kind
+from agent.local.files import State
 from agent.logs import Value
 from agent.store.entries import CheckEntry, Status, folded
 from gossip.errors import GossipError
@@ -27,9 +27,9 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
     from agent.catalog.definitions import CheckDefinition
-    from agent.changes import Changes
     from agent.check_runners.periodic import Result
     from agent.check_runners.runners import Runner, Runners
+    from agent.local.changes import Changes
     from agent.store.entries import ServiceEntry
 
 __all__ = ["Check", "Checks", "Source"]

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
     from agent.config.reload import Reloader
     from agent.config.schema import AgentConfig
-    from agent.leader import Leader
+    from agent.leadership.leader import Leader
     from agent.pools.coordinates import DatacenterCoordinates
     from agent.pools.servers import Server
     from agent.store.entries import NodeEntry
@@ -121,7 +121,7 @@ class Agent:
         self.finished: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self.leading: Leader | None = None
         if config.leads:
-            from agent.leader import Leader  # noqa: PLC0415 - SQLite is for those who have a catalog
+            from agent.leadership.leader import Leader  # noqa: PLC0415 - SQLite is for those who have a catalog
 
             self.leading = Leader(config, node_id, changed=self._follow_leader)
         self.store: Store | None = self.leading.store if self.leading else None

@@ -23,7 +23,7 @@ from agent.config.addresses import UNIX, bind_problem, decode_rpc_addr, ip_probl
 from agent.credentials import MAX_TOKEN, TOKENS, can_be_sent
 from agent.durations import format_duration
 from agent.forward.messages import MAX_BODY
-from agent.leadership import LEAD_TAG, LONGEST_TAG
+from agent.leadership.claims import LEAD_TAG, LONGEST_TAG
 from agent.tls import tls_problems, token_warnings
 from agent.version import PROTOCOL_MAX, PROTOCOL_MIN
 from agent.watches.plan import MAX_WATCHES, PlanError

@@ -11,14 +11,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from agent.leadership import follows, may_lead, rank_of
+from agent.leadership.claims import follows, may_lead, rank_of
 from gossip.events import MemberStatus
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from agent.leadership import Rank
+    from agent.leadership.claims import Rank
     from gossip.aio import Cluster
     from gossip.events import Member
     from gossip.wire.address import Address

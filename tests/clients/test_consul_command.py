@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.leadership import LEAD_TAG
+from agent.leadership.claims import LEAD_TAG
 from agent.pools.servers import FORWARD_TAG
 from gossip.wire.keyring import encode_key
 from simulations.cluster.agent import FAILED, LEFT

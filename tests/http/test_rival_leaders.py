@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config.schema import Ports
-from agent.leadership import load_record
+from agent.leadership.claims import load_record
 from gossip.events import MemberStatus
 from tests.helpers_agent import TestAgent, eventually, running
 from tests.helpers_forward import SERVER, join
@@ -20,7 +20,7 @@ from tests.helpers_forward import SERVER, join
 if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
-    from agent.leadership import Claim
+    from agent.leadership.claims import Claim
 
 FAILED = MemberStatus.FAILED
 SOON = 2.0
@@ -279,7 +279,7 @@ async def test_a_clock_that_jumps_back_changes_nothing(
     now = time.time()
     async with leading("old", tmp_path) as old:
         claim = claim_of(old)
-    monkeypatch.setattr("agent.leader.time.time", lambda: now - 10 * 365 * 86400)
+    monkeypatch.setattr("agent.leadership.leader.time.time", lambda: now - 10 * 365 * 86400)
     async with leading("old", tmp_path) as old:
         assert claim_of(old) == claim
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.leadership import LEAD_TAG
+from agent.leadership.claims import LEAD_TAG
 from agent.pools.servers import FORWARD_TAG
 from simulations.cluster.agent import ALIVE, FAILED, LEFT
 from simulations.local.http import HttpError

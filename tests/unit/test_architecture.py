@@ -193,7 +193,7 @@ SHOWS_THE_TIME = {
     "agent.commands.members": {"strftime"},  # of a change that -watch prints
     # When a server first led: of two that meet, the one that led longer goes on. It is read once and kept
     # in a file; a wrong clock at that moment lets the other one lead, and both still agree.
-    "agent.leader": {"time"},
+    "agent.leadership.leader": {"time"},
     # Until when the status of a TTL check holds, which goes on while no agent runs. Set back or forth,
     # the clock makes it hold one more TTL, or not at all, which is what happens without the file.
     "agent.local.files": {"time"},

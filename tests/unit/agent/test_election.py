@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from agent.election import TURN, Election
-from agent.leadership import LEAD_TAG, Claim, Record
+from agent.leadership.claims import LEAD_TAG, Claim, Record
+from agent.leadership.election import TURN, Election
 from gossip.events import Member, MemberStatus
 
 ALIVE, LEFT, FAILED = MemberStatus.ALIVE, MemberStatus.LEFT, MemberStatus.FAILED

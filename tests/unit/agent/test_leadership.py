@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.leadership import (
+from agent.leadership.claims import (
     LEAD_TAG,
     LONGEST_TAG,
     MAX_SINCE,

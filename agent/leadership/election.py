@@ -19,14 +19,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.leadership import Claim, Record, follows, may_lead, rank_of
+from agent.leadership.claims import Claim, Record, follows, may_lead, rank_of
 from agent.pools.servers import tag_port
 from gossip.events import MemberStatus
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from agent.leadership import Rank
+    from agent.leadership.claims import Rank
     from gossip.events import Member
 
 __all__ = ["TURN", "Election"]

@@ -1,6 +1,6 @@
 """Leader: a server that may lead its datacenter, and keeps the catalog while it does.
 
-`agent.election` decides who leads; this module acts on it, as soon as the pool tells of a server that
+`agent.leadership.election` decides who leads; this module acts on it, as soon as the pool tells of a server that
 concerns it.
 
     begins    the number of the leadership is on the disk --> the store answers --> the catalog follows gossip
@@ -21,8 +21,8 @@ import time
 from typing import TYPE_CHECKING
 
 from agent.catalog.reconcile import Reconciler
-from agent.election import Election
-from agent.leadership import LEAD_TAG, Claim, Record, load_record, may_lead, save_record
+from agent.leadership.claims import LEAD_TAG, Claim, Record, load_record, may_lead, save_record
+from agent.leadership.election import Election
 from agent.local.anti_entropy.catalogs import LeadersCatalog, StoredCatalog
 from agent.logs import Value
 from agent.store.entries import TokenEntry

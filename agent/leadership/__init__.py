@@ -1,0 +1,1 @@
+"""Decides which server leads a datacenter, and runs the leader's work."""

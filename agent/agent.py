@@ -20,8 +20,8 @@ from agent.local.anti_entropy.catalogs import ForwardedCatalog
 from agent.local.anti_entropy.own_entry import node_entry
 from agent.local.anti_entropy.schedule import Syncer
 from agent.local.state import LocalState
-from agent.log_stream import LogStream
-from agent.logs import Value
+from agent.logs.lines import Value
+from agent.logs.stream import LogStream
 from agent.pools.coordinate_table import CoordinateTable
 from agent.pools.coordinates import datacenter_coordinates
 from agent.pools.events import EventBuffer, UserEvent, new_event

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.local.files import Folder
-from agent.logs import Value
+from agent.logs.lines import Value
 from gossip.errors import ConfigError
 from gossip.files import make_private_folder, remove_unfinished
 from gossip.ownership import problem_with

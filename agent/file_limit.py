@@ -19,7 +19,7 @@ import resource
 import time
 from typing import Any
 
-from agent.logs import quiet_loop
+from agent.logs.lines import quiet_loop
 
 __all__ = ["ENOUGH", "FileWatch", "gossip_share", "port_share", "raise_file_limit", "rpc_share"]
 
@@ -91,7 +91,7 @@ class FileWatch:
         return {"limit": _file_limit(), "seconds_without": self.seconds}
 
     def __call__(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """Handle an exception that the loop reports; `agent.logs.quiet_loop` logs all other kinds."""
+        """Handle an exception that the loop reports; `agent.logs.lines.quiet_loop` logs all other kinds."""
         if _is_out_of_files(context.get("exception")) and "accept" in context.get("message", ""):
             self._accept_failed = True
         else:

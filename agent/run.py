@@ -29,7 +29,7 @@ from agent.data_dir import data_dir
 from agent.file_limit import FileWatch, raise_file_limit
 from agent.http.app import HttpServer
 from agent.inherited import reap_inherited
-from agent.logs import LogHandler, Value, set_up
+from agent.logs.lines import LogHandler, Value, set_up
 from agent.version import PRODUCT, VERSION
 from agent.watches.watcher import Watches
 from gossip.errors import ConfigError, GossipError, JoinError
@@ -68,7 +68,7 @@ def run(config: AgentConfig, *, reload: Callable[[], AgentConfig] | None = None)
     raise_file_limit()
     try:
         if config.log_file:
-            from agent.log_file import LogFile  # noqa: PLC0415 - few agents have one
+            from agent.logs.file import LogFile  # noqa: PLC0415 - few agents have one
 
             handler.file = LogFile.of(config)
         with data_dir(config.data_dir), _pid_file(config.pid_file):

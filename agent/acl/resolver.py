@@ -19,7 +19,7 @@ from agent.acl.rules import Policy, Rules, parse_rules
 from agent.credentials import can_be_sent, digest
 from agent.decode import Body
 from agent.errors import BusyError
-from agent.logs import Value
+from agent.logs.lines import Value
 from gossip.errors import GossipError
 from gossip.tasks import Tasks
 

@@ -23,7 +23,7 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from agent.catalog.definitions import CONSUL_SERVICE
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.pools.servers import server_of
 from agent.pools.user_events import NEW_LEADER
 from agent.store.entries import (

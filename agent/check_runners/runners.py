@@ -15,7 +15,7 @@ from agent.check_runners.script import run_script
 from agent.check_runners.tcp import connect
 from agent.check_runners.ttl import TtlClock
 from agent.dial import Dialer, Tls
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.store.entries import Status
 from gossip.tasks import Tasks
 

@@ -35,7 +35,7 @@ from agent.forward.messages import (
 )
 from agent.forward.post import Poster, PostError, RefusedError, UnreachedError
 from agent.forward.trust import may_send_token, sealing_key, without_token
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.pools.servers import leader_of
 from gossip.errors import GossipError, WireError
 from gossip.wire.address import join_host_port

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from urllib import parse
 
 from agent.http.query import unquote
-from agent.logs import Value
+from agent.logs.lines import Value
 
 if TYPE_CHECKING:
     from agent.http._aiohttp import BaseRequest

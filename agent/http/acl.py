@@ -20,7 +20,7 @@ from agent.http.answers import json_text
 from agent.http.errors import HttpError
 from agent.http.reading import FAILED_READ, check_read, index_headers, require_name, store_of
 from agent.http.routing import Call, Forwards, Methods, Reply, Route, Rows
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.store.entries import TokenEntry
 from agent.store.watch import TOKENS
 from agent.store.writes import ConflictError, DeleteToken, PutToken

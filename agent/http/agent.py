@@ -13,8 +13,8 @@ from agent.http.errors import HttpError
 from agent.http.filters.fields import MEMBER
 from agent.http.query import blocking
 from agent.http.routing import Call, Methods, Reply, Route
-from agent.log_stream import LogEntry, lost
-from agent.logs import level_of
+from agent.logs.lines import level_of
+from agent.logs.stream import LogEntry, lost
 from agent.runtime import runtime_stats
 from agent.version import REVISION, VERSION
 from gossip.events import Gap
@@ -22,7 +22,7 @@ from gossip.events import Gap
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Sequence
 
-    from agent.log_stream import LogStream
+    from agent.logs.stream import LogStream
     from agent.pools.pool import Pool
     from gossip.events import Member
 

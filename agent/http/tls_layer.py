@@ -21,7 +21,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
 
 from agent.http.listener import ACCEPTED
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.tls import TLS_ONLY
 
 if TYPE_CHECKING:

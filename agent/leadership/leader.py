@@ -24,7 +24,7 @@ from agent.catalog.reconcile import Reconciler
 from agent.leadership.claims import LEAD_TAG, Claim, Record, load_record, may_lead, save_record
 from agent.leadership.election import Election
 from agent.local.anti_entropy.catalogs import LeadersCatalog, StoredCatalog
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.store.entries import TokenEntry
 from agent.store.store import Store
 from agent.store.writes import PutToken

@@ -19,7 +19,7 @@ from agent.check_runners.output import cut
 from agent.check_runners.ttl import TtlClock
 from agent.local.changes import Kind
 from agent.local.files import State
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.store.entries import CheckEntry, Status, folded
 from gossip.errors import GossipError
 

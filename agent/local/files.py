@@ -26,7 +26,7 @@ from agent.catalog.definitions import MAINTENANCE, check_definition, service_def
 from agent.catalog.registrations import service_fields
 from agent.decode import Body
 from agent.durations import format_duration
-from agent.logs import Value
+from agent.logs.lines import Value
 from gossip.errors import GossipError
 from gossip.files import remove_private, write_private
 from gossip.ownership import problem_with

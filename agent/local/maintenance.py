@@ -6,7 +6,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from agent.catalog.definitions import MAINTENANCE, CheckDefinition
-from agent.logs import Value
+from agent.logs.lines import Value
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:

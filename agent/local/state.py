@@ -25,7 +25,7 @@ from agent.check_runners.runners import Runners
 from agent.local.changes import Changes, Kind
 from agent.local.checks import Checks, Source
 from agent.local.files import Folder, LocalFiles, check_data, service_data
-from agent.logs import Value
+from agent.logs.lines import Value
 from gossip.errors import ConfigError, GossipError, LimitError
 from gossip.tasks import Tasks
 

@@ -11,7 +11,7 @@ import logging
 import time
 from typing import TYPE_CHECKING
 
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.pools.coordinates import node_coordinates
 from agent.pools.names import Identities
 from agent.pools.seeds import Seeds

@@ -19,7 +19,7 @@ import random
 from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING
 
-from agent.logs import Value
+from agent.logs.lines import Value
 from gossip.errors import ConfigError, JoinError
 from gossip.events import MemberStatus
 from gossip.resolve import resolve

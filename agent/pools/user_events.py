@@ -6,7 +6,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from agent.errors import BusyError
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.pools.events import (
     EVENT_PREFIX,
     REMOTE_EXEC,

@@ -13,7 +13,7 @@ import contextlib
 import random
 from typing import TYPE_CHECKING
 
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.pools.merge import address_problem, wan_address, wan_problem
 from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings

@@ -10,7 +10,7 @@ import logging
 from typing import TYPE_CHECKING, Any
 
 from agent.config.rules import RESERVED_TAGS
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.patterns import PatternError, compile_pattern, searches
 from agent.rpc.errors import RpcError
 from agent.runtime import runtime_stats

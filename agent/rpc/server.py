@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from agent.file_limit import rpc_share
 from agent.listeners import listen_tcp, listen_unix, remove_socket, serve
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.pools.merged_events import MergedEvents
 from agent.rpc.session import Session
 from gossip.errors import WireError

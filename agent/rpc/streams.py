@@ -9,8 +9,8 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Any
 
-from agent.log_stream import LogEntry, lost
-from agent.logs import level_of
+from agent.logs.lines import level_of
+from agent.logs.stream import LogEntry, lost
 from agent.pools.event_filters import Filter, FilterError
 from agent.pools.event_filters import parse_filters as parse_event_filters
 from agent.pools.merged_events import MEMBER_KINDS

@@ -16,7 +16,7 @@ import time
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING
 
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.store.catalog_file import INDEX_GAP, check, remove_leftovers, replacing
 from gossip.worker import Worker
 

@@ -14,7 +14,7 @@ from agent.check_runners.output import Tail
 from agent.dial import DialError, Tls
 from agent.durations import format_duration
 from agent.http_client import AnswerError, Request, send
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.url_secrets import url_secrets
 
 if TYPE_CHECKING:

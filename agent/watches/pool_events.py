@@ -12,7 +12,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from agent.check_runners.output import MAX_OUTPUT, Tail
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.pools.merged_events import MEMBER_KINDS, MergedEvents
 from agent.programs import run_program
 from agent.watches.plan import QUERY, ScriptHandler

@@ -6,7 +6,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from agent.check_runners.output import Tail
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.programs import run_program
 
 if TYPE_CHECKING:

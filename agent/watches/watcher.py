@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, assert_never
 
 from agent.check_runners.names import Names
 from agent.dial import Dialer
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.watches.http import call_handler
 from agent.watches.plan import KV_TYPES, QUERY, HttpHandler, ScriptHandler
 from agent.watches.pool_events import PoolEvents

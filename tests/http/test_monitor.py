@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from agent.http.gate import GateLimits
-from agent.log_stream import LogEntry
+from agent.logs.stream import LogEntry
 from tests.helpers_agent import TestAgent, eventually, running
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.config.schema import Ports
-from agent.logs import LogHandler
+from agent.logs.lines import LogHandler
 from gossip.events import MemberStatus
 from simulations.local.ports import Ports as LeasedPorts
 from tests.helpers_agent import TestAgent, eventually, running

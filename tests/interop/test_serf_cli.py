@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.log_stream import LogEntry
+from agent.logs.stream import LogEntry
 from agent.rpc.server import RpcServer
 from tests.helpers_agent import TestAgent, eventually, running
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.log_stream import KEPT, LogEntry
+from agent.logs.stream import KEPT, LogEntry
 from agent.rpc.errors import RpcError as Refused
 from agent.rpc.streams import QUEUE, Filter, parse_filters
 from gossip import MemberFailed, MemberJoined, MemberUpdated, UserEvent

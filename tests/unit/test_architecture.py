@@ -198,8 +198,8 @@ SHOWS_THE_TIME = {
     # the clock makes it hold one more TTL, or not at all, which is what happens without the file.
     "agent.local.files": {"time"},
     "agent.http.host": {"time", "time_ns"},  # what the machine says of itself
-    "agent.log_file": {"time_ns"},  # in the names of files
-    "agent.log_stream": {"gmtime", "localtime", "strftime", "time"},  # of a line of the log
+    "agent.logs.file": {"time_ns"},  # in the names of files
+    "agent.logs.stream": {"gmtime", "localtime", "strftime", "time"},  # of a line of the log
     # Where the index of the members begins, so that it is higher than in the run before. Set back,
     # the clock makes it lower, which Consul's clients know as a sign to begin anew.
     "agent.pools.pool": {"time"},

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING
 from agent.local.anti_entropy.catalogs import NobodyError, RefusedError
 from agent.local.anti_entropy.differences import differences, is_told
 from agent.local.changes import Kind
-from agent.logs import Value
+from agent.logs.lines import Value
 from agent.pools.names import NAME_ADVICE
 from agent.store.entries import Deregistration, Registration, are_two_nodes
 from gossip.errors import GossipError

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.log_file import LogFile
-from agent.logs import LogHandler
+from agent.logs.file import LogFile
+from agent.logs.lines import LogHandler
 from gossip.errors import ConfigError
 
 if TYPE_CHECKING:

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.log_stream import KEPT, TRACE, LogEntry, LogStream, lost
-from agent.logs import LogHandler, set_up
+from agent.logs.lines import LogHandler, set_up
+from agent.logs.stream import KEPT, TRACE, LogEntry, LogStream, lost
 from gossip.events import Gap
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.logs import TRACE, LogHandler, RepeatFilter, Value, level_of, set_up
+from agent.logs.lines import TRACE, LogHandler, RepeatFilter, Value, level_of, set_up
 from gossip.notices import NoticeLog
 from gossip.swim.outbox import Routine
 

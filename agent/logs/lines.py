@@ -15,12 +15,12 @@ import sys
 import time
 from typing import IO, TYPE_CHECKING, Any
 
-from agent.log_stream import TRACE, LogEntry, LogStream
+from agent.logs.stream import TRACE, LogEntry, LogStream
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from agent.log_file import LogFile
+    from agent.logs.file import LogFile
 
 __all__ = ["TRACE", "LogHandler", "RepeatFilter", "Value", "level_of", "quiet_loop", "set_up"]
 

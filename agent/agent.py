@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from agent.pools.servers import Server
     from agent.store.entries import NodeEntry
     from agent.store.store import Store
-    from agent.tls_files import Tls
+    from agent.tls.contexts import Tls
     from agent.watches.watcher import Watches
     from gossip.config import Config
     from gossip.events import Event, Member
@@ -209,7 +209,7 @@ class Agent:
         """
         if not config.tls.has_files:
             return None
-        from agent.tls_files import load_tls  # noqa: PLC0415 - few agents have some
+        from agent.tls.contexts import load_tls  # noqa: PLC0415 - few agents have some
 
         return await asyncio.to_thread(load_tls, config)
 

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
-from agent.certificates import Authority, make_authority, make_certificate, save_new
-from agent.tls import TlsSettings
+from agent.tls.certificates import Authority, make_authority, make_certificate, save_new
+from agent.tls.settings import TlsSettings
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -42,7 +42,7 @@ class Certificates:
         authority = Authority(self.path(ca), self.path(f"{ca}-key"))
         clock = SimpleNamespace(now=lambda zone: dt.datetime.now(zone) - dt.timedelta(days=ago))
         past = SimpleNamespace(datetime=clock, timedelta=dt.timedelta, UTC=dt.UTC)
-        with patch("agent.certificates.dt", past):
+        with patch("agent.tls.certificates.dt", past):
             pair = make_certificate(authority, name, days)
         save_new(pair, self.path(name), self.path(f"{name}-key"))
         return name

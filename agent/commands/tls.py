@@ -10,8 +10,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from agent.certificates import Authority, Pair
     from agent.commands.base import Context
+    from agent.tls.certificates import Authority, Pair
 
 __all__ = ["COMMAND"]
 
@@ -52,7 +52,7 @@ def run(context: Context) -> int:
 def _create_authority(context: Context) -> tuple[Path, Path]:
     from pathlib import Path  # noqa: PLC0415 - see `run`
 
-    from agent.certificates import make_authority, save_new  # noqa: PLC0415
+    from agent.tls.certificates import make_authority, save_new  # noqa: PLC0415
 
     if wrong := sorted(_FOR_CERTIFICATES & context.flags.values.keys()):
         raise UsageError([f"flag -{name}: is for `tls cert create`" for name in wrong])
@@ -68,7 +68,7 @@ def _create_authority(context: Context) -> tuple[Path, Path]:
 def _create_certificate(context: Context) -> tuple[Path, Path]:
     from pathlib import Path  # noqa: PLC0415 - see `run`
 
-    from agent.certificates import Authority, make_certificate  # noqa: PLC0415
+    from agent.tls.certificates import Authority, make_certificate  # noqa: PLC0415
 
     flags = context.flags
     if flags.on("server") == flags.on("client"):
@@ -102,7 +102,7 @@ def _create_certificate(context: Context) -> tuple[Path, Path]:
 
 def _save(pair: Pair, prefix: str) -> tuple[Path, Path]:
     """Write both files under the first number that is free."""
-    from agent.certificates import save_new  # noqa: PLC0415 - see `run`
+    from agent.tls.certificates import save_new  # noqa: PLC0415 - see `run`
 
     for certificate, key in _names(prefix):
         if certificate.exists() or key.exists():

@@ -28,7 +28,7 @@ from agent.config.settings import CONFIG_FLAGS, SETTINGS
 from agent.config.spellings import unify_keys
 from agent.flags import FORMAT, Flag, parse_flags
 from agent.secret_flags import SecretFlags, file_flag
-from agent.tls import TlsSettings
+from agent.tls.settings import TlsSettings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence

@@ -24,7 +24,7 @@ from agent.credentials import MAX_TOKEN, TOKENS, can_be_sent
 from agent.durations import format_duration
 from agent.forward.messages import MAX_BODY
 from agent.leadership.claims import LEAD_TAG, LONGEST_TAG
-from agent.tls import tls_problems, token_warnings
+from agent.tls.settings import tls_problems, token_warnings
 from agent.version import PROTOCOL_MAX, PROTOCOL_MIN
 from agent.watches.plan import MAX_WATCHES, PlanError
 from agent.watches.serf_handlers import event_handler_plans

@@ -10,7 +10,7 @@ from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 
 from agent.credentials import TOKENS
-from agent.tls import TlsSettings
+from agent.tls.settings import TlsSettings
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

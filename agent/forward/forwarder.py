@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 
     from agent.forward.messages import Received
     from agent.pools.servers import Server, Servers
-    from agent.tls_files import Tls
+    from agent.tls.contexts import Tls
     from gossip.wire.address import Address
 
 __all__ = ["ACROSS", "NO_PATH", "NO_SERVERS", "Forwarder"]

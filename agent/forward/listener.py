@@ -53,7 +53,7 @@ from agent.http.listener import ACCEPTED, Listener, local_ip, remote_ip
 from agent.http.query import parse_parameters
 from agent.http.routing import Call, Forwards, Router, Target
 from agent.logs.lines import Value
-from agent.tls import TLS_ONLY
+from agent.tls.settings import TLS_ONLY
 from gossip.errors import WireError
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ import ssl
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from agent.tls import server_name
+from agent.tls.settings import server_name
 from agent.unreachable import why_unreachable
 from gossip.errors import GossipError
 from gossip.wire.address import join_host_port
@@ -16,7 +16,7 @@ from gossip.zones import LINK_LOCAL
 if TYPE_CHECKING:
     import aiohttp
 
-    from agent.tls_files import Tls
+    from agent.tls.contexts import Tls
     from gossip.wire.address import Address
 
 __all__ = ["FORWARD_PATH", "PostError", "Poster", "RefusedError", "UnreachedError"]

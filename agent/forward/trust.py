@@ -16,7 +16,7 @@ from urllib.parse import unquote_plus
 
 if TYPE_CHECKING:
     from agent.pools.servers import Servers
-    from agent.tls_files import Tls
+    from agent.tls.contexts import Tls
     from gossip.aio import Cluster
 
 __all__ = ["believes_address", "may_send_token", "opening_keys", "sealing_key", "without_token"]

@@ -22,13 +22,13 @@ from typing import TYPE_CHECKING, Any, cast
 
 from agent.http.listener import ACCEPTED
 from agent.logs.lines import Value
-from agent.tls import TLS_ONLY
+from agent.tls.settings import TLS_ONLY
 
 if TYPE_CHECKING:
     from collections import Counter
     from collections.abc import Callable
 
-    from agent.tls_files import Tls
+    from agent.tls.contexts import Tls
 
 __all__ = ["FirstByte"]
 

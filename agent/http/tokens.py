@@ -14,7 +14,7 @@ from agent.decode import Body
 from agent.http.access import own_node, writes
 from agent.http.errors import HttpError
 from agent.http.routing import Methods, Reply, Route
-from agent.tls import token_warnings
+from agent.tls.settings import token_warnings
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

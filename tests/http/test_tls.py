@@ -19,8 +19,8 @@ from agent.forward.messages import Request, encode_request
 from agent.forward.post import FORWARD_PATH
 from agent.http.gate import GateLimits
 from agent.http.routing import Call, Methods, Reply
-from agent.tls import TlsSettings
-from agent.tls_files import load_tls
+from agent.tls.contexts import load_tls
+from agent.tls.settings import TlsSettings
 from gossip.errors import ConfigError
 from tests.helpers_agent import eventually, raw_exchange, running
 from tests.helpers_forward import (
@@ -407,7 +407,7 @@ async def main():
         assert (await web.put("/v1/event/fire/x?dc=dc2")).status == 500
 
 asyncio.run(main())
-loaded = {"cryptography", "agent.tls_files", "agent.certificates", "agent.http.tls_layer"}
+loaded = {"cryptography", "agent.tls.contexts", "agent.tls.certificates", "agent.http.tls_layer"}
 assert not loaded & set(sys.modules), loaded & set(sys.modules)
 """
     ended = subprocess.run(

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from agent.config.schema import AgentConfig
-from agent.tls import TlsSettings
-from agent.tls_files import load_tls
+from agent.tls.contexts import load_tls
+from agent.tls.settings import TlsSettings
 from tests.helpers_peers import require
 
 if TYPE_CHECKING:

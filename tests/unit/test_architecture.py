@@ -186,10 +186,10 @@ WALL_CLOCK = {
 """What tells the time of day, by who has it; all else that tells time is monotonic."""
 SHOWS_THE_TIME = {
     # Certificates are valid from one date to another, which only the wall clock can judge.
-    "agent.certificates": {"now"},
+    "agent.tls.certificates": {"now"},
     "agent.commands.lock.watchdog": {"clock_gettime"},  # CLOCK_BOOTTIME, which is monotonic
     "agent.commands.tls": {"now"},
-    "agent.tls_files": {"now"},
+    "agent.tls.contexts": {"now"},
     "agent.commands.members": {"strftime"},  # of a change that -watch prints
     # When a server first led: of two that meet, the one that led longer goes on. It is read once and kept
     # in a file; a wrong clock at that moment lets the other one lead, and both still agree.

@@ -9,7 +9,7 @@ import pytest
 
 from agent.config.parse import parse
 from agent.config.schema import AgentConfig, AgentConfigError
-from agent.tls import TlsSettings
+from agent.tls.settings import TlsSettings
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -4,7 +4,7 @@ Servers take requests of other agents on one port (`agent.forward`). A server is
 is signed by the configured CA and names ``server.<datacenter>.<domain>``, which is Consul's rule for
 ``verify_server_hostname``. Only a proved server is sent tokens, see `agent.forward.trust`.
 
-`agent.tls_files` reads the certificates; it is imported only where some are configured.
+`agent.tls.contexts` reads the certificates; it is imported only where some are configured.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 They have the form that ``consul tls`` gives its own, so either tool continues the work of the other: ECDSA
 keys on P-256, and the name ``server.<datacenter>.<domain>`` only for servers, since that name is what
-proves a server (`agent.tls`).
+proves a server (`agent.tls.settings`).
 """
 
 from __future__ import annotations

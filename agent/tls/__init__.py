@@ -1,0 +1,1 @@
+"""TLS between agents: settings, contexts, and the creation of certificates."""

@@ -16,8 +16,8 @@ from agent.check_runners.periodic import Result
 from agent.dial import DialError, Tls
 from agent.durations import format_duration
 from agent.http_client import AnswerError, Request, send
+from agent.secrets.in_urls import hide, shown_url, url_secrets
 from agent.store.entries import Status
-from agent.url_secrets import hide, shown_url, url_secrets
 
 if TYPE_CHECKING:
     from agent.catalog.definitions import CheckDefinition

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.url_secrets import hide
+from agent.secrets.in_urls import hide
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

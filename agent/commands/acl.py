@@ -9,7 +9,7 @@ from agent.commands.arguments import read_text, subcommand
 from agent.commands.base import HTTP_FLAGS, Command, CommandError, columns
 from agent.commands.http import heading
 from agent.flags import Flag, UsageError
-from agent.secret_flags import STDIN
+from agent.secrets.in_flags import STDIN
 
 TYPE_CHECKING = False  # importing `typing` takes a tenth of the start time
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from agent.config.parse import AGENT_FLAGS, SECRET_FLAGS, parse
 from agent.config.schema import AgentConfigError
 from agent.flags import UsageError, parse_flags
 from agent.loading import load
-from agent.secret_flags import SecretFlags
+from agent.secrets.in_flags import SecretFlags
 from gossip.errors import GossipError
 from gossip.ownership import exposure_of
 

@@ -7,7 +7,7 @@ import sys
 
 from agent.commands.base import CommandError
 from agent.flags import UsageError
-from agent.secret_flags import STDIN
+from agent.secrets.in_flags import STDIN
 
 TYPE_CHECKING = False  # importing `typing` takes a tenth of the start time
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ from agent.flags import (
     wrap,
 )
 from agent.loading import load
-from agent.secret_flags import STDIN, read_secret, secret_line
+from agent.secrets.in_flags import STDIN, read_secret, secret_line
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:

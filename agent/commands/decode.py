@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from agent.commands.base import FORMAT, Command, CommandError
 from agent.config.rules import decode_key
 from agent.flags import Flag, UsageError
-from agent.secret_flags import file_flag, read_secret_file
+from agent.secrets.in_flags import file_flag, read_secret_file
 from gossip.errors import ConfigError, WireError
 from gossip.wire.describe import describe_packet, describe_stream
 from gossip.wire.limits import KEY_SIZES

@@ -9,7 +9,7 @@ from agent.commands.base import HTTP_FLAGS, Command, CommandError, printable
 from agent.commands.http import heading
 from agent.flags import Flag, UsageError
 from agent.loading import load
-from agent.secret_flags import STDIN, read_secret
+from agent.secrets.in_flags import STDIN, read_secret
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:

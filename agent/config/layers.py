@@ -16,10 +16,10 @@ from agent.config.consul_keys import CONSUL_FLAGS, judge, known_keys
 from agent.config.files import MAX_FILE, DocumentError, read_document
 from agent.config.serf_files import DEFAULTS, WITHOUT_EFFECT, is_serf_file, names_serf, translate
 from agent.config.settings import SETTINGS, Kind
-from agent.config_secrets import secrets_in
 from agent.decode import Body
 from agent.durations import parse_duration
 from agent.flags import looks_secret, suggest
+from agent.secrets.in_definitions import secrets_in
 from agent.watches.plan import watch_definition
 from gossip.errors import GossipError
 

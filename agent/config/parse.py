@@ -27,7 +27,7 @@ from agent.config.schema import (
 from agent.config.settings import CONFIG_FLAGS, SETTINGS
 from agent.config.spellings import unify_keys
 from agent.flags import FORMAT, Flag, parse_flags
-from agent.secret_flags import SecretFlags, file_flag
+from agent.secrets.in_flags import SecretFlags, file_flag
 from agent.tls.settings import TlsSettings
 
 if TYPE_CHECKING:

@@ -20,10 +20,10 @@ from agent.catalog.definitions import MAX_CHECKS, MAX_SERVICES
 from agent.catalog.metadata import meta_problem
 from agent.config.acl_rules import acl_problems, acl_warnings
 from agent.config.addresses import UNIX, bind_problem, decode_rpc_addr, ip_problem
-from agent.credentials import MAX_TOKEN, TOKENS, can_be_sent
 from agent.durations import format_duration
 from agent.forward.messages import MAX_BODY
 from agent.leadership.claims import LEAD_TAG, LONGEST_TAG
+from agent.secrets.credentials import MAX_TOKEN, TOKENS, can_be_sent
 from agent.tls.settings import tls_problems, token_warnings
 from agent.version import PROTOCOL_MAX, PROTOCOL_MIN
 from agent.watches.plan import MAX_WATCHES, PlanError

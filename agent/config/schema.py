@@ -19,10 +19,10 @@ from agent.config.rules import (
     find_problems,
     find_warnings,
 )
-from agent.config_secrets import secrets_in
-from agent.credentials import TOKENS
 from agent.file_limit import gossip_share
 from agent.pools.servers import FORWARD_TAG, FORWARD_VERSION
+from agent.secrets.credentials import TOKENS
+from agent.secrets.in_definitions import secrets_in
 from agent.tls.settings import TlsSettings
 from agent.version import BUILD, PROTOCOL, PROTOCOL_MAX, PROTOCOL_MIN
 from agent.watches.serf_handlers import event_handler_plans

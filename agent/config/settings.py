@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 from agent.config.addresses import announced_ip, bound_ip, bound_places, expanded, joined_addresses
 from agent.config.consul_keys import CONSUL_FLAGS
-from agent.credentials import TOKENS
 from agent.flags import Flag
+from agent.secrets.credentials import TOKENS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

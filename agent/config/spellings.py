@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 
-from agent.credentials import TOKENS
+from agent.secrets.credentials import TOKENS
 from agent.tls.settings import TlsSettings
 
 if TYPE_CHECKING:

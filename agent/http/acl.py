@@ -13,7 +13,6 @@ from agent.acl.rights import ANONYMOUS, DENIED, AclError
 from agent.acl.rules import parse_rules
 from agent.catalog.registrations import INDEXES
 from agent.config.acl_rules import ROOT_IDS
-from agent.credentials import can_be_sent
 from agent.decode import Body
 from agent.http.access import MANAGEMENT, OPEN
 from agent.http.answers import json_text
@@ -21,6 +20,7 @@ from agent.http.errors import HttpError
 from agent.http.reading import FAILED_READ, check_read, index_headers, require_name, store_of
 from agent.http.routing import Call, Forwards, Methods, Reply, Route, Rows
 from agent.logs.lines import Value
+from agent.secrets.credentials import can_be_sent
 from agent.store.entries import TokenEntry
 from agent.store.watch import TOKENS
 from agent.store.writes import ConflictError, DeleteToken, PutToken

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING
 from agent.acl.resolver import NEEDS_TLS
 from agent.acl.rights import ANONYMOUS, AclError
 from agent.catalog.definitions import DefinitionError
-from agent.credentials import can_be_sent
 from agent.decode import DecodeError
 from agent.errors import BusyError
 from agent.forward.messages import Answer
@@ -25,6 +24,7 @@ from agent.http.errors import HttpError
 from agent.http.query import blocking, check_scope, token_of
 from agent.http.reading import JITTER, with_own_name
 from agent.http.routing import NOTHING, Forwards
+from agent.secrets.credentials import can_be_sent
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:

@@ -9,11 +9,11 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from agent.credentials import TOKENS, can_be_sent
 from agent.decode import Body
 from agent.http.access import own_node, writes
 from agent.http.errors import HttpError
 from agent.http.routing import Methods, Reply, Route
+from agent.secrets.credentials import TOKENS, can_be_sent
 from agent.tls.settings import token_warnings
 
 if TYPE_CHECKING:

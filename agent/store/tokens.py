@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.credentials import digest
+from agent.secrets.credentials import digest
 
 if TYPE_CHECKING:
     from agent.store.entries import TokenEntry

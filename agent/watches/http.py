@@ -15,7 +15,7 @@ from agent.dial import DialError, Tls
 from agent.durations import format_duration
 from agent.http_client import AnswerError, Request, send
 from agent.logs.lines import Value
-from agent.url_secrets import url_secrets
+from agent.secrets.in_urls import url_secrets
 
 if TYPE_CHECKING:
     from agent.dial import Dialer

@@ -26,7 +26,7 @@ from agent.commands.lock.watchdog import now
 from agent.commands.reading import DATACENTER_FLAGS, read_query
 from agent.durations import parse_duration
 from agent.flags import Flag, UsageError
-from agent.secret_flags import STDIN
+from agent.secrets.in_flags import STDIN
 
 if TYPE_CHECKING:
     from agent.commands.base import Context

@@ -10,7 +10,7 @@ import pytest
 
 from agent.config.parse import SECRET_FLAGS, parse
 from agent.config.schema import AgentConfigError
-from agent.secret_flags import SecretFlags
+from agent.secrets.in_flags import SecretFlags
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.check_runners.output import MAX_OUTPUT, Tail
-from agent.url_secrets import hide, shown_url, url_secrets
+from agent.secrets.in_urls import hide, shown_url, url_secrets
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.credentials import credentials
-from agent.url_secrets import url_secrets
+from agent.secrets.credentials import credentials
+from agent.secrets.in_urls import url_secrets
 from agent.watches.plan import HttpHandler
 
 if TYPE_CHECKING:

@@ -1,0 +1,1 @@
+"""Finds the secrets in headers, URLs, flags and definitions, to keep them out of all output."""

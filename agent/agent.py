@@ -1,6 +1,6 @@
 """Agent: a member of the LAN pool, a server also of the WAN pool, and what the HTTP interface asks.
 
-It owns the pools and the buffer of recent user events. Nothing here knows HTTP; `agent.run` puts
+It owns the pools and the buffer of recent user events. Nothing here knows HTTP; `agent.process.run` puts
 the two together and lives as long as the process.
 """
 

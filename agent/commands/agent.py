@@ -11,7 +11,7 @@ from agent.commands.base import FORMAT, Command, CommandError, check_flags
 from agent.config.parse import AGENT_FLAGS, SECRET_FLAGS, parse
 from agent.config.schema import AgentConfigError
 from agent.flags import UsageError, parse_flags
-from agent.loading import load
+from agent.process.loading import load
 from agent.secrets.in_flags import SecretFlags
 from gossip.errors import GossipError
 from gossip.ownership import exposure_of
@@ -48,7 +48,7 @@ def _run(context: Context) -> int:
             if problem := exposure_of(Path(name), "file"):
                 context.note(problem)
     # Only now: a mistake in the configuration is reported without loading the agent.
-    runner = load("agent.run")
+    runner = load("agent.process.run")
     return int(runner.run(config, reload=lambda: parse(argv, secrets)))
 
 

@@ -21,7 +21,7 @@ from agent.flags import (
     parse_bool,
     wrap,
 )
-from agent.loading import load
+from agent.process.loading import load
 from agent.secrets.in_flags import STDIN, read_secret, secret_line
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time

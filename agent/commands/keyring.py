@@ -8,7 +8,7 @@ from agent.client import ApiError
 from agent.commands.base import HTTP_FLAGS, Command, CommandError, printable
 from agent.commands.http import heading
 from agent.flags import Flag, UsageError
-from agent.loading import load
+from agent.process.loading import load
 from agent.secrets.in_flags import STDIN, read_secret
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time

@@ -19,8 +19,8 @@ from agent.config.rules import (
     find_problems,
     find_warnings,
 )
-from agent.file_limit import gossip_share
 from agent.pools.servers import FORWARD_TAG, FORWARD_VERSION
+from agent.process.file_limit import gossip_share
 from agent.secrets.credentials import TOKENS
 from agent.secrets.in_definitions import secrets_in
 from agent.tls.settings import TlsSettings

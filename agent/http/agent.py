@@ -15,7 +15,7 @@ from agent.http.query import blocking
 from agent.http.routing import Call, Methods, Reply, Route
 from agent.logs.lines import level_of
 from agent.logs.stream import LogEntry, lost
-from agent.runtime import runtime_stats
+from agent.process.runtime import runtime_stats
 from agent.version import REVISION, VERSION
 from gossip.events import Gap
 

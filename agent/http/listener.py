@@ -14,13 +14,13 @@ from abc import ABC, abstractmethod
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from agent.file_limit import port_share
 from agent.http._aiohttp import BaseRequest, RequestHandler, Server, StreamResponse
 from agent.http.access_log import log_access
 from agent.http.errors import HttpError, TooLargeError
 from agent.http.gate import Gate, GateLimits
 from agent.http.sending import TEXT, WholeAnswer
 from agent.listeners import listen_tcp, serve
+from agent.process.file_limit import port_share
 from gossip.sockets import stop_listening
 from gossip.wire.address import plain_ip
 

@@ -14,10 +14,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.file_limit import rpc_share
 from agent.listeners import listen_tcp, listen_unix, remove_socket, serve
 from agent.logs.lines import Value
 from agent.pools.merged_events import MergedEvents
+from agent.process.file_limit import rpc_share
 from agent.rpc.session import Session
 from gossip.errors import WireError
 from gossip.sockets import stop_listening
@@ -45,7 +45,7 @@ class RpcLimits:
 
     connections: int = 256
     """Clients at a time; each may hold about 200 KiB, and more with many streams. There are fewer where
-    the share of open files is smaller, see `agent.file_limit`."""
+    the share of open files is smaller, see `agent.process.file_limit`."""
     admission: float = 5.0
     """From the connection to the end of handshake and authentication."""
     request: float = 10.0

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from agent.check_runners.output import MAX_OUTPUT, Tail
 from agent.logs.lines import Value
 from agent.pools.merged_events import MEMBER_KINDS, MergedEvents
-from agent.programs import run_program
+from agent.process.programs import run_program
 from agent.watches.plan import QUERY, ScriptHandler
 from agent.watches.serf_handlers import member_event, query, user_event
 from gossip.errors import GossipError

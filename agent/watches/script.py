@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from agent.check_runners.output import Tail
 from agent.logs.lines import Value
-from agent.programs import run_program
+from agent.process.programs import run_program
 
 if TYPE_CHECKING:
     from agent.watches.plan import ScriptHandler

@@ -21,7 +21,7 @@ class Runner(types.ModuleType):
     """Stands in for the module that runs an agent."""
 
     def __init__(self) -> None:
-        super().__init__("agent.run")
+        super().__init__("agent.process.run")
         self.configs: list[AgentConfig] = []
         self.result: int | Exception = 0
         self.reload: Callable[[], AgentConfig] | None = None
@@ -37,7 +37,7 @@ class Runner(types.ModuleType):
 @pytest.fixture
 def runner(monkeypatch: pytest.MonkeyPatch) -> Runner:
     runner = Runner()
-    monkeypatch.setitem(sys.modules, "agent.run", runner)
+    monkeypatch.setitem(sys.modules, "agent.process.run", runner)
     return runner
 
 

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config.schema import Addresses, Ports
+from agent.process.run import banner
 from agent.rpc.server import RpcServer
-from agent.run import banner
 from gossip.errors import ConfigError
 from gossip.wire.address import join_host_port
 from simulations.local.ports import Ports as LeasedPorts

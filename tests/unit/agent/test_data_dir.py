@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.data_dir import data_dir
+from agent.process.data_dir import data_dir
 from gossip.errors import ConfigError
 from tests.helpers_files import give_away
 

@@ -10,8 +10,9 @@ import sys
 
 import pytest
 
-from agent import file_limit
-from agent.file_limit import (
+from agent.http.gate import GateLimits
+from agent.process import file_limit
+from agent.process.file_limit import (
     ENOUGH,
     REPORT_INTERVAL,
     FileWatch,
@@ -19,14 +20,13 @@ from agent.file_limit import (
     port_share,
     rpc_share,
 )
-from agent.http.gate import GateLimits
 from agent.rpc.server import RpcLimits
 from gossip import Config
 
 RAISE = """
 import resource, sys
 resource.setrlimit(resource.RLIMIT_NOFILE, tuple(map(int, sys.argv[1:])))
-from agent.file_limit import raise_file_limit
+from agent.process.file_limit import raise_file_limit
 raise_file_limit()
 print(*resource.getrlimit(resource.RLIMIT_NOFILE))
 """

@@ -11,8 +11,8 @@ from tests.pages import ROOT
 LEAVES_CHILDREN = """
 import asyncio, os, pathlib
 from agent.check_runners.output import Tail
-from agent.inherited import reap_inherited
-from agent.programs import run_program
+from agent.process.inherited import reap_inherited
+from agent.process.programs import run_program
 
 def children():
     found = []

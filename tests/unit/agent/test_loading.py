@@ -7,7 +7,7 @@ import sys
 
 CODE = """
 import gc, sys
-from agent.loading import load
+from agent.process.loading import load
 before = gc.get_freeze_count()
 assert load("agent.durations") is sys.modules["agent.durations"]
 assert gc.get_freeze_count() > before

@@ -10,7 +10,7 @@ import pytest
 import uvloop
 
 from agent.check_runners.output import Tail
-from agent.programs import run_program
+from agent.process.programs import run_program
 from tests.helpers_agent import eventually
 from tests.helpers_processes import is_alive, pid_in
 
@@ -94,7 +94,7 @@ def test_a_run_that_is_cancelled_while_it_starts_leaves_nothing_behind(
             super().__init__(*args, **options)
             started.append(self)
 
-    monkeypatch.setattr("agent.programs.subprocess.Popen", Popen)
+    monkeypatch.setattr("agent.process.programs.subprocess.Popen", Popen)
 
     async def work() -> None:
         run = asyncio.ensure_future(shell("sleep 1000 & wait", stdin=b"x"))

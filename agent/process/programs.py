@@ -21,7 +21,7 @@ import threading
 from dataclasses import dataclass
 from typing import IO, TYPE_CHECKING, TypeVar
 
-from agent.inherited import forget, start_known
+from agent.process.inherited import forget, start_known
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence

@@ -25,11 +25,11 @@ from typing import TYPE_CHECKING
 from agent.agent import Agent
 from agent.config.node_id import ensure_node_id
 from agent.config.reload import Reloader
-from agent.data_dir import data_dir
-from agent.file_limit import FileWatch, raise_file_limit
 from agent.http.app import HttpServer
-from agent.inherited import reap_inherited
 from agent.logs.lines import LogHandler, Value, set_up
+from agent.process.data_dir import data_dir
+from agent.process.file_limit import FileWatch, raise_file_limit
+from agent.process.inherited import reap_inherited
 from agent.version import PRODUCT, VERSION
 from agent.watches.watcher import Watches
 from gossip.errors import ConfigError, GossipError, JoinError

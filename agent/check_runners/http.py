@@ -13,16 +13,16 @@ from urllib.parse import urljoin, urlsplit
 
 from agent.check_runners.output import Tail
 from agent.check_runners.periodic import Result
-from agent.dial import DialError, Tls
 from agent.durations import format_duration
-from agent.http_client import AnswerError, Request, send
+from agent.net.dial import DialError, Tls
+from agent.net.http_client import AnswerError, Request, send
 from agent.secrets.in_urls import hide, shown_url, url_secrets
 from agent.store.entries import Status
 
 if TYPE_CHECKING:
     from agent.catalog.definitions import CheckDefinition
-    from agent.dial import Dialer
-    from agent.http_client import Response
+    from agent.net.dial import Dialer
+    from agent.net.http_client import Response
 
 __all__ = ["ask"]
 

@@ -14,8 +14,8 @@ from agent.check_runners.periodic import Periodic, Result
 from agent.check_runners.script import run_script
 from agent.check_runners.tcp import connect
 from agent.check_runners.ttl import TtlClock
-from agent.dial import Dialer, Tls
 from agent.logs.lines import Value
+from agent.net.dial import Dialer, Tls
 from agent.store.entries import Status
 from gossip.tasks import Tasks
 

@@ -6,12 +6,12 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from agent.check_runners.periodic import Result
-from agent.dial import DialError
 from agent.durations import format_duration
+from agent.net.dial import DialError
 from agent.store.entries import Status
 
 if TYPE_CHECKING:
-    from agent.dial import Dialer, Tls
+    from agent.net.dial import Dialer, Tls
 
 __all__ = ["connect"]
 

@@ -7,8 +7,8 @@ import ssl
 from importlib import import_module
 from typing import TYPE_CHECKING
 
+from agent.net.unreachable import why_unreachable
 from agent.tls.settings import server_name
-from agent.unreachable import why_unreachable
 from gossip.errors import GossipError
 from gossip.wire.address import join_host_port
 from gossip.zones import LINK_LOCAL

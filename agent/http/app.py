@@ -42,7 +42,7 @@ from agent.http.listener import Listener, local_ip, remote_ip
 from agent.http.query import parse_parameters
 from agent.http.routing import Call, Methods, Reply, Route, Router, Target
 from agent.http.sending import BASE_HEADERS, TEXT, send_lines
-from agent.listeners import listen_unix, remove_socket, serve
+from agent.net.listeners import listen_unix, remove_socket, serve
 
 if TYPE_CHECKING:
     import socket

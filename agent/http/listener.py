@@ -19,7 +19,7 @@ from agent.http.access_log import log_access
 from agent.http.errors import HttpError, TooLargeError
 from agent.http.gate import Gate, GateLimits
 from agent.http.sending import TEXT, WholeAnswer
-from agent.listeners import listen_tcp, serve
+from agent.net.listeners import listen_tcp, serve
 from agent.process.file_limit import port_share
 from gossip.sockets import stop_listening
 from gossip.wire.address import plain_ip

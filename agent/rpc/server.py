@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.listeners import listen_tcp, listen_unix, remove_socket, serve
 from agent.logs.lines import Value
+from agent.net.listeners import listen_tcp, listen_unix, remove_socket, serve
 from agent.pools.merged_events import MergedEvents
 from agent.process.file_limit import rpc_share
 from agent.rpc.session import Session

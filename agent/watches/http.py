@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from agent.check_runners.output import Tail
-from agent.dial import DialError, Tls
 from agent.durations import format_duration
-from agent.http_client import AnswerError, Request, send
 from agent.logs.lines import Value
+from agent.net.dial import DialError, Tls
+from agent.net.http_client import AnswerError, Request, send
 from agent.secrets.in_urls import url_secrets
 
 if TYPE_CHECKING:
-    from agent.dial import Dialer
+    from agent.net.dial import Dialer
     from agent.watches.plan import HttpHandler
     from agent.watches.progress import News
 

@@ -12,8 +12,8 @@ from collections import Counter
 from typing import TYPE_CHECKING, assert_never
 
 from agent.check_runners.names import Names
-from agent.dial import Dialer
 from agent.logs.lines import Value
+from agent.net.dial import Dialer
 from agent.watches.http import call_handler
 from agent.watches.plan import KV_TYPES, QUERY, HttpHandler, ScriptHandler
 from agent.watches.pool_events import PoolEvents

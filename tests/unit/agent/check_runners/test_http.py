@@ -15,10 +15,10 @@ from agent.check_runners import http
 from agent.check_runners.http import MAX_BODY
 from agent.check_runners.names import Names
 from agent.decode import Body
-from agent.dial import Dialer
-from agent.http_client import MAX_HEAD
+from agent.net.dial import Dialer
+from agent.net.http_client import MAX_HEAD
+from agent.net.unreachable import why_unreachable
 from agent.store.entries import Status
-from agent.unreachable import why_unreachable
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable

@@ -11,7 +11,7 @@ import pytest
 
 from agent.check_runners.names import Names
 from agent.check_runners.tcp import connect
-from agent.dial import Dialer, Tls
+from agent.net.dial import Dialer, Tls
 from agent.store.entries import Status
 from tests.helpers_tls import Certificates
 

@@ -14,13 +14,13 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote, urlsplit
 
-from agent.dial import Tls
+from agent.net.dial import Tls
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 
-    from agent.dial import Dialer
+    from agent.net.dial import Dialer
 
 __all__ = ["AnswerError", "Request", "Response", "send"]
 

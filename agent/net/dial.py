@@ -7,7 +7,7 @@ import ssl
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from agent.unreachable import why_unreachable
+from agent.net.unreachable import why_unreachable
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:

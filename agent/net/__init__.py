@@ -1,0 +1,1 @@
+"""Sockets that the agent listens on, and its connections to other programs."""

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 from agent.agent import Agent
 from agent.config.schema import AgentConfig, HttpConfig, Limits, Ports
-from agent.forward.listener import LIMITS, ForwardListener
 from agent.http.app import HttpServer
+from agent.http.forward_listener import LIMITS, ForwardListener
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:

@@ -15,25 +15,25 @@ from typing import TYPE_CHECKING
 
 from agent.config.addresses import UNIX
 from agent.forward.messages import TOKEN_HEADER, Answer
-from agent.http import acl as acl_routes
-from agent.http import agent as agent_routes
-from agent.http import catalog as catalog_routes
-from agent.http import checks as check_routes
-from agent.http import coordinate as coordinate_routes
-from agent.http import event as event_routes
-from agent.http import health as health_routes
-from agent.http import host as host_routes
-from agent.http import kv as kv_routes
-from agent.http import local_health as local_health_routes
-from agent.http import local_service as local_service_routes
-from agent.http import operator as operator_routes
-from agent.http import queries as query_routes
-from agent.http import services as service_routes
-from agent.http import session as session_routes
-from agent.http import status as status_routes
-from agent.http import tokens as token_routes
-from agent.http import txn as txn_routes
 from agent.http.access import OPEN
+from agent.http.api import acl as acl_routes
+from agent.http.api import agent as agent_routes
+from agent.http.api import catalog as catalog_routes
+from agent.http.api import checks as check_routes
+from agent.http.api import coordinate as coordinate_routes
+from agent.http.api import event as event_routes
+from agent.http.api import health as health_routes
+from agent.http.api import host as host_routes
+from agent.http.api import kv as kv_routes
+from agent.http.api import local_health as local_health_routes
+from agent.http.api import local_service as local_service_routes
+from agent.http.api import operator as operator_routes
+from agent.http.api import serf_query as query_routes
+from agent.http.api import services as service_routes
+from agent.http.api import session as session_routes
+from agent.http.api import status as status_routes
+from agent.http.api import tokens as token_routes
+from agent.http.api import txn as txn_routes
 from agent.http.endpoints import Endpoints
 from agent.http.errors import HttpError
 from agent.http.gate import GateLimits

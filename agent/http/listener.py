@@ -2,7 +2,7 @@
 
 It joins the gate (connections and time), aiohttp's parser and the rules about bodies. What a request
 means is its subclass's business: the HTTP interface in `agent.http.app`, and the port on which servers
-take forwarded requests in `agent.forward.listener`.
+take forwarded requests in `agent.http.forward_listener`.
 """
 
 from __future__ import annotations

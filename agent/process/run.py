@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from agent.config.schema import AgentConfig
-    from agent.forward.listener import ForwardListener
+    from agent.http.forward_listener import ForwardListener
     from agent.rpc.server import RpcServer
 
 __all__ = ["banner", "run"]
@@ -175,7 +175,7 @@ class _Process:
         self._handler.open(banner(self._agent, self._http.addresses))
 
     async def _take_forwarded(self) -> None:
-        from agent.forward.listener import ForwardListener  # noqa: PLC0415 - only servers
+        from agent.http.forward_listener import ForwardListener  # noqa: PLC0415 - only servers
 
         self._forward = ForwardListener(self._agent)
         try:

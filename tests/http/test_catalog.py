@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 import pytest
 
-from agent.http.catalog import MAX_BODY
+from agent.http.api.catalog import MAX_BODY
 from tests.helpers_agent import eventually
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ import pytest
 
 from agent.config.schema import Ports
 from agent.forward.forwarder import ATTEMPTS
-from agent.forward.listener import ForwardListener
+from agent.http.forward_listener import ForwardListener
 from agent.http.routing import Call, Methods, Reply
 from gossip.errors import GossipError
 from tests.helpers_agent import TestAgent, eventually, running

@@ -271,7 +271,7 @@ async def test_an_envelope_says_how_long_it_is(length: int | None) -> None:
 
 
 async def test_what_strangers_are_sending_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.forward.listener.STRANGERS_BYTES", 1000)
+    monkeypatch.setattr("agent.http.forward_listener.STRANGERS_BYTES", 1000)
     head = f"{HEAD}Content-Length: 600\r\n\r\n".encode()
     async with server("one", "dc1", KEY) as one:
         stranger = ("127.0.0.99", 0)

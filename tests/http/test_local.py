@@ -11,7 +11,7 @@ import pytest
 
 from agent.catalog.definitions import check_definition, service_definition
 from agent.decode import Body
-from agent.http.checks import MAX_BODY, MAX_UPDATE
+from agent.http.api.checks import MAX_BODY, MAX_UPDATE
 from tests.helpers_agent import Answer, TestAgent, eventually, running
 from tests.helpers_processes import is_alive
 from tests.http.test_reload import reload

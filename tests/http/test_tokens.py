@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.catalog.definitions import ServiceDefinition
+from agent.http.api.tokens import routes
 from agent.http.routing import Forwards
-from agent.http.tokens import routes
 from agent.local.anti_entropy.catalogs import ForwardedCatalog
 from agent.store.entries import ServiceEntry
 from tests.helpers_agent import eventually, running

@@ -41,7 +41,7 @@ FLOORS = {
     "agent.process.run": 5,
     "agent.commands": 5,
     "agent.http": 5,
-    "agent.forward.listener": 5,
+    "agent.http.forward_listener": 5,
     "agent.rpc": 5,
 }
 IMPURE = {
@@ -197,7 +197,7 @@ SHOWS_THE_TIME = {
     # Until when the status of a TTL check holds, which goes on while no agent runs. Set back or forth,
     # the clock makes it hold one more TTL, or not at all, which is what happens without the file.
     "agent.local.files": {"time"},
-    "agent.http.host": {"time", "time_ns"},  # what the machine says of itself
+    "agent.http.api.host": {"time", "time_ns"},  # what the machine says of itself
     "agent.logs.file": {"time_ns"},  # in the names of files
     "agent.logs.stream": {"gmtime", "localtime", "strftime", "time"},  # of a line of the log
     # Where the index of the members begins, so that it is higher than in the run before. Set back,

@@ -9,7 +9,7 @@ from agent.acl.needs import to_deregister, to_register
 from agent.catalog.registrations import check_of, node_of, service_of
 from agent.decode import Body
 from agent.http.access import OPEN, READABLE, Access, lists
-from agent.http.entries import node_data, node_json, row_data, row_json, service_data
+from agent.http.api.entries import node_data, node_json, row_data, row_json, service_data
 from agent.http.errors import HttpError
 from agent.http.filters.fields import NODE, ROW, SERVICE
 from agent.http.query import consistency

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 from agent.description import Description
 from agent.http.access import lists, own_node, reads, writes
-from agent.http.coordinate import render_coordinate
-from agent.http.debug_config import debug_config
+from agent.http.api.coordinate import render_coordinate
+from agent.http.api.debug_config import debug_config
 from agent.http.errors import HttpError
 from agent.http.filters.fields import MEMBER
 from agent.http.query import blocking

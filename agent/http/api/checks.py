@@ -10,16 +10,16 @@ from agent.catalog.definitions import check_definition, status_of
 from agent.decode import Body
 from agent.http.access import own_node, writes
 from agent.http.answers import json_text
-from agent.http.entries import check_shown
-from agent.http.errors import HttpError
-from agent.http.filters.fields import CHECK
-from agent.http.guard import proxy_header
-from agent.http.local_access import (
+from agent.http.api.entries import check_shown
+from agent.http.api.local_access import (
     CHANGE_CHECK,
     LIST_CHECKS,
     MAX_BODY,
     REGISTER_CHECK,
 )
+from agent.http.errors import HttpError
+from agent.http.filters.fields import CHECK
+from agent.http.guard import proxy_header
 from agent.http.query import parse_truth, token_of
 from agent.http.routing import Call, Methods, Reply, Route, Rows
 from agent.local.maintenance import maintain_node

@@ -10,11 +10,11 @@ import asyncio
 from hashlib import blake2b
 
 from agent.http.answers import json_text
-from agent.http.entries import service_shown
-from agent.http.errors import HttpError
-from agent.http.local_access import (
+from agent.http.api.entries import service_shown
+from agent.http.api.local_access import (
     READ_SERVICE,
 )
+from agent.http.errors import HttpError
 from agent.http.query import blocking
 from agent.http.routing import Call, Methods, Reply, Route
 

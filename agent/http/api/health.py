@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from agent.http.access import READABLE
-from agent.http.entries import check_data, check_json, instance_data, instance_json
+from agent.http.api.entries import check_data, check_json, instance_data, instance_json
 from agent.http.errors import HttpError
 from agent.http.filters.fields import CHECK, INSTANCE
 from agent.http.query import parse_truth

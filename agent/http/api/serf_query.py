@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 from agent.durations import parse_duration
 from agent.http.access import in_path, writes
+from agent.http.api.operator import relay_factor_of
 from agent.http.errors import HttpError
-from agent.http.operator import relay_factor_of
 from agent.http.routing import Call, Methods, Reply, Route
 from agent.patterns import PatternError, compile_pattern
 from agent.pools.replies import Expected

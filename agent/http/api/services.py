@@ -9,15 +9,15 @@ from agent.catalog.definitions import service_definition
 from agent.decode import Body
 from agent.http.access import lists
 from agent.http.answers import json_text
-from agent.http.checks import check_id, check_scripts, parse_enable, reason_of
-from agent.http.entries import service_shown
-from agent.http.errors import HttpError
-from agent.http.filters.fields import SERVICE
-from agent.http.local_access import (
+from agent.http.api.checks import check_id, check_scripts, parse_enable, reason_of
+from agent.http.api.entries import service_shown
+from agent.http.api.local_access import (
     CHANGE_SERVICE,
     MAX_BODY,
     REGISTER_SERVICE,
 )
+from agent.http.errors import HttpError
+from agent.http.filters.fields import SERVICE
 from agent.http.query import parse_truth, token_of
 from agent.http.routing import Call, Methods, Reply, Route, Rows
 from agent.local.maintenance import UnknownServiceError, maintain_service

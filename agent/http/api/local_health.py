@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any
 
 from agent.catalog.definitions import MAINTENANCE
 from agent.http.access import in_path, reads
-from agent.http.entries import check_shown, service_shown
-from agent.http.errors import HttpError
-from agent.http.local_access import (
+from agent.http.api.entries import check_shown, service_shown
+from agent.http.api.local_access import (
     READ_SERVICE,
 )
+from agent.http.errors import HttpError
 from agent.http.routing import Call, Methods, Reply, Route
 from agent.store.entries import Status
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import os
 import sys
 
-from agent.commands.base import (
+from agent.commands.support.base import (
     FORMAT,
     CommandError,
     Context,

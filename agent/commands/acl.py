@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 
-from agent.client import ApiError, segment
-from agent.commands.arguments import read_text, subcommand
-from agent.commands.base import HTTP_FLAGS, Command, CommandError, columns
-from agent.commands.http import heading
+from agent.commands.support.arguments import read_text, subcommand
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, columns
+from agent.commands.support.client import ApiError, segment
+from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError
 from agent.secrets.in_flags import STDIN
 
@@ -15,8 +15,8 @@ TYPE_CHECKING = False  # importing `typing` takes a tenth of the start time
 if TYPE_CHECKING:
     from typing import Any
 
-    from agent.client import Client, Response
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
+    from agent.commands.support.client import Client, Response
 
 __all__ = ["COMMAND"]
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.commands.base import FORMAT, Command, CommandError, check_flags
+from agent.commands.support.base import FORMAT, Command, CommandError, check_flags
 from agent.config.parse import AGENT_FLAGS, SECRET_FLAGS, parse
 from agent.config.schema import AgentConfigError
 from agent.flags import UsageError, parse_flags
@@ -17,7 +17,7 @@ from gossip.errors import GossipError
 from gossip.ownership import exposure_of
 
 if TYPE_CHECKING:
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from agent.client import ApiError, segment
-from agent.commands.arguments import subcommand
-from agent.commands.base import Command, columns, printable
-from agent.commands.http import heading
-from agent.commands.reading import NODE_FLAGS, read_query
+from agent.commands.support.arguments import subcommand
+from agent.commands.support.base import Command, columns, printable
+from agent.commands.support.client import ApiError, segment
+from agent.commands.support.reading import NODE_FLAGS, read_query
+from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
 
-    from agent.client import Client, Response
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
+    from agent.commands.support.client import Client, Response
 
 __all__ = ["COMMAND"]
 

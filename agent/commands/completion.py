@@ -6,14 +6,14 @@ does not run ``gossip`` to complete a word.
 
 from __future__ import annotations
 
-from agent.commands.base import FORMAT, Command, command_of
+from agent.commands.support.base import FORMAT, Command, command_of
 from agent.flags import UsageError
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
     from agent.flags import Flag
 
 __all__ = ["COMMAND"]

@@ -6,7 +6,7 @@ import math
 import sys
 from typing import TYPE_CHECKING, Any
 
-from agent.commands.base import FORMAT, Command, CommandError
+from agent.commands.support.base import FORMAT, Command, CommandError
 from agent.config.rules import decode_key
 from agent.flags import Flag, UsageError
 from agent.secrets.in_flags import file_flag, read_secret_file
@@ -15,7 +15,7 @@ from gossip.wire.describe import describe_packet, describe_stream
 from gossip.wire.limits import KEY_SIZES
 
 if TYPE_CHECKING:
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from agent.client import ApiError, segment
-from agent.commands.base import HTTP_FLAGS, Command, CommandError
-from agent.commands.http import heading
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
+from agent.commands.support.client import ApiError, segment
+from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
     from agent.flags import ParsedFlags
 
 __all__ = ["COMMAND"]

@@ -5,16 +5,16 @@ from __future__ import annotations
 import base64
 from collections import deque
 
-from agent.commands.base import HTTP_FLAGS, Command, columns, no_args, printable
-from agent.commands.http import follow, heading
+from agent.commands.support.base import HTTP_FLAGS, Command, columns, no_args, printable
+from agent.commands.support.requests import follow, heading
 from agent.flags import Flag
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:
     from typing import Any, TypeAlias
 
-    from agent.client import Client
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
+    from agent.commands.support.client import Client
 
     JsonObject: TypeAlias = dict[str, Any]
 

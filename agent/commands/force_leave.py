@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from agent.client import segment
-from agent.commands.base import HTTP_FLAGS, Command, CommandError
-from agent.commands.http import heading, known, unknown
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
+from agent.commands.support.client import segment
+from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:
-    from agent.client import Client
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
+    from agent.commands.support.client import Client
 
 __all__ = ["COMMAND"]
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from agent.client import segment
-from agent.commands.base import Command, CommandError, columns
-from agent.commands.http import heading, unknown
-from agent.commands.reading import (
+from agent.commands.support.base import Command, CommandError, columns
+from agent.commands.support.client import segment
+from agent.commands.support.reading import (
     NO_MATCH,
     NODE_FLAGS,
     first_line,
@@ -13,6 +12,7 @@ from agent.commands.reading import (
     read_query,
     worst_state,
 )
+from agent.commands.support.requests import heading, unknown
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
 
-    from agent.client import Client
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
+    from agent.commands.support.client import Client
 
 __all__ = ["COMMAND"]
 

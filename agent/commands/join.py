@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from agent.client import ApiError, segment
-from agent.commands.base import HTTP_FLAGS, Command, CommandError, Context, write_error
-from agent.commands.http import heading, with_next_step
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, Context, write_error
+from agent.commands.support.client import ApiError, segment
+from agent.commands.support.requests import heading, with_next_step
 from agent.flags import Flag, UsageError
 
 __all__ = ["COMMAND"]

@@ -5,11 +5,11 @@ from __future__ import annotations
 import base64
 import os
 
-from agent.commands.base import FORMAT, Command, no_args
+from agent.commands.support.base import FORMAT, Command, no_args
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

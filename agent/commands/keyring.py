@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
-from agent.client import ApiError
-from agent.commands.base import HTTP_FLAGS, Command, CommandError, printable
-from agent.commands.http import heading
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
+from agent.commands.support.client import ApiError
+from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError
 from agent.process.loading import load
 from agent.secrets.in_flags import STDIN, read_secret
@@ -15,8 +15,8 @@ TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the st
 if TYPE_CHECKING:
     from typing import Any
 
-    from agent.client import Client
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
+    from agent.commands.support.client import Client
 
 __all__ = ["COMMAND", "ask", "explained", "key_argument", "pool_name", "relay_query"]
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from agent.commands.arguments import read_data, read_text, subcommand
-from agent.commands.base import Command, CommandError
-from agent.commands.http import heading
-from agent.commands.kv_client import MAX_UINT64, KvClient, decode_base64, value_of
 from agent.commands.kv_transfer import export_keys, import_keys
-from agent.commands.reading import DATACENTER_FLAGS, read_query
+from agent.commands.support.arguments import read_data, read_text, subcommand
+from agent.commands.support.base import Command, CommandError
+from agent.commands.support.kv_client import MAX_UINT64, KvClient, decode_base64, value_of
+from agent.commands.support.reading import DATACENTER_FLAGS, read_query
+from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False  # importing `typing` takes a tenth of the start time
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
 
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
     from agent.flags import ParsedFlags
 
 __all__ = ["COMMAND"]

@@ -6,16 +6,16 @@ import json
 import sys
 from contextlib import suppress
 
-from agent.commands.arguments import read_text
-from agent.commands.base import CommandError
-from agent.commands.http import heading
-from agent.commands.kv_client import MAX_UINT64, decode_base64, key_problem
+from agent.commands.support.arguments import read_text
+from agent.commands.support.base import CommandError
+from agent.commands.support.kv_client import MAX_UINT64, decode_base64, key_problem
+from agent.commands.support.requests import heading
 from agent.flags import UsageError
 
 TYPE_CHECKING = False  # importing `typing` takes a tenth of the start time
 if TYPE_CHECKING:
-    from agent.commands.base import Context
-    from agent.commands.kv_client import KvClient
+    from agent.commands.support.base import Context
+    from agent.commands.support.kv_client import KvClient
 
 __all__ = ["export_keys", "import_keys"]
 

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from agent.client import ApiError, segment
-from agent.commands.base import HTTP_FLAGS, Command, CommandError, no_args, printable
-from agent.commands.http import heading, known, unknown
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, no_args, printable
+from agent.commands.support.client import ApiError, segment
+from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:
     from typing import Any
 
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

@@ -6,9 +6,16 @@ import re
 import sys
 import time
 
-from agent.client import ApiError
-from agent.commands.base import HTTP_FLAGS, Command, CommandError, columns, no_args, printable
-from agent.commands.http import follow, heading, own_name
+from agent.commands.support.base import (
+    HTTP_FLAGS,
+    Command,
+    CommandError,
+    columns,
+    no_args,
+    printable,
+)
+from agent.commands.support.client import ApiError
+from agent.commands.support.requests import follow, heading, own_name
 from agent.flags import Flag
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
@@ -16,8 +23,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any, TypeAlias
 
-    from agent.client import Client
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
+    from agent.commands.support.client import Client
 
     JsonObject: TypeAlias = dict[str, Any]
 

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import base64
 
-from agent.client import ApiError, Client, segment
-from agent.commands.base import HTTP_FLAGS, Command, CommandError, printable
-from agent.commands.http import heading, known, unknown
 from agent.commands.keyring import relay_query
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
+from agent.commands.support.client import ApiError, Client, segment
+from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:
     from typing import Any
 
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
 
 __all__ = ["COMMAND", "send_query"]
 

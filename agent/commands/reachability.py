@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections import Counter
 
-from agent.commands.base import HTTP_FLAGS, Command, no_args, printable
-from agent.commands.http import heading
 from agent.commands.query import send_query
+from agent.commands.support.base import HTTP_FLAGS, Command, no_args, printable
+from agent.commands.support.requests import heading
 from agent.flags import Flag
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

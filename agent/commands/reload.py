@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from agent.commands.base import HTTP_FLAGS, Command, no_args
-from agent.commands.http import heading
+from agent.commands.support.base import HTTP_FLAGS, Command, no_args
+from agent.commands.support.requests import heading
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

@@ -10,10 +10,10 @@ import asyncio
 import os
 from typing import TYPE_CHECKING, Any
 
-from agent.client import ApiError
-from agent.commands.base import CommandError, printable
-from agent.commands.http import with_next_step
 from agent.commands.keyring import PATH, ask, explained, key_argument, pool_name
+from agent.commands.support.base import CommandError, printable
+from agent.commands.support.client import ApiError
+from agent.commands.support.requests import with_next_step
 from gossip.keys import KeyResult, key_counts
 from gossip.rotation import RotationError, RotationStep
 from gossip.rotation import rotate as steps_of
@@ -22,8 +22,8 @@ from gossip.wire.keyring import KeyringError, decode_key, encode_key, fingerprin
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from agent.client import Client
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
+    from agent.commands.support.client import Client
     from gossip.rotation import RotationAction
 
 __all__ = ["rotate"]

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from agent.client import ApiError
-from agent.commands.base import HTTP_FLAGS, Command, CommandError, printable
-from agent.commands.http import heading, own_name
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
+from agent.commands.support.client import ApiError
+from agent.commands.support.requests import heading, own_name
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:
     from typing import Any
 
-    from agent.client import Client, Response
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
+    from agent.commands.support.client import Client, Response
     from gossip.serf.coordinates import Coordinate
 
 __all__ = ["COMMAND"]

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import json
 
-from agent.client import ApiError, segment
-from agent.commands.base import HTTP_FLAGS, Command, CommandError, columns, printable
-from agent.commands.http import heading, known, unknown
-from agent.commands.reading import host_port, worst_state
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, columns, printable
+from agent.commands.support.client import ApiError, segment
+from agent.commands.support.reading import host_port, worst_state
+from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:
     from typing import Any
 
-    from agent.client import Response
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
+    from agent.commands.support.client import Response
 
 __all__ = ["COMMAND"]
 

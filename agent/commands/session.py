@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from agent.client import segment
-from agent.commands.arguments import subcommand
-from agent.commands.base import Command, CommandError, columns
-from agent.commands.http import heading
-from agent.commands.reading import DATACENTER_FLAGS, read_query
+from agent.commands.support.arguments import subcommand
+from agent.commands.support.base import Command, CommandError, columns
+from agent.commands.support.client import segment
+from agent.commands.support.reading import DATACENTER_FLAGS, read_query
+from agent.commands.support.requests import heading
 from agent.durations import format_duration
 from agent.flags import Flag, UsageError
 
@@ -14,7 +14,7 @@ TYPE_CHECKING = False  # importing `typing` takes a tenth of the start time
 if TYPE_CHECKING:
     from typing import Any
 
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

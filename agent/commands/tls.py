@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.commands.base import FORMAT, Command, CommandError
+from agent.commands.support.base import FORMAT, Command, CommandError
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
     from agent.tls.certificates import Authority, Pair
 
 __all__ = ["COMMAND"]

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from agent.commands.base import FORMAT, Command, no_args
+from agent.commands.support.base import FORMAT, Command, no_args
 from agent.version import BUILD, PRODUCT, PROTOCOL, PROTOCOL_MAX, PROTOCOL_MIN, VERSION
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

@@ -9,11 +9,11 @@ import signal
 import subprocess
 import time
 
-from agent.client import ApiError
-from agent.commands.arguments import command_line
-from agent.commands.base import HTTP_FLAGS, Command, CommandError
-from agent.commands.http import ANSWER_TIMEOUT, WAIT, heading, passes
-from agent.commands.interrupts import Interrupts
+from agent.commands.support.arguments import command_line
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
+from agent.commands.support.client import ApiError
+from agent.commands.support.interrupts import Interrupts
+from agent.commands.support.requests import ANSWER_TIMEOUT, WAIT, heading, passes
 from agent.decode import Body
 from agent.flags import Flag, UsageError, parse_bool
 from agent.watches.plan import KV_TYPES, TYPES, PlanError, watch_plan
@@ -24,8 +24,8 @@ TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the st
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from agent.client import Client
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
+    from agent.commands.support.client import Client
     from agent.watches.plan import Plan
     from agent.watches.progress import News
 

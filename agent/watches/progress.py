@@ -22,7 +22,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
-from agent.asking import pause_after
+from agent.watches.pacing import pause_after
 from agent.watches.plan import EVENT, KV_TYPES
 from gossip.errors import GossipError
 

@@ -92,5 +92,5 @@ def no_sleep(monkeypatch: pytest.MonkeyPatch) -> list[float]:
         if seconds:
             slept.append(seconds)
 
-    monkeypatch.setattr("agent.commands.http.time.sleep", sleep)
+    monkeypatch.setattr("agent.commands.support.requests.time.sleep", sleep)
     return slept

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.cli import COMMANDS
-from agent.client import ApiError, Client
+from agent.commands.support.client import ApiError, Client
 from tests.cli.fake_agent import Answer, FakeAgent, member
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.cli import COMMANDS
-from agent.commands.base import command_of
+from agent.commands.support.base import command_of
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from agent.cli import main
-from agent.client import Client
+from agent.commands.support.client import Client
 from tests.helpers_peers import require
 
 MAX_FLAGS = 2**64 - 1

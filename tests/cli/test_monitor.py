@@ -59,7 +59,7 @@ def test_an_interrupt_is_a_success(
     fake: FakeAgent, gossip: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fake.answer(PATH, Answer(body=b"one\ntwo\n"))
-    monkeypatch.setattr("agent.client.Client.lines", _interrupted)
+    monkeypatch.setattr("agent.commands.support.client.Client.lines", _interrupted)
 
     assert gossip("monitor") == (0, "one\n", "")
 

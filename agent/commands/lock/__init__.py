@@ -13,23 +13,23 @@ import time
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING
 
-from agent.client import ApiError
-from agent.commands.arguments import command_line
-from agent.commands.base import Command, CommandError, write_error
-from agent.commands.http import heading
-from agent.commands.interrupts import Interrupts
-from agent.commands.kv_client import KvClient, key_problem
 from agent.commands.lock.child import POLL_INTERVAL, Child
 from agent.commands.lock.lease import REQUEST_TIMEOUT, Lease
 from agent.commands.lock.recipes import Lock, Mutex, Semaphore
 from agent.commands.lock.watchdog import now
-from agent.commands.reading import DATACENTER_FLAGS, read_query
+from agent.commands.support.arguments import command_line
+from agent.commands.support.base import Command, CommandError, write_error
+from agent.commands.support.client import ApiError
+from agent.commands.support.interrupts import Interrupts
+from agent.commands.support.kv_client import KvClient, key_problem
+from agent.commands.support.reading import DATACENTER_FLAGS, read_query
+from agent.commands.support.requests import heading
 from agent.durations import parse_duration
 from agent.flags import Flag, UsageError
 from agent.secrets.in_flags import STDIN
 
 if TYPE_CHECKING:
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
 

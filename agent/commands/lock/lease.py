@@ -6,14 +6,14 @@ import json
 import threading
 from typing import TYPE_CHECKING, Any
 
-from agent.client import ApiError, segment
 from agent.commands.lock.watchdog import now
+from agent.commands.support.client import ApiError, segment
 from agent.durations import format_duration
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from agent.client import Client
+    from agent.commands.support.client import Client
 
 __all__ = ["REQUEST_TIMEOUT", "Lease"]
 

@@ -11,13 +11,13 @@ from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
-from agent.client import ApiError
-from agent.commands.http import passes, with_next_step
-from agent.commands.kv_client import value_of
 from agent.commands.lock.watchdog import now
+from agent.commands.support.client import ApiError
+from agent.commands.support.kv_client import value_of
+from agent.commands.support.requests import passes, with_next_step
 
 if TYPE_CHECKING:
-    from agent.commands.kv_client import KvClient
+    from agent.commands.support.kv_client import KvClient
 
 __all__ = ["Lock", "Mutex", "Semaphore"]
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.client import ApiError, Client
+from agent.commands.support.client import ApiError, Client
 from agent.config.addresses import announced_ip, bound_ip, bound_places
 from agent.config.parse import parse
 from agent.config.schema import AgentConfig, AgentConfigError

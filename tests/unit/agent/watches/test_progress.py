@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.asking import NO_PROGRESS, POLL
 from agent.decode import Body
+from agent.watches.pacing import NO_PROGRESS, POLL
 from agent.watches.plan import watch_plan
 from agent.watches.progress import MAX_RETRY, AnswerError, News, Progress
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 
-from agent.commands.base import CommandError
+from agent.commands.support.base import CommandError
 from agent.flags import UsageError
 from agent.secrets.in_flags import STDIN
 
@@ -13,7 +13,7 @@ TYPE_CHECKING = False  # importing `typing` takes a tenth of the start time
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
 
 __all__ = ["command_line", "read_data", "read_text", "subcommand"]
 

@@ -1,4 +1,4 @@
-"""TLS of the client: what `agent.client` loads only when an address needs it."""
+"""TLS of the client: what `agent.commands.support.client` loads only when an address needs it."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ import ssl
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.client import ApiError
+from agent.commands.support.client import ApiError
 
 if TYPE_CHECKING:
     import socket
 
-    from agent.client import TlsSettings
+    from agent.commands.support.client import TlsSettings
 
 __all__ = ["tls_context", "tls_problem", "wrap"]
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from binascii import a2b_base64
 from urllib.parse import quote
 
-from agent.client import DEFAULT_TIMEOUT, ApiError
+from agent.commands.support.client import DEFAULT_TIMEOUT, ApiError
 
 TYPE_CHECKING = False  # importing `typing` takes a tenth of the start time
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
 
-    from agent.client import Client, Response
+    from agent.commands.support.client import Client, Response
 
 __all__ = ["MAX_UINT64", "KvClient", "decode_base64", "key_problem", "value_of"]
 

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
     from typing import Any
 
-    from agent.client import Client
+    from agent.commands.support.client import Client
 
 __all__ = [
     "FORMAT",
@@ -210,7 +210,7 @@ class Context:
                 environment that is a boolean has another value.
         """
         # Half of the start time, and not all commands need it.
-        from agent.client import Client, TlsSettings  # noqa: PLC0415
+        from agent.commands.support.client import Client, TlsSettings  # noqa: PLC0415
 
         tls = TlsSettings(
             always=_truth("CONSUL_HTTP_SSL", default=False),

@@ -156,7 +156,7 @@ class Client:
         self._tls: ssl.SSLContext | None = None
         self._server_name = tls.server_name or self._host.partition("%")[0]
         if scheme == "https" or (tls.always and not self._path):
-            from agent.client_tls import tls_context  # noqa: PLC0415 - few agents speak it
+            from agent.commands.support.client_tls import tls_context  # noqa: PLC0415 - few agents speak it
 
             scheme = "https"
             self._tls = tls_context(tls)
@@ -276,7 +276,7 @@ class Client:
             else:
                 connection.connect()
                 if self._tls is not None:
-                    from agent.client_tls import wrap  # noqa: PLC0415 - few agents speak it
+                    from agent.commands.support.client_tls import wrap  # noqa: PLC0415 - few agents speak it
 
                     connection.sock = wrap(self._tls, connection.sock, self._server_name)
         except (OSError, UnicodeError) as error:
@@ -287,7 +287,7 @@ class Client:
     def _reason(self, error: Exception, default: str) -> str:
         """Why there is no connection, or none any more."""
         if self._tls is not None:
-            from agent.client_tls import tls_problem  # noqa: PLC0415 - few agents speak it
+            from agent.commands.support.client_tls import tls_problem  # noqa: PLC0415 - few agents speak it
 
             if problem := tls_problem(error):
                 return problem

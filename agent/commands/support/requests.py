@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import time
 
-from agent.asking import pause_after
-from agent.client import ApiError
-from agent.commands.base import CommandError
+from agent.commands.support.base import CommandError
+from agent.commands.support.client import ApiError
 from agent.flags import suggest
+from agent.watches.pacing import pause_after
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
     from typing import Any
 
-    from agent.client import Client, Response
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
+    from agent.commands.support.client import Client, Response
 
 __all__ = [
     "ANSWER_TIMEOUT",

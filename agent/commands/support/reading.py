@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.commands.base import HTTP_FLAGS, printable
+from agent.commands.support.base import HTTP_FLAGS, printable
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from typing import Any
 
-    from agent.commands.base import Context
+    from agent.commands.support.base import Context
 
 __all__ = [
     "DATACENTER_FLAGS",

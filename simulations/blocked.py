@@ -11,16 +11,16 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
-from simulations.network import Network
-from simulations.shared import SharedWorld
-from simulations.world import MAX_BACKLOG
+from simulations.world.network import Network
+from simulations.world.shared import SharedWorld
+from simulations.world.world import MAX_BACKLOG
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from gossip.wire.address import Address
-    from simulations.chains import Depths
-    from simulations.host import Host
+    from simulations.world.chains import Depths
+    from simulations.world.host import Host
 
 __all__ = ["BlockedWorld"]
 

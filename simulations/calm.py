@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 from gossip.events import MemberFailed, MemberStatus, UserEvent
 from gossip.swim.members import Status
 from simulations.bounds import Bounds
-from simulations.watch import Checker
-from simulations.world import NotReachedError
+from simulations.world.watch import Checker
+from simulations.world.world import NotReachedError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 
     from gossip.events import Event
     from simulations.faults import Faults
-    from simulations.host import Host
-    from simulations.watch import Watch
+    from simulations.world.host import Host
+    from simulations.world.watch import Watch
 
 __all__ = ["PROMISES", "Accuracy", "Calm"]
 

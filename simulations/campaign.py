@@ -17,9 +17,9 @@ from simulations.calm import Accuracy, Calm
 from simulations.checkers import CHECKERS
 from simulations.faults import Faults
 from simulations.plan import Plan, Step
-from simulations.trace import Trace
-from simulations.watch import Watch
-from simulations.world import World
+from simulations.world.trace import Trace
+from simulations.world.watch import Watch
+from simulations.world.world import World
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -10,18 +10,18 @@ from gossip.serf.leave import Lifecycle
 from gossip.swim.members import NodeInfo, Status
 from gossip.wire.keyring import Keyring
 from gossip.wire.messages import Dead, Ping
-from simulations.disk import Disk
-from simulations.network import Weather
 from simulations.plan import select
 from simulations.poison import Poisoner
+from simulations.world.disk import Disk
+from simulations.world.network import Weather
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from random import Random
 
-    from simulations.host import Host
     from simulations.plan import Plan, Step
-    from simulations.world import World
+    from simulations.world.host import Host
+    from simulations.world.world import World
 
 __all__ = ["FIRST_KEY", "SEEDS", "Faults", "stranger_packet"]
 

@@ -12,8 +12,8 @@ if TYPE_CHECKING:
 
     from gossip.wire.messages import Message
     from gossip.wire.serf import SerfMessage
-    from simulations.host import Host
-    from simulations.world import World
+    from simulations.world.host import Host
+    from simulations.world.world import World
 
 __all__ = ["Poisoner"]
 

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.events import MemberFailed, MemberLeft, UserEvent
 from gossip.swim.members import Status
-from simulations.watch import Watch
+from simulations.world.watch import Watch
 
 if TYPE_CHECKING:
     from gossip.events import Event
-    from simulations.host import Host
-    from simulations.watch import Transition
+    from simulations.world.host import Host
+    from simulations.world.watch import Transition
 
 __all__ = ["Recorder", "Suspected", "Told"]
 

@@ -9,12 +9,12 @@ from time import perf_counter, process_time
 from typing import TYPE_CHECKING
 
 from gossip.events import MemberStatus
-from simulations.shared import SharedWorld
+from simulations.world.shared import SharedWorld
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from simulations.host import Host
+    from simulations.world.host import Host
 
 __all__ = ["measure"]
 

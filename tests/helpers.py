@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from gossip.events import MemberStatus
-from simulations.host import Host
-from simulations.network import Weather
-from simulations.trace import Trace
-from simulations.world import MAX_BACKLOG, Asked, World
+from simulations.world.host import Host
+from simulations.world.network import Weather
+from simulations.world.trace import Trace
+from simulations.world.world import MAX_BACKLOG, Asked, World
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -21,7 +21,7 @@ from gossip.wire.serf import StateSync, UserEvent
 from gossip.wire.stream import StreamCodec
 from simulations.bench.timing import Case, main
 from simulations.bench.wire import COORDINATE, META, VERSIONS
-from simulations.world import World
+from simulations.world.world import World
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -32,7 +32,7 @@ from simulations.checkers.telling import (
 )
 
 if TYPE_CHECKING:
-    from simulations.watch import Checker
+    from simulations.world.watch import Checker
 
 __all__ = ["CHECKERS"]
 

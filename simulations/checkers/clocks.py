@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, TypeAlias
 from gossip.events import UserEvent
 from gossip.serf.snapshot import CLOCK_GAP
 from gossip.snapshot_file import FLUSH_INTERVAL
-from simulations.watch import Checker
+from simulations.world.watch import Checker
 
 if TYPE_CHECKING:
     from gossip.events import Event
-    from simulations.host import Host
-    from simulations.watch import Watch
+    from simulations.world.host import Host
+    from simulations.world.watch import Watch
 
 __all__ = ["LTimes"]
 

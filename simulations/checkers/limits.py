@@ -10,12 +10,12 @@ from gossip.serf.intents import MAX_RECENT_INTENTS
 from gossip.serf.ring import MAX_BUFFERED_EVENTS
 from gossip.swim.broadcast import MAX_TOLD
 from gossip.swim.probe import MAX_RELAYED_PINGS
-from simulations.watch import Checker
+from simulations.world.watch import Checker
 
 if TYPE_CHECKING:
     from gossip.wire.address import Address
-    from simulations.host import Host
-    from simulations.watch import Transition, Watch
+    from simulations.world.host import Host
+    from simulations.world.watch import Transition, Watch
 
 __all__ = ["BoundedAmplification", "BoundedState", "NoPlaintextLeak"]
 

@@ -11,12 +11,12 @@ from gossip.events import (
 )
 from gossip.serf.leave import Lifecycle
 from gossip.swim.members import NodeInfo, Status
-from simulations.watch import Checker
+from simulations.world.watch import Checker
 
 if TYPE_CHECKING:
     from gossip.serf.members import SerfMember
-    from simulations.host import Host
-    from simulations.watch import Transition, View, Watch
+    from simulations.world.host import Host
+    from simulations.world.watch import Transition, View, Watch
 
 __all__ = [
     "IncarnationMonotonic",

@@ -15,12 +15,12 @@ from gossip.events import (
     MemberUpdated,
     UserEvent,
 )
-from simulations.watch import Checker
+from simulations.world.watch import Checker
 
 if TYPE_CHECKING:
     from gossip.events import Event
-    from simulations.host import Host
-    from simulations.watch import Watch
+    from simulations.world.host import Host
+    from simulations.world.watch import Watch
 
 __all__ = ["Events", "EventsMatchTable", "IndexMonotonic", "LeaveIsFinal"]
 

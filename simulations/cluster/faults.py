@@ -19,9 +19,9 @@ from urllib.parse import quote
 from simulations.cluster.network import among
 from simulations.cluster.nftables import Rule
 from simulations.cluster.pool import check_settings
-from simulations.disk import damaged
 from simulations.faults import stranger_packet
 from simulations.plan import PlanError, select
+from simulations.world.disk import damaged
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable

@@ -105,7 +105,7 @@ class Network:
     # Delay, reordering and duplication
 
     async def change_weather(self, **fields: float) -> None:
-        """Some fields of `simulations.network.Weather` change."""
+        """Some fields of `simulations.world.network.Weather` change."""
         await self._set_weather(self._weather | fields)
 
     async def calm(self, *fields: str) -> None:

@@ -1,6 +1,6 @@
 """The relay: delays, reorders and duplicates the packets between machines, as a process of its own.
 
-It reads whole IP packets from an interface, lets `simulations.network.Network` decide when each arrives,
+It reads whole IP packets from an interface, lets `simulations.world.network.Network` decide when each arrives,
 the same code and so the same distributions as in virtual time, and writes them back then, unchanged:
 addresses, ports and checksums are the sender's. Segments of one connection keep their order.
 
@@ -27,10 +27,10 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, cast
 
 from simulations.cluster.machines import TUN
-from simulations.network import Network, Weather
+from simulations.world.network import Network, Weather
 
 if TYPE_CHECKING:
-    from simulations.host import Host
+    from simulations.world.host import Host
 
 __all__ = ["MAX_HELD", "Relay"]
 

@@ -11,14 +11,14 @@ from simulations.cluster.agent import ALIVE
 from simulations.cluster.experiment import JOIN_WITHIN, SETTLE_WITHIN
 from simulations.cluster.record import Record
 from simulations.faults import Faults
-from simulations.network import Weather
-from simulations.world import NotReachedError, World
+from simulations.world.network import Weather
+from simulations.world.world import NotReachedError, World
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from simulations.host import Host
     from simulations.plan import Plan, Step
+    from simulations.world.host import Host
 
 __all__ = ["run_virtual"]
 

@@ -23,7 +23,7 @@ from simulations.commands.terminal import (
     writable,
 )
 from simulations.plan import Plan, PlanError
-from simulations.world import NotReachedError
+from simulations.world.world import NotReachedError
 
 if TYPE_CHECKING:
     import argparse

@@ -21,7 +21,7 @@ from gossip.swim.probe import REFUSED_SHARE
 from gossip.swim.suspicion import Suspicion, suspicion_bounds
 from simulations import theory
 from simulations.model.spread import spread
-from simulations.network import RETRANSMIT_TIMEOUT
+from simulations.world.network import RETRANSMIT_TIMEOUT
 
 if TYPE_CHECKING:
     from collections.abc import Callable

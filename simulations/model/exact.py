@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from gossip.events import MemberFailed, UserEvent
-from simulations.network import Weather
-from simulations.shared import SharedWorld
+from simulations.world.network import Weather
+from simulations.world.shared import SharedWorld
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from simulations.host import Host
     from simulations.model.spread import Floats, Pool
+    from simulations.world.host import Host
 
 __all__ = ["exact_detection", "exact_probes", "exact_spread"]
 

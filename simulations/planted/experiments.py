@@ -7,8 +7,8 @@ from random import Random
 from simulations.checkers import CHECKERS
 from simulations.faults import Faults
 from simulations.plan import Plan, Step
-from simulations.watch import Watch
-from simulations.world import World
+from simulations.world.watch import Watch
+from simulations.world.world import World
 
 __all__ = [
     "CALM",

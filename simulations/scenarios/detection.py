@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 from gossip.config import Config
 from gossip.events import MemberFailed
 from gossip.swim.suspicion import suspicion_bounds
-from simulations.network import Weather
 from simulations.recorder import Recorder
 from simulations.scenario import (
     Curve,
@@ -22,15 +21,16 @@ from simulations.scenario import (
     mean,
     select,
 )
-from simulations.shared import SharedWorld
 from simulations.theory import FIRST_DETECTION_PERIODS, probe_failure
+from simulations.world.network import Weather
+from simulations.world.shared import SharedWorld
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from simulations.host import Host
     from simulations.recorder import Told
     from simulations.scenario import Case, Measured, Run
+    from simulations.world.host import Host
 
 __all__ = ["SCENARIO"]
 

@@ -19,7 +19,7 @@ from simulations.scenario import (
     select,
 )
 from simulations.theory import rumor_rounds
-from simulations.world import World
+from simulations.world.world import World
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

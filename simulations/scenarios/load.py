@@ -20,8 +20,8 @@ from simulations.scenario import (
     mean,
     select,
 )
-from simulations.shared import SharedWorld
 from simulations.theory import push_pull_bytes
+from simulations.world.shared import SharedWorld
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

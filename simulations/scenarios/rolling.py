@@ -20,13 +20,13 @@ from simulations.scenario import (
     mean,
     select,
 )
-from simulations.world import World
+from simulations.world.world import World
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from simulations.host import Host
     from simulations.scenario import Case, Measured, Run
+    from simulations.world.host import Host
 
 __all__ = ["SCENARIO"]
 

@@ -9,7 +9,6 @@ from gossip.config import Config
 from gossip.events import UserEvent
 from gossip.swim.broadcast import retransmit_limit
 from gossip.swim.dissemination import KEPT_SHARE
-from simulations.network import Weather
 from simulations.recorder import Recorder
 from simulations.scenario import (
     Curve,
@@ -24,8 +23,9 @@ from simulations.scenario import (
     mean,
     select,
 )
-from simulations.shared import SharedWorld
 from simulations.theory import rumor_rounds
+from simulations.world.network import Weather
+from simulations.world.shared import SharedWorld
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -22,7 +22,7 @@ from simulations.scenario import (
     mean,
     select,
 )
-from simulations.shared import SharedWorld
+from simulations.world.shared import SharedWorld
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

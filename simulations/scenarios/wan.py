@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any
 from gossip.config import Config
 from gossip.events import MemberFailed, MemberStatus, UserEvent
 from gossip.swim.suspicion import suspicion_bounds
-from simulations.network import Weather
 from simulations.recorder import Recorder
 from simulations.scenario import (
     Curve,
@@ -23,13 +22,14 @@ from simulations.scenario import (
     select,
 )
 from simulations.theory import first_ping_periods
-from simulations.world import World
+from simulations.world.network import Weather
+from simulations.world.world import World
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from simulations.host import Host
     from simulations.scenario import Case, Measured, Run
+    from simulations.world.host import Host
 
 __all__ = ["SCENARIO"]
 

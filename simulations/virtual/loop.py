@@ -20,10 +20,10 @@ from collections import Counter
 from contextvars import Context, ContextVar, copy_context
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from simulations.network import Network, Weather
-from simulations.trace import Trace
 from simulations.virtual.machine import VirtualMachine, VirtualSocket
 from simulations.virtual.wires import Wires
+from simulations.world.network import Network, Weather
+from simulations.world.trace import Trace
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from gossip.wire.address import Address
-    from simulations.host import Host
     from simulations.virtual.loop import VirtualLoop, _Call
+    from simulations.world.host import Host
 
 __all__ = ["VirtualMachine", "VirtualSocket"]
 

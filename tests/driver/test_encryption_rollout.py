@@ -14,8 +14,8 @@ from gossip.serf.queries import IN_THE_CLEAR
 from gossip.wire.keyring import encode_key
 from gossip.wire.messages import UserMessage
 from gossip.wire.serf import KeyRequest, Query, Relay
-from simulations.trace import Trace
 from simulations.virtual import VirtualLoop
+from simulations.world.trace import Trace
 from tests.virtual_time import in_virtual_time
 
 if TYPE_CHECKING:

@@ -13,15 +13,15 @@ from gossip.swim.membership import Membership
 from gossip.swim.suspicion import Suspicions
 from gossip.wire.messages import Ping, Suspect, decode_message
 from simulations.blocked import BlockedWorld
-from simulations.chains import NOTHING
 from simulations.recorder import Recorder
 from simulations.switches import ALL, PAPER, Component, only
-from simulations.world import MAX_BACKLOG
+from simulations.world.chains import NOTHING
+from simulations.world.world import MAX_BACKLOG
 
 if TYPE_CHECKING:
     from gossip.wire.address import Address
-    from simulations.chains import Depths
-    from simulations.host import Host
+    from simulations.world.chains import Depths
+    from simulations.world.host import Host
 
 
 def pool(size: int = 6, **options: Any) -> BlockedWorld:

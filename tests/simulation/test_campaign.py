@@ -17,9 +17,9 @@ import pytest
 from gossip.swim.probe import Prober
 from simulations.__main__ import main
 from simulations.campaign import COVERAGE, plan_of, run_seed, uncovered
-from simulations.network import Weather
 from simulations.planted import PLANTED, Planted, hunt
-from simulations.world import World
+from simulations.world.network import Weather
+from simulations.world.world import World
 
 ROOT = Path(__file__).parents[2]
 MINUTES = 5.0

@@ -19,10 +19,10 @@ from gossip.wire.messages import (
     UserMessage,
 )
 from gossip.wire.serf import JoinIntent, LeaveIntent, Query, QueryResponse, Relay, UserEvent
-from simulations.chains import depths_of
 from simulations.checkers import CHECKERS
-from simulations.watch import Watch
-from simulations.world import World
+from simulations.world.chains import depths_of
+from simulations.world.watch import Watch
+from simulations.world.world import World
 from tests.helpers import Host, Pool
 from tests.rigs import VSN
 
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from gossip.wire.address import Address
     from gossip.wire.messages import Message
     from gossip.wire.serf import SerfMessage
-    from simulations.chains import Depths
+    from simulations.world.chains import Depths
 
 DEEPEST = 8
 

@@ -8,8 +8,8 @@ from gossip.swim.members import Status
 from gossip.wire.messages import Dead
 from simulations.checkers import CHECKERS
 from simulations.poison import Poisoner
-from simulations.watch import Watch
-from simulations.world import World
+from simulations.world.watch import Watch
+from simulations.world.world import World
 
 
 def test_s4_whoever_left_by_a_lie_of_a_process_that_has_ended_since_breaks_no_promise() -> None:

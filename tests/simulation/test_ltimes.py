@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 import pytest
 
 from simulations.checkers import CHECKERS
-from simulations.disk import Disk
-from simulations.watch import Watch
-from simulations.world import World
+from simulations.world.disk import Disk
+from simulations.world.watch import Watch
+from simulations.world.world import World
 
 if TYPE_CHECKING:
-    from simulations.host import Host
+    from simulations.world.host import Host
 
 FAR = 10**6
 

@@ -7,7 +7,7 @@ import pytest
 from gossip.events import MemberFailed, MemberLeft, UserEvent
 from gossip.swim.probe import Prober
 from simulations.recorder import Recorder, Told
-from simulations.shared import SharedWorld
+from simulations.world.shared import SharedWorld
 
 
 def test_a_recorder_notes_the_events_that_it_was_asked_for() -> None:

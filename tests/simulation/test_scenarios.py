@@ -39,7 +39,7 @@ from simulations.scenario import (
 from simulations.scenarios import SCENARIOS
 from simulations.scenarios.lifeguard import COMPONENTS
 from simulations.units import number
-from simulations.world import NotReachedError
+from simulations.world.world import NotReachedError
 
 PNG = b"\x89PNG\r\n\x1a\n"
 LINES = Lines(

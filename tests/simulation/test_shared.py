@@ -13,8 +13,15 @@ from gossip.events import MemberFailed, MemberLeft, MemberReaped, UserEvent
 from gossip.serf.members import SerfMember
 from gossip.swim.members import MemberTable, NodeInfo, Record, Status
 from simulations.scale import measure
-from simulations.shared import Roster, SharedOrder, SharedRows, SharedWorld, _copied, _copied_member
-from simulations.trace import Trace
+from simulations.world.shared import (
+    Roster,
+    SharedOrder,
+    SharedRows,
+    SharedWorld,
+    _copied,
+    _copied_member,
+)
+from simulations.world.trace import Trace
 from tests.rigs import VSN, info_of
 
 

@@ -10,14 +10,14 @@ import pytest
 from gossip.events import MemberStatus, UserEvent
 from gossip.swim.exchange import PushPullExchange
 from simulations.checkers import CHECKERS
-from simulations.disk import Disk
-from simulations.network import Weather
-from simulations.trace import Trace
-from simulations.watch import Checker, Transition, Watch
-from simulations.world import NotReachedError, World
+from simulations.world.disk import Disk
+from simulations.world.network import Weather
+from simulations.world.trace import Trace
+from simulations.world.watch import Checker, Transition, Watch
+from simulations.world.world import NotReachedError, World
 
 if TYPE_CHECKING:
-    from simulations.host import Host
+    from simulations.world.host import Host
 
 
 def joined(world: World, count: int, **options: object) -> list[Host]:

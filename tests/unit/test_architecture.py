@@ -303,7 +303,7 @@ def test_r10_pure_modules_call_no_clock_or_chance_of_the_interpreter() -> None:
             "from agent.config.schema import AgentConfig",
             "(floor 3) imports agent.config",
         ),
-        ("gossip.aio", "from simulations.world import World", "not part of the protocol"),
+        ("gossip.aio", "from simulations.world.world import World", "not part of the protocol"),
         ("gossip.wire.serf", "import msgpack", "which belongs in ['gossip.wire.codec']"),
         ("gossip.serf.queries", "import re2", "imports re2 before it is needed"),
         ("gossip.wire.keyring", "from cryptography import x", "before it is needed"),

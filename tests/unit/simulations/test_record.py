@@ -22,7 +22,7 @@ from simulations.cluster.story import lanes
 from simulations.commands import cluster as commands
 from simulations.plan import Plan
 from simulations.scenario import Lines
-from simulations.world import NotReachedError
+from simulations.world.world import NotReachedError
 
 if TYPE_CHECKING:
     from pathlib import Path

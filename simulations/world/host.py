@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Any
 
-from simulations.chains import NOTHING
+from simulations.world.chains import NOTHING
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -13,9 +13,9 @@ if TYPE_CHECKING:
     from gossip.events import Event, MemberStatus, QueryReceived
     from gossip.serf.node import Node
     from gossip.wire.address import Address
-    from simulations.chains import Depths
-    from simulations.disk import Disk
-    from simulations.streams import Connection
+    from simulations.world.chains import Depths
+    from simulations.world.connections import Connection
+    from simulations.world.disk import Disk
 
 __all__ = ["Host"]
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
     from random import Random
 
-    from simulations.host import Host
+    from simulations.world.host import Host
 
 __all__ = ["Network", "Weather"]
 

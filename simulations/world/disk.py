@@ -10,7 +10,7 @@ from gossip.snapshot_file import FLUSH_INTERVAL, RETRY_INTERVAL
 if TYPE_CHECKING:
     from random import Random
 
-    from simulations.world import World
+    from simulations.world.world import World
 
 __all__ = ["Disk", "damaged"]
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from gossip.serf.node import Node
     from gossip.swim.exchange import Exchange
     from gossip.wire.messages import Message
-    from simulations.shared import Roster, SharedRows
+    from simulations.world.shared import Roster, SharedRows
 
 __all__ = ["SettledExchange", "States", "read_known_states"]
 

@@ -15,7 +15,7 @@ from gossip.errors import WireError
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from simulations.host import Host
+    from simulations.world.host import Host
 
 __all__ = ["NOTHING", "Depths", "depths_of"]
 

@@ -19,10 +19,10 @@ from gossip.serf.asking import Question
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
 from gossip.wire.address import parse_ip
-from simulations.chains import NOTHING
-from simulations.host import Host
-from simulations.network import Network, Weather
-from simulations.streams import dial
+from simulations.world.chains import NOTHING
+from simulations.world.connections import dial
+from simulations.world.host import Host
+from simulations.world.network import Network, Weather
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -32,10 +32,10 @@ if TYPE_CHECKING:
     from gossip.swim.exchange import Exchange
     from gossip.wire.address import Address
     from gossip.wire.keyring import Keyring
-    from simulations.chains import Depths
-    from simulations.disk import Disk
-    from simulations.trace import Trace
-    from simulations.watch import Watch
+    from simulations.world.chains import Depths
+    from simulations.world.disk import Disk
+    from simulations.world.trace import Trace
+    from simulations.world.watch import Watch
 
 __all__ = ["Asked", "NotReachedError", "World"]
 

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from gossip.swim.exchange import Exchange
-    from simulations.host import Host
-    from simulations.world import World
+    from simulations.world.host import Host
+    from simulations.world.world import World
 
 __all__ = ["Connection", "dial"]
 

@@ -26,8 +26,8 @@ from gossip.serf.tags import encode_own_tags
 from gossip.swim.members import NodeInfo, Record, Status
 from gossip.swim.membership import own_versions
 from gossip.wire.address import parse_ip
-from simulations.settled import SettledExchange, States, read_known_states
-from simulations.world import World
+from simulations.world.settled import SettledExchange, States, read_known_states
+from simulations.world.world import World
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from gossip.serf.lamport import LamportClock
 from gossip.serf.members import MemberRegistry
 from gossip.swim.membership import Membership
-from simulations.chains import NOTHING, depths_of
+from simulations.world.chains import NOTHING, depths_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -24,9 +24,9 @@ if TYPE_CHECKING:
     from gossip.swim.members import NodeInfo, Record, Status
     from gossip.wire.address import Address
     from gossip.wire.messages import Alive, Dead, Suspect
-    from simulations.chains import Depths
-    from simulations.host import Host
-    from simulations.world import World
+    from simulations.world.chains import Depths
+    from simulations.world.host import Host
+    from simulations.world.world import World
 
 __all__ = ["Checker", "Transition", "View", "Violation", "Watch"]
 

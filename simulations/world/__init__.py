@@ -1,0 +1,1 @@
+"""The simulator: production nodes on simulated machines, networks and disks, in virtual time."""

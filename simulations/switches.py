@@ -1,7 +1,7 @@
 """Lifeguard's components, and what we added to them, each of which an experiment can switch off.
 
 Where a setting does it, it is set; the rest is replaced in the core for as long as the experiment runs,
-as `simulations.planted` does. The core has no switches for this: nobody should run without them.
+as `simulations.campaign.planted` does. The core has no switches for this: nobody should run without them.
 """
 
 from __future__ import annotations

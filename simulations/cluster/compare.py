@@ -13,9 +13,9 @@ from simulations.cluster.virtual import run_virtual
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from simulations.campaign.plan import Plan
     from simulations.cluster.experiment import Row
     from simulations.cluster.record import Record
-    from simulations.plan import Plan
 
 __all__ = ["COMPARED", "TOLERANCE", "WITHIN", "Comparison", "compare_with_virtual"]
 

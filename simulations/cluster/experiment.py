@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from statistics import fmean
 from typing import TYPE_CHECKING
 
+from simulations.campaign.plan import PlanError
 from simulations.cluster.faults import RealFaults, check, needs_machines, needs_mounts, needs_relay
 from simulations.cluster.machines import TUN, Router, private_mounts
 from simulations.cluster.network import Network
@@ -19,13 +20,12 @@ from simulations.cluster.record import Record
 from simulations.local.ports import Ports
 from simulations.local.scratch import ScratchFolder
 from simulations.local.wait import eventually
-from simulations.plan import PlanError
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Mapping
     from pathlib import Path
 
-    from simulations.plan import Plan
+    from simulations.campaign.plan import Plan
 
 __all__ = ["ONE_WAY", "Interrupted", "Row", "run_processes"]
 

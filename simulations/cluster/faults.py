@@ -1,4 +1,4 @@
-"""Carries out the steps of a plan on real processes: what `simulations.faults` does in virtual time.
+"""Carries out the steps of a plan on real processes: what `simulations.campaign.faults` does in virtual time.
 
 Processes are stopped, resumed, killed and started by signals; what applications do goes through the HTTP
 API; loss and cuts are rules of the kernel, see `nftables`; delay, reordering and duplication are done by
@@ -16,21 +16,21 @@ import socket
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
+from simulations.campaign.faults import stranger_packet
+from simulations.campaign.plan import PlanError, select
 from simulations.cluster.network import among
 from simulations.cluster.nftables import Rule
 from simulations.cluster.pool import check_settings
-from simulations.faults import stranger_packet
-from simulations.plan import PlanError, select
 from simulations.world.disk import damaged
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
+    from simulations.campaign.plan import Plan, Step
     from simulations.cluster.network import Network
     from simulations.cluster.observe import Observer
     from simulations.cluster.pool import Host, Pool
     from simulations.cluster.record import Record
-    from simulations.plan import Plan, Step
 
 __all__ = ["RealFaults", "check", "needs_machines", "needs_mounts", "needs_relay"]
 

@@ -12,10 +12,10 @@ from simulations.units import number
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from simulations.campaign.plan import Plan
     from simulations.cluster.compare import Comparison
     from simulations.cluster.experiment import Row
     from simulations.cluster.record import Record
-    from simulations.plan import Plan
 
 __all__ = ["comparison_lines", "live_table", "record_lines"]
 

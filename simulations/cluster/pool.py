@@ -11,20 +11,20 @@ from typing import TYPE_CHECKING, Any, Final
 
 from gossip.wire.address import join_host_port
 from simulations.bench.processes import cpu_seconds
+from simulations.campaign.faults import FIRST_KEY, SEEDS
+from simulations.campaign.plan import PlanError
 from simulations.cluster.agent import LocalAgent
 from simulations.cluster.cluster import DEFAULT_COMMAND
 from simulations.cluster.machines import mount_memory
-from simulations.faults import FIRST_KEY, SEEDS
-from simulations.plan import PlanError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
+    from simulations.campaign.plan import Plan
     from simulations.cluster.machines import Machine, Router
     from simulations.cluster.observe import Observer
     from simulations.local.ports import Ports
-    from simulations.plan import Plan
 
 __all__ = ["Host", "Pool", "check_settings"]
 

@@ -17,9 +17,9 @@ from simulations.units import number, unit_of
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+    from simulations.campaign.plan import Plan
     from simulations.cluster.compare import Comparison
     from simulations.cluster.record import Deed, Record
-    from simulations.plan import Plan
     from simulations.scenario import Plot
 
 __all__ = [

@@ -12,8 +12,8 @@ from simulations.units import unit_of
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
+    from simulations.campaign.plan import Plan
     from simulations.cluster.record import Record
-    from simulations.plan import Plan
 
 __all__ = ["compared_plots", "record_plots"]
 

@@ -7,17 +7,17 @@ import random
 from typing import TYPE_CHECKING, Any
 
 from gossip.events import UserEvent
+from simulations.campaign.faults import Faults
 from simulations.cluster.agent import ALIVE
 from simulations.cluster.experiment import JOIN_WITHIN, SETTLE_WITHIN
 from simulations.cluster.record import Record
-from simulations.faults import Faults
 from simulations.world.network import Weather
 from simulations.world.world import NotReachedError, World
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from simulations.plan import Plan, Step
+    from simulations.campaign.plan import Plan, Step
     from simulations.world.host import Host
 
 __all__ = ["run_virtual"]

@@ -11,8 +11,8 @@ from functools import partial
 from statistics import median
 from typing import TYPE_CHECKING
 
-from simulations.calm import PROMISES
-from simulations.campaign import (
+from simulations.campaign.calm import PROMISES
+from simulations.campaign.campaign import (
     COMPLETE_MINUTES,
     COVERAGE,
     Result,
@@ -21,6 +21,7 @@ from simulations.campaign import (
     run_seed,
     uncovered,
 )
+from simulations.campaign.plan import Plan, PlanError
 from simulations.commands.terminal import (
     PLAN_FORMAT,
     Progress,
@@ -33,7 +34,6 @@ from simulations.commands.terminal import (
     say,
     say_json,
 )
-from simulations.plan import Plan, PlanError
 from simulations.workers import in_processes
 
 if TYPE_CHECKING:

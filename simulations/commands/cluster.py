@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from simulations.campaign.plan import Plan, PlanError
 from simulations.cluster.compare import compare_with_virtual
 from simulations.cluster.experiment import Interrupted, run_processes
 from simulations.cluster.live import comparison_lines, live_table, record_lines
@@ -22,7 +23,6 @@ from simulations.commands.terminal import (
     say_report,
     writable,
 )
-from simulations.plan import Plan, PlanError
 from simulations.world.world import NotReachedError
 
 if TYPE_CHECKING:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from simulations.campaign.planted import MAX_SEEDS, PLANTED, hunt
 from simulations.commands.terminal import (
     Progress,
     add_command,
@@ -12,7 +13,6 @@ from simulations.commands.terminal import (
     say,
     say_json,
 )
-from simulations.planted import MAX_SEEDS, PLANTED, hunt
 
 if TYPE_CHECKING:
     import argparse

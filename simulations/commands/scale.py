@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
+from simulations.campaign.plan import MAX_NODES
 from simulations.commands.terminal import (
     add_command,
     between,
@@ -12,7 +13,6 @@ from simulations.commands.terminal import (
     say,
     say_json,
 )
-from simulations.plan import MAX_NODES
 from simulations.scale import measure
 
 if TYPE_CHECKING:

@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Sequence
 
+    from simulations.campaign.plan import Plan
     from simulations.commands.terminal import Subparsers
     from simulations.document import Document
-    from simulations.plan import Plan
     from simulations.report import Part
 
 __all__ = ["add_to"]

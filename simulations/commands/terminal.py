@@ -11,8 +11,8 @@ from tempfile import TemporaryFile
 from typing import TYPE_CHECKING, TypeAlias
 
 from simulations import plots
+from simulations.campaign.plan import ACTIONS
 from simulations.document import plain
-from simulations.plan import ACTIONS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from simulations.__main__ import main
+from simulations.campaign.plan import Plan, PlanError
 from simulations.cluster.experiment import Row, run_processes
 from simulations.cluster.machines import Router
 from simulations.local.wait import eventually
-from simulations.plan import Plan, PlanError
 from tests.helpers_peers import missing
 
 if TYPE_CHECKING:

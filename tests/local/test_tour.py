@@ -9,7 +9,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
 from agent.config.schema import AgentConfig, GossipTuning
-from simulations.bounds import Bounds
+from simulations.campaign.bounds import Bounds
 from simulations.cluster import LocalCluster
 from simulations.local.wait import eventually
 

@@ -16,8 +16,8 @@ import pytest
 
 from gossip.swim.probe import Prober
 from simulations.__main__ import main
-from simulations.campaign import COVERAGE, plan_of, run_seed, uncovered
-from simulations.planted import PLANTED, Planted, hunt
+from simulations.campaign.campaign import COVERAGE, plan_of, run_seed, uncovered
+from simulations.campaign.planted import PLANTED, Planted, hunt
 from simulations.world.network import Weather
 from simulations.world.world import World
 
@@ -59,7 +59,7 @@ def test_g02_there_are_bugs_for_every_invariant_that_is_checked() -> None:
 def test_g05_twenty_seeds_give_the_same_traces_in_every_process(hash_seed: str) -> None:
     seeds = [seed for seed in range(30) if plan_of(seed, 0.5)[0].nodes <= 8][:20]
     code = (
-        "from simulations.campaign import run_seed\n"
+        "from simulations.campaign.campaign import run_seed\n"
         f"print(*(run_seed(seed, 0.5).digest for seed in {seeds}))"
     )
     answer = subprocess.run(

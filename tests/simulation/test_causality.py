@@ -19,7 +19,7 @@ from gossip.wire.messages import (
     UserMessage,
 )
 from gossip.wire.serf import JoinIntent, LeaveIntent, Query, QueryResponse, Relay, UserEvent
-from simulations.checkers import CHECKERS
+from simulations.campaign.checkers import CHECKERS
 from simulations.world.chains import depths_of
 from simulations.world.watch import Watch
 from simulations.world.world import World

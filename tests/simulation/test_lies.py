@@ -6,8 +6,8 @@ import random
 
 from gossip.swim.members import Status
 from gossip.wire.messages import Dead
-from simulations.checkers import CHECKERS
-from simulations.poison import Poisoner
+from simulations.campaign.checkers import CHECKERS
+from simulations.campaign.poison import Poisoner
 from simulations.world.watch import Watch
 from simulations.world.world import World
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from simulations.checkers import CHECKERS
+from simulations.campaign.checkers import CHECKERS
 from simulations.world.disk import Disk
 from simulations.world.watch import Watch
 from simulations.world.world import World

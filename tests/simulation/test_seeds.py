@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from simulations.campaign import run_seed
+from simulations.campaign.campaign import run_seed
 
 
 def test_l4_seed_95_an_event_of_a_clock_that_stayed_behind_after_a_partition() -> None:

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from simulations.campaign.plan import Plan, PlanError
 from simulations.cluster.agent import FAILED
 from simulations.cluster.faults import check
 from simulations.cluster.record import figures
 from simulations.cluster.virtual import run_virtual
-from simulations.plan import Plan, PlanError
 
 PLANS = sorted(
     path.stem for path in (Path(__file__).parents[2] / "simulations" / "plans").glob("*.toml")

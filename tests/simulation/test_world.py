@@ -9,7 +9,7 @@ import pytest
 
 from gossip.events import MemberStatus, UserEvent
 from gossip.swim.exchange import PushPullExchange
-from simulations.checkers import CHECKERS
+from simulations.campaign.checkers import CHECKERS
 from simulations.world.disk import Disk
 from simulations.world.network import Weather
 from simulations.world.trace import Trace

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from simulations.campaign import plan_of
-from simulations.faults import Faults
-from simulations.plan import ACTIONS, Plan, PlanError, Step, select
+from simulations.campaign.campaign import plan_of
+from simulations.campaign.faults import Faults
+from simulations.campaign.plan import ACTIONS, Plan, PlanError, Step, select
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from simulations.campaign.plan import Plan, Step
 from simulations.cluster.agent import LocalAgent
 from simulations.cluster.faults import RealFaults
 from simulations.cluster.network import Network
@@ -17,7 +18,6 @@ from simulations.cluster.observe import Observer
 from simulations.cluster.pool import Host, Pool
 from simulations.cluster.record import Record
 from simulations.local.ports import Ports
-from simulations.plan import Plan, Step
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from simulations.__main__ import main
+from simulations.campaign.plan import Plan
 from simulations.cluster.agent import ALIVE, FAILED
 from simulations.cluster.compare import Comparison
 from simulations.cluster.experiment import ONE_WAY, Interrupted, Row
@@ -20,7 +21,6 @@ from simulations.cluster.report import (
 )
 from simulations.cluster.story import lanes
 from simulations.commands import cluster as commands
-from simulations.plan import Plan
 from simulations.scenario import Lines
 from simulations.world.world import NotReachedError
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from random import Random
 
-from simulations.checkers import CHECKERS
-from simulations.faults import Faults
-from simulations.plan import Plan, Step
+from simulations.campaign.checkers import CHECKERS
+from simulations.campaign.faults import Faults
+from simulations.campaign.plan import Plan, Step
 from simulations.world.watch import Watch
 from simulations.world.world import World
 

@@ -46,7 +46,7 @@ __all__ = ["ACTIONS", "Plan", "PlanError", "Step", "select"]
 
 MAX_NODES = 100_000
 MAX_SECONDS = 30 * 24 * 3600.0
-_PLANS: Final = Path(__file__).with_name("plans")
+_PLANS: Final = Path(__file__).parents[1] / "plans"
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,128}")
 _COUNTED: Final = frozenset({"first", "last", "random", "dead"})
 
@@ -130,7 +130,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     "plaintext": (("nodes",), ("count",)),
     "poison": (("nodes",), ("rate", "seconds")),
 }
-"""What can be done. `simulations.faults` says what each does; the twin of real processes the same.
+"""What can be done. `simulations.campaign.faults` says what each does; the twin of real processes the same.
 
 ``join`` starts a node that is new or does not run, without memory; one that runs joins the peers in ``to``."""
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from gossip.events import MemberFailed, MemberStatus, UserEvent
 from gossip.swim.members import Status
-from simulations.bounds import Bounds
+from simulations.campaign.bounds import Bounds
 from simulations.world.watch import Checker
 from simulations.world.world import NotReachedError
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from random import Random
 
     from gossip.events import Event
-    from simulations.faults import Faults
+    from simulations.campaign.faults import Faults
     from simulations.world.host import Host
     from simulations.world.watch import Watch
 

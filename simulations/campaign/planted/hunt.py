@@ -6,12 +6,12 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from simulations.campaign import run_plan
+from simulations.campaign.campaign import run_plan
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from simulations.plan import Plan
+    from simulations.campaign.plan import Plan
 
 __all__ = ["MAX_SEEDS", "Planted", "hunt", "planted"]
 

@@ -9,7 +9,7 @@ overlooks its bug proves nothing when it is silent about the real core.
     hunt          one seed after another until the checker speaks
 """
 
-from simulations.planted.bugs import PLANTED
-from simulations.planted.hunt import MAX_SEEDS, Planted, hunt
+from simulations.campaign.planted.bugs import PLANTED
+from simulations.campaign.planted.hunt import MAX_SEEDS, Planted, hunt
 
 __all__ = ["MAX_SEEDS", "PLANTED", "Planted", "hunt"]

@@ -1,4 +1,4 @@
-"""Runs a plan in a simulated world: what each action of `simulations.plan` does to it."""
+"""Runs a plan in a simulated world: what each action of `simulations.campaign.plan` does to it."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from gossip.serf.leave import Lifecycle
 from gossip.swim.members import NodeInfo, Status
 from gossip.wire.keyring import Keyring
 from gossip.wire.messages import Dead, Ping
-from simulations.plan import select
-from simulations.poison import Poisoner
+from simulations.campaign.plan import select
+from simulations.campaign.poison import Poisoner
 from simulations.world.disk import Disk
 from simulations.world.network import Weather
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from random import Random
 
-    from simulations.plan import Plan, Step
+    from simulations.campaign.plan import Plan, Step
     from simulations.world.host import Host
     from simulations.world.world import World
 

@@ -13,10 +13,10 @@ from dataclasses import dataclass, field
 from time import perf_counter
 from typing import TYPE_CHECKING, Any
 
-from simulations.calm import Accuracy, Calm
-from simulations.checkers import CHECKERS
-from simulations.faults import Faults
-from simulations.plan import Plan, Step
+from simulations.campaign.calm import Accuracy, Calm
+from simulations.campaign.checkers import CHECKERS
+from simulations.campaign.faults import Faults
+from simulations.campaign.plan import Plan, Step
 from simulations.world.trace import Trace
 from simulations.world.watch import Watch
 from simulations.world.world import World

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from simulations.checkers.clocks import LTimes
-from simulations.checkers.limits import (
+from simulations.campaign.checkers.clocks import LTimes
+from simulations.campaign.checkers.limits import (
     BoundedAmplification,
     BoundedState,
     NoPlaintextLeak,
 )
-from simulations.checkers.membership import (
+from simulations.campaign.checkers.membership import (
     IncarnationMonotonic,
     LegalTransitions,
     NoForeignMember,
@@ -24,7 +24,7 @@ from simulations.checkers.membership import (
     SelfAlive,
     UniqueName,
 )
-from simulations.checkers.telling import (
+from simulations.campaign.checkers.telling import (
     Events,
     EventsMatchTable,
     IndexMonotonic,

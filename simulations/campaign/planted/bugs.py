@@ -17,7 +17,7 @@ from gossip.swim.probe import Prober
 from gossip.swim.push_pull import StateExchange
 from gossip.swim.suspicion import Suspicions
 from gossip.wire.packet import LayerSettings
-from simulations.planted.experiments import (
+from simulations.campaign.planted.experiments import (
     CALM,
     CRASHES,
     EVENTS,
@@ -36,8 +36,8 @@ from simulations.planted.experiments import (
     TROUBLE,
     two_pools,
 )  # fmt: skip
-from simulations.planted.hunt import Planted
-from simulations.planted.mistakes import (
+from simulations.campaign.planted.hunt import Planted
+from simulations.campaign.planted.mistakes import (
     always_new,
     believes_any,
     believing,

@@ -1,0 +1,1 @@
+"""Fault plans, the checkers of invariants, and campaigns that run both over many seeds."""

@@ -6,7 +6,6 @@ import os
 from functools import partial
 from typing import TYPE_CHECKING
 
-from simulations import entries
 from simulations.commands.terminal import (
     Progress,
     add_command,
@@ -16,7 +15,8 @@ from simulations.commands.terminal import (
     say,
     say_json,
 )
-from simulations.fuzz import Report, fuzz
+from simulations.fuzz import entries
+from simulations.fuzz.fuzzer import Report, fuzz
 from simulations.workers import in_processes
 
 if TYPE_CHECKING:

@@ -12,10 +12,10 @@ import pytest
 from agent.http.errors import HttpError
 from agent.http.query import blocking, parse_parameters
 from gossip.errors import WireError
-from simulations import fuzz as fuzzing
 from simulations.__main__ import main
-from simulations.entries import NAMES, targets
-from simulations.fuzz import Target, damaged, fuzz
+from simulations.fuzz import fuzzer as fuzzing
+from simulations.fuzz.entries import NAMES, targets
+from simulations.fuzz.fuzzer import Target, damaged, fuzz
 from simulations.workers import in_processes
 
 if TYPE_CHECKING:

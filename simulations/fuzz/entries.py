@@ -57,7 +57,7 @@ from gossip.wire.values import (
     decode_tags,
     encode_coordinate,
 )
-from simulations.fuzz import Target
+from simulations.fuzz.fuzzer import Target
 
 if TYPE_CHECKING:
     from collections.abc import Callable

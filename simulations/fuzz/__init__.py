@@ -1,0 +1,1 @@
+"""Feeds malformed bytes to every parser of network and disk input."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from simulations.cluster.record import figures
 from simulations.cluster.report import compared, sections, until_right, verdict
 from simulations.cluster.screen import table
-from simulations.units import number
+from simulations.reports.units import number
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

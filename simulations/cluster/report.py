@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from simulations import plots
 from simulations.cluster.compare import WITHIN
 from simulations.cluster.experiment import ONE_WAY
 from simulations.cluster.record import figures
 from simulations.cluster.shares import compared_plots, record_plots
 from simulations.cluster.story import lanes
-from simulations.document import Document
-from simulations.units import number, unit_of
+from simulations.reports import plots
+from simulations.reports.document import Document
+from simulations.reports.units import number, unit_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from simulations.campaign.plan import Plan
     from simulations.cluster.compare import Comparison
     from simulations.cluster.record import Deed, Record
-    from simulations.scenario import Plot
+    from simulations.reports.scenario import Plot
 
 __all__ = [
     "MEANINGS", "Section", "compared", "comparison_document", "record_document", "sections", "until_right", "verdict",

@@ -6,8 +6,8 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from simulations.scenario import Curve, Lines
-from simulations.units import unit_of
+from simulations.reports.scenario import Curve, Lines
+from simulations.reports.units import unit_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

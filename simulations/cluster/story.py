@@ -6,7 +6,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from simulations.cluster.agent import ALIVE, FAILED, LEAVING, LEFT
-from simulations.scenario import Lane, Lanes, Timed
+from simulations.reports.scenario import Lane, Lanes, Timed
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

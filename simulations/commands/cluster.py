@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from simulations.cluster.record import Record
     from simulations.commands.terminal import Subparsers
-    from simulations.document import Document
+    from simulations.reports.document import Document
 
 __all__ = ["add_to", "guarded", "run_on_processes"]
 

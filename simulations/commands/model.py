@@ -19,9 +19,9 @@ from simulations.commands.terminal import (
     say_json,
     writable,
 )
-from simulations.document import Document
-from simulations.plots import available
-from simulations.units import number, unit_of
+from simulations.reports.document import Document
+from simulations.reports.plots import available
+from simulations.reports.units import number, unit_of
 
 if TYPE_CHECKING:
     import argparse
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from simulations.commands.terminal import Subparsers
     from simulations.model.agreement import Agreement
     from simulations.model.spread import Pool
-    from simulations.scenario import Lines
+    from simulations.reports.scenario import Lines
 
 __all__ = ["add_to"]
 

@@ -18,8 +18,8 @@ from simulations.commands.terminal import (
     say_report,
     writable,
 )
-from simulations.report import Part, document
-from simulations.scenario import Run, Size, perform
+from simulations.reports.report import Part, document
+from simulations.reports.scenario import Run, Size, perform
 from simulations.scenarios import SCENARIOS
 
 if TYPE_CHECKING:

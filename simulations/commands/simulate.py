@@ -17,9 +17,9 @@ from simulations.commands.terminal import (
     say_json,
     say_report,
 )
-from simulations.document import join
-from simulations.report import document
-from simulations.scenario import Size
+from simulations.reports.document import join
+from simulations.reports.report import document
+from simulations.reports.scenario import Size
 
 if TYPE_CHECKING:
     import argparse
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 
     from simulations.campaign.plan import Plan
     from simulations.commands.terminal import Subparsers
-    from simulations.document import Document
-    from simulations.report import Part
+    from simulations.reports.document import Document
+    from simulations.reports.report import Part
 
 __all__ = ["add_to"]
 

@@ -10,9 +10,9 @@ from math import inf, nan
 from tempfile import TemporaryFile
 from typing import TYPE_CHECKING, TypeAlias
 
-from simulations import plots
 from simulations.campaign.plan import ACTIONS
-from simulations.document import plain
+from simulations.reports import plots
+from simulations.reports.document import plain
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -12,8 +12,8 @@ import numpy as np
 from simulations.model.agreement import event
 from simulations.model.detection import detect, probe_failure
 from simulations.model.spread import quantile, spread
-from simulations.scenario import Curve, Lines
-from simulations.units import unit_of
+from simulations.reports.scenario import Curve, Lines
+from simulations.reports.units import unit_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -8,7 +8,7 @@ from gossip.config import Config
 from gossip.events import MemberFailed
 from gossip.swim.suspicion import suspicion_bounds
 from simulations.recorder import Recorder
-from simulations.scenario import (
+from simulations.reports.scenario import (
     Curve,
     Findings,
     Goal,
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from simulations.recorder import Told
-    from simulations.scenario import Case, Measured, Run
+    from simulations.reports.scenario import Case, Measured, Run
     from simulations.world.host import Host
 
 __all__ = ["SCENARIO"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from gossip.config import Config
-from simulations.scenario import (
+from simulations.reports.scenario import (
     Curve,
     Findings,
     Goal,
@@ -24,7 +24,7 @@ from simulations.world.world import World
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from simulations.scenario import Case, Measured, Run
+    from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

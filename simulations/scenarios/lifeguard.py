@@ -9,13 +9,23 @@ from typing import TYPE_CHECKING
 from gossip.events import MemberFailed
 from simulations.blocked import BlockedWorld
 from simulations.recorder import Recorder
-from simulations.scenario import Dots, Findings, Goal, Plan, Scenario, Size, Table, grid, select
+from simulations.reports.scenario import (
+    Dots,
+    Findings,
+    Goal,
+    Plan,
+    Scenario,
+    Size,
+    Table,
+    grid,
+    select,
+)
 from simulations.switches import ALL, PAPER, Component, only
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from simulations.scenario import Case, Measured, Run
+    from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

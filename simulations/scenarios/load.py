@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from gossip.config import Config
 from gossip.swim.push_pull import push_pull_scale
 from simulations.recorder import Recorder
-from simulations.scenario import (
+from simulations.reports.scenario import (
     Curve,
     Findings,
     Goal,
@@ -26,7 +26,7 @@ from simulations.world.shared import SharedWorld
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from simulations.scenario import Case, Measured, Run
+    from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

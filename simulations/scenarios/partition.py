@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from gossip.config import Config
 from gossip.events import MemberStatus
-from simulations.scenario import (
+from simulations.reports.scenario import (
     Curve,
     Findings,
     Goal,
@@ -27,7 +27,7 @@ from simulations.world.world import World
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from simulations.scenario import Case, Measured, Run
+    from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from gossip.config import Config
 from gossip.events import MemberFailed, MemberLeft, MemberStatus
 from simulations.recorder import Recorder
-from simulations.scenario import (
+from simulations.reports.scenario import (
     Curve,
     Findings,
     Goal,
@@ -25,7 +25,7 @@ from simulations.world.world import World
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from simulations.scenario import Case, Measured, Run
+    from simulations.reports.scenario import Case, Measured, Run
     from simulations.world.host import Host
 
 __all__ = ["SCENARIO"]

@@ -10,7 +10,7 @@ from gossip.events import UserEvent
 from gossip.swim.broadcast import retransmit_limit
 from gossip.swim.dissemination import KEPT_SHARE
 from simulations.recorder import Recorder
-from simulations.scenario import (
+from simulations.reports.scenario import (
     Curve,
     Findings,
     Goal,
@@ -30,7 +30,7 @@ from simulations.world.shared import SharedWorld
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from simulations.scenario import Case, Measured, Run
+    from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

@@ -9,7 +9,7 @@ from gossip.events import UserEvent
 from gossip.swim.broadcast import MESSAGE_OVERHEAD, retransmit_limit
 from gossip.wire.serf import UserEvent as UserEventMessage
 from simulations.recorder import Recorder
-from simulations.scenario import (
+from simulations.reports.scenario import (
     Curve,
     Findings,
     Goal,
@@ -27,7 +27,7 @@ from simulations.world.shared import SharedWorld
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from simulations.scenario import Case, Measured, Run
+    from simulations.reports.scenario import Case, Measured, Run
 
 __all__ = ["SCENARIO"]
 

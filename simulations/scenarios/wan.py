@@ -8,7 +8,7 @@ from gossip.config import Config
 from gossip.events import MemberFailed, MemberStatus, UserEvent
 from gossip.swim.suspicion import suspicion_bounds
 from simulations.recorder import Recorder
-from simulations.scenario import (
+from simulations.reports.scenario import (
     Curve,
     Findings,
     Goal,
@@ -28,7 +28,7 @@ from simulations.world.world import World
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from simulations.scenario import Case, Measured, Run
+    from simulations.reports.scenario import Case, Measured, Run
     from simulations.world.host import Host
 
 __all__ = ["SCENARIO"]

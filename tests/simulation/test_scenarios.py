@@ -11,10 +11,11 @@ from pathlib import Path
 import pytest
 from matplotlib.figure import Figure
 
-from simulations import plots, scenarios
+from simulations import scenarios
 from simulations.__main__ import main
-from simulations.report import Part, as_json, as_markdown, document, fitted
-from simulations.scenario import (
+from simulations.reports import plots
+from simulations.reports.report import Part, as_json, as_markdown, document, fitted
+from simulations.reports.scenario import (
     Case,
     Curve,
     Dots,
@@ -36,9 +37,9 @@ from simulations.scenario import (
     perform,
     select,
 )
+from simulations.reports.units import number
 from simulations.scenarios import SCENARIOS
 from simulations.scenarios.lifeguard import COMPONENTS
-from simulations.units import number
 from simulations.world.world import NotReachedError
 
 PNG = b"\x89PNG\r\n\x1a\n"

@@ -11,8 +11,8 @@ import pytest
 
 from simulations.__main__ import main
 from simulations.commands import cluster, scenario, simulate
-from simulations.document import Document, join
-from simulations.scenario import Curve, Lines, Size, attempt
+from simulations.reports.document import Document, join
+from simulations.reports.scenario import Curve, Lines, Size, attempt
 
 PLAN = """
 name = "one is killed"

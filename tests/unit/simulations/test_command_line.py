@@ -13,7 +13,7 @@ import pytest
 
 from simulations.__main__ import command_line, main
 from simulations.commands.terminal import Progress
-from simulations.document import Document
+from simulations.reports.document import Document
 
 PAGE = (Path(__file__).parents[3] / "docs" / "simulations.md").read_text()
 

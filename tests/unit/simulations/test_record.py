@@ -21,7 +21,7 @@ from simulations.cluster.report import (
 )
 from simulations.cluster.story import lanes
 from simulations.commands import cluster as commands
-from simulations.scenario import Lines
+from simulations.reports.scenario import Lines
 from simulations.world.world import NotReachedError
 
 if TYPE_CHECKING:

@@ -6,15 +6,15 @@ import json
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from simulations import plots
-from simulations.document import Document
-from simulations.scenario import Findings, Goal, Lanes, Lines, Run, Scenario, Size, Table
-from simulations.units import number, unit_of
+from simulations.reports import plots
+from simulations.reports.document import Document
+from simulations.reports.scenario import Findings, Goal, Lanes, Lines, Run, Scenario, Size, Table
+from simulations.reports.units import number, unit_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from simulations.scenario import Plot
+    from simulations.reports.scenario import Plot
 
 __all__ = ["Part", "as_json", "as_markdown", "document"]
 

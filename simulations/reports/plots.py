@@ -17,7 +17,7 @@ from math import inf, isnan
 from textwrap import fill
 from typing import TYPE_CHECKING, Any
 
-from simulations.scenario import Dots, Lanes, Lines
+from simulations.reports.scenario import Dots, Lanes, Lines
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from matplotlib.figure import Figure
 
-    from simulations.scenario import Plot, Timed
+    from simulations.reports.scenario import Plot, Timed
 
 __all__ = ["available", "draw", "figure_of"]
 

@@ -7,14 +7,14 @@ from dataclasses import dataclass
 from math import isfinite
 from typing import TYPE_CHECKING, Any
 
-from simulations import plots
-from simulations.page import IMAGE, html
+from simulations.reports import plots
+from simulations.reports.page import IMAGE, html
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from pathlib import Path
 
-    from simulations.scenario import Plot
+    from simulations.reports.scenario import Plot
 
 __all__ = ["Document", "join", "plain"]
 

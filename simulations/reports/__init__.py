@@ -1,0 +1,1 @@
+"""Runs scenarios and renders their results as Markdown, HTML, JSON and plots."""

@@ -14,7 +14,7 @@ import re
 import shlex
 import sys
 
-from simulations.bench.network import isolate
+from simulations.local.namespace import isolate
 
 FIRST_HOST = "10.0.0.1"
 _ON = re.compile(r"# on (10\.\d+\.\d+\.\d+)\b")

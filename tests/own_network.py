@@ -18,7 +18,7 @@ import sys
 from pathlib import Path
 from typing import NoReturn
 
-from simulations.bench.network import isolate
+from simulations.local.namespace import isolate
 from simulations.local.nat import rewrite_source_ports
 from tests.helpers_peers import missing
 

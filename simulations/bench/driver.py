@@ -24,9 +24,9 @@ from typing import TYPE_CHECKING, Any
 from gossip.wire.messages import Ping, UserMessage
 from gossip.wire.packet import PacketCodec
 from gossip.wire.serf import UserEvent
-from simulations.bench.processes import cpu_seconds, memory
 from simulations.local.ports import Ports
 from simulations.local.process import Process
+from simulations.local.usage import cpu_seconds, memory
 from simulations.local.wait import eventually
 
 if TYPE_CHECKING:

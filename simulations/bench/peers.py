@@ -19,12 +19,12 @@ from typing import TYPE_CHECKING
 
 from simulations.bench.figures import FIGURES
 from simulations.bench.lab import Lab, to_stderr
-from simulations.bench.network import isolate
 from simulations.bench.options import chosen
 from simulations.bench.participant import SYSTEMS
-from simulations.bench.processes import python_compiled
 from simulations.bench.report import Report
 from simulations.bench.traffic import TrafficCounter
+from simulations.local.namespace import isolate
+from simulations.local.usage import python_compiled
 from simulations.peers import PeerMissingError, find_peer
 
 if TYPE_CHECKING:

@@ -8,9 +8,9 @@ import os
 from typing import TYPE_CHECKING
 
 from simulations.bench.load import Client, LoadError, Timing, connected, encode, load
-from simulations.bench.processes import cpu_seconds
 from simulations.cluster.agent import LocalAgent
 from simulations.cluster.cluster import DEFAULT_COMMAND
+from simulations.local.usage import cpu_seconds
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
 

@@ -21,7 +21,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from simulations.bench.network import isolate
+from simulations.local.namespace import isolate
 
 __all__ = ["RELAY_DEVICE", "TUN", "Machine", "Router", "private_mounts"]
 

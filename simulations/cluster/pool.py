@@ -10,12 +10,12 @@ import shutil
 from typing import TYPE_CHECKING, Any, Final
 
 from gossip.wire.address import join_host_port
-from simulations.bench.processes import cpu_seconds
 from simulations.campaign.faults import FIRST_KEY, SEEDS
 from simulations.campaign.plan import PlanError
 from simulations.cluster.agent import LocalAgent
 from simulations.cluster.cluster import DEFAULT_COMMAND
 from simulations.cluster.machines import mount_memory
+from simulations.local.usage import cpu_seconds
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -34,7 +34,7 @@ from simulations.commands.terminal import (
     say,
     say_json,
 )
-from simulations.workers import in_processes
+from simulations.local.workers import in_processes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence

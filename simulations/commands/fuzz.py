@@ -17,7 +17,7 @@ from simulations.commands.terminal import (
 )
 from simulations.fuzz import entries
 from simulations.fuzz.fuzzer import Report, fuzz
-from simulations.workers import in_processes
+from simulations.local.workers import in_processes
 
 if TYPE_CHECKING:
     import argparse

@@ -13,7 +13,7 @@ from simulations.commands.terminal import (
     say,
     say_json,
 )
-from simulations.scale import measure
+from simulations.scenarios.support.scale import measure
 
 if TYPE_CHECKING:
     import argparse

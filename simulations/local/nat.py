@@ -41,7 +41,7 @@ _TABLE, _CHAIN = b"renumber\0", b"postrouting\0"
 def rewrite_source_ports(family: socket.AddressFamily) -> None:
     """From now on every flow of this network namespace leaves from another port than it was bound to.
 
-    Call it only in a namespace of our own, see `simulations.bench.network.isolate`.
+    Call it only in a namespace of our own, see `simulations.local.namespace.isolate`.
 
     Raises:
         OSError: the kernel has no NAT, or we may not set it up.

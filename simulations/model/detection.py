@@ -19,8 +19,8 @@ import numpy as np
 
 from gossip.swim.probe import REFUSED_SHARE
 from gossip.swim.suspicion import Suspicion, suspicion_bounds
-from simulations import theory
 from simulations.model.spread import spread
+from simulations.scenarios.support import theory
 from simulations.world.network import RETRANSMIT_TIMEOUT
 
 if TYPE_CHECKING:

@@ -15,7 +15,7 @@ from statistics import fmean
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from simulations.workers import in_processes
+from simulations.local.workers import in_processes
 from simulations.world.world import NotReachedError
 
 if TYPE_CHECKING:

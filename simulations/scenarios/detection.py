@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 from gossip.config import Config
 from gossip.events import MemberFailed
 from gossip.swim.suspicion import suspicion_bounds
-from simulations.recorder import Recorder
 from simulations.reports.scenario import (
     Curve,
     Findings,
@@ -21,15 +20,16 @@ from simulations.reports.scenario import (
     mean,
     select,
 )
-from simulations.theory import FIRST_DETECTION_PERIODS, probe_failure
+from simulations.scenarios.support.recorder import Recorder
+from simulations.scenarios.support.theory import FIRST_DETECTION_PERIODS, probe_failure
 from simulations.world.network import Weather
 from simulations.world.shared import SharedWorld
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from simulations.recorder import Told
     from simulations.reports.scenario import Case, Measured, Run
+    from simulations.scenarios.support.recorder import Told
     from simulations.world.host import Host
 
 __all__ = ["SCENARIO"]

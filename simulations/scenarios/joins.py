@@ -18,7 +18,7 @@ from simulations.reports.scenario import (
     mean,
     select,
 )
-from simulations.theory import rumor_rounds
+from simulations.scenarios.support.theory import rumor_rounds
 from simulations.world.world import World
 
 if TYPE_CHECKING:

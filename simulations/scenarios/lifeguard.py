@@ -7,8 +7,6 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from gossip.events import MemberFailed
-from simulations.blocked import BlockedWorld
-from simulations.recorder import Recorder
 from simulations.reports.scenario import (
     Dots,
     Findings,
@@ -20,7 +18,9 @@ from simulations.reports.scenario import (
     grid,
     select,
 )
-from simulations.switches import ALL, PAPER, Component, only
+from simulations.scenarios.support.blocked import BlockedWorld
+from simulations.scenarios.support.recorder import Recorder
+from simulations.scenarios.support.switches import ALL, PAPER, Component, only
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 from gossip.config import Config
 from gossip.swim.push_pull import push_pull_scale
-from simulations.recorder import Recorder
 from simulations.reports.scenario import (
     Curve,
     Findings,
@@ -20,7 +19,8 @@ from simulations.reports.scenario import (
     mean,
     select,
 )
-from simulations.theory import push_pull_bytes
+from simulations.scenarios.support.recorder import Recorder
+from simulations.scenarios.support.theory import push_pull_bytes
 from simulations.world.shared import SharedWorld
 
 if TYPE_CHECKING:

@@ -21,7 +21,7 @@ from simulations.reports.scenario import (
     mean,
     select,
 )
-from simulations.theory import earliest_of, rumor_rounds
+from simulations.scenarios.support.theory import earliest_of, rumor_rounds
 from simulations.world.world import World
 
 if TYPE_CHECKING:

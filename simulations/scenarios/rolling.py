@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 from gossip.config import Config
 from gossip.events import MemberFailed, MemberLeft, MemberStatus
-from simulations.recorder import Recorder
 from simulations.reports.scenario import (
     Curve,
     Findings,
@@ -20,6 +19,7 @@ from simulations.reports.scenario import (
     mean,
     select,
 )
+from simulations.scenarios.support.recorder import Recorder
 from simulations.world.world import World
 
 if TYPE_CHECKING:

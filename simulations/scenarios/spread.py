@@ -9,7 +9,6 @@ from gossip.config import Config
 from gossip.events import UserEvent
 from gossip.swim.broadcast import retransmit_limit
 from gossip.swim.dissemination import KEPT_SHARE
-from simulations.recorder import Recorder
 from simulations.reports.scenario import (
     Curve,
     Findings,
@@ -23,7 +22,8 @@ from simulations.reports.scenario import (
     mean,
     select,
 )
-from simulations.theory import rumor_rounds
+from simulations.scenarios.support.recorder import Recorder
+from simulations.scenarios.support.theory import rumor_rounds
 from simulations.world.network import Weather
 from simulations.world.shared import SharedWorld
 

@@ -8,7 +8,6 @@ from gossip.config import Config
 from gossip.events import UserEvent
 from gossip.swim.broadcast import MESSAGE_OVERHEAD, retransmit_limit
 from gossip.wire.serf import UserEvent as UserEventMessage
-from simulations.recorder import Recorder
 from simulations.reports.scenario import (
     Curve,
     Findings,
@@ -22,6 +21,7 @@ from simulations.reports.scenario import (
     mean,
     select,
 )
+from simulations.scenarios.support.recorder import Recorder
 from simulations.world.shared import SharedWorld
 
 if TYPE_CHECKING:

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any
 from gossip.config import Config
 from gossip.events import MemberFailed, MemberStatus, UserEvent
 from gossip.swim.suspicion import suspicion_bounds
-from simulations.recorder import Recorder
 from simulations.reports.scenario import (
     Curve,
     Findings,
@@ -21,7 +20,8 @@ from simulations.reports.scenario import (
     mean,
     select,
 )
-from simulations.theory import first_ping_periods
+from simulations.scenarios.support.recorder import Recorder
+from simulations.scenarios.support.theory import first_ping_periods
 from simulations.world.network import Weather
 from simulations.world.world import World
 

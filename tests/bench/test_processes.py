@@ -8,7 +8,7 @@ import sys
 import time
 from typing import TYPE_CHECKING
 
-from simulations.bench.processes import cpu_seconds, memory, python_compiled
+from simulations.local.usage import cpu_seconds, memory, python_compiled
 
 if TYPE_CHECKING:
     from pathlib import Path

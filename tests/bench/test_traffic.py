@@ -10,7 +10,7 @@ from tests.helpers_peers import missing
 
 COUNT = """
 import asyncio, json, socket
-from simulations.bench.network import isolate
+from simulations.local.namespace import isolate
 from simulations.bench.traffic import TrafficCounter
 
 isolated = isolate()

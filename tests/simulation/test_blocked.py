@@ -12,9 +12,9 @@ from gossip.swim.clock import LocalClock
 from gossip.swim.membership import Membership
 from gossip.swim.suspicion import Suspicions
 from gossip.wire.messages import Ping, Suspect, decode_message
-from simulations.blocked import BlockedWorld
-from simulations.recorder import Recorder
-from simulations.switches import ALL, PAPER, Component, only
+from simulations.scenarios.support.blocked import BlockedWorld
+from simulations.scenarios.support.recorder import Recorder
+from simulations.scenarios.support.switches import ALL, PAPER, Component, only
 from simulations.world.chains import NOTHING
 from simulations.world.world import MAX_BACKLOG
 

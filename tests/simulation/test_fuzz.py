@@ -16,7 +16,7 @@ from simulations.__main__ import main
 from simulations.fuzz import fuzzer as fuzzing
 from simulations.fuzz.entries import NAMES, targets
 from simulations.fuzz.fuzzer import Target, damaged, fuzz
-from simulations.workers import in_processes
+from simulations.local.workers import in_processes
 
 if TYPE_CHECKING:
     from collections.abc import Callable

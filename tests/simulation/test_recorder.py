@@ -6,7 +6,7 @@ import pytest
 
 from gossip.events import MemberFailed, MemberLeft, UserEvent
 from gossip.swim.probe import Prober
-from simulations.recorder import Recorder, Told
+from simulations.scenarios.support.recorder import Recorder, Told
 from simulations.world.shared import SharedWorld
 
 

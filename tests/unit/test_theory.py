@@ -7,7 +7,7 @@ from math import e, log
 
 import pytest
 
-from simulations.theory import (
+from simulations.scenarios.support.theory import (
     FIRST_DETECTION_PERIODS,
     earliest_of,
     first_ping_periods,

@@ -6,7 +6,7 @@ import time
 from typing import TYPE_CHECKING
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
-from simulations.bench.processes import cpu_seconds, memory
+from simulations.local.usage import cpu_seconds, memory
 
 if TYPE_CHECKING:
     from simulations.bench.lab import Lab

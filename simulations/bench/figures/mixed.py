@@ -23,7 +23,7 @@ from simulations.bench.figures.rate import delays_of, fire_evenly
 from simulations.bench.lab import share
 from simulations.bench.news import Kind
 from simulations.bench.participant import SerfParticipant
-from simulations.bench.processes import cpu_seconds
+from simulations.local.usage import cpu_seconds
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence

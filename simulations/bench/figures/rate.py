@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.lab import Lab, Pool, share
 from simulations.bench.news import Kind
-from simulations.bench.processes import cpu_seconds
+from simulations.local.usage import cpu_seconds
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -1,0 +1,1 @@
+"""What the experiments share: theory, switches, slow nodes and recording."""

@@ -14,7 +14,6 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from agent.acl.resolver import Resolver
-from agent.errors import BusyError
 from agent.forward.forwarder import Forwarder
 from agent.local.anti_entropy.catalogs import ForwardedCatalog
 from agent.local.anti_entropy.own_entry import node_entry
@@ -22,6 +21,7 @@ from agent.local.anti_entropy.schedule import Syncer
 from agent.local.state import LocalState
 from agent.logs.lines import Value
 from agent.logs.stream import LogStream
+from agent.overload import BusyError
 from agent.pools.coordinate_table import CoordinateTable
 from agent.pools.coordinates import datacenter_coordinates
 from agent.pools.events import EventBuffer, UserEvent, new_event

@@ -26,9 +26,9 @@ from gossip.own_address import OwnAddress
 from gossip.queries import QueryHandlers, QueryReplies
 from gossip.resolve import resolve_all
 from gossip.retry import join_until_answered
-from gossip.serf.asking import Question
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
+from gossip.serf.outgoing_queries import Question
 from gossip.snapshot_file import SnapshotWriter
 from gossip.subscriptions import Subscription
 from gossip.view import PoolView

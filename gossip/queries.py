@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Self, TypeAlias
 from gossip.arguments import checked_text
 from gossip.errors import GossipError
 from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply
-from gossip.serf.queries import INTERNAL_PREFIX
+from gossip.serf.incoming_queries import INTERNAL_PREFIX
 from gossip.tasks import Tasks
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from simulations.cluster import LocalCluster
-from simulations.local.http import request
+from simulations.local.http_requests import request
 from simulations.local.ports import Ports
 from simulations.local.process import Process
 from simulations.local.wait import eventually

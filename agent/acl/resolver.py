@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 from agent.acl.rights import ANONYMOUS, DENIED, NOT_FOUND, AclError, Rights
 from agent.acl.rules import Policy, Rules, parse_rules
 from agent.decode import Body
-from agent.errors import BusyError
 from agent.logs.lines import Value
+from agent.overload import BusyError
 from agent.secrets.credentials import can_be_sent, digest
 from gossip.errors import GossipError
 from gossip.tasks import Tasks

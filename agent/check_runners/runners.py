@@ -8,7 +8,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Protocol
 
 from agent.check_runners.alias import ALIAS, ask_catalog
-from agent.check_runners.http import ask
+from agent.check_runners.http_check import ask
 from agent.check_runners.names import Names
 from agent.check_runners.periodic import Periodic, Result
 from agent.check_runners.script import run_script

@@ -35,7 +35,7 @@ from agent.http.api import status as status_routes
 from agent.http.api import tokens as token_routes
 from agent.http.api import txn as txn_routes
 from agent.http.endpoints import Endpoints
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 from agent.http.gate import GateLimits
 from agent.http.guard import Caller, Guard
 from agent.http.listener import Listener, local_ip, remote_ip

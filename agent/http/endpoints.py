@@ -15,15 +15,15 @@ from agent.acl.resolver import NEEDS_TLS
 from agent.acl.rights import ANONYMOUS, AclError
 from agent.catalog.definitions import DefinitionError
 from agent.decode import DecodeError
-from agent.errors import BusyError
 from agent.forward.messages import Answer
 from agent.http.access import OPEN, run_authorized
 from agent.http.access_log import redact
 from agent.http.answers import Renderer
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 from agent.http.query import blocking, check_scope, token_of
 from agent.http.reading import JITTER, with_own_name
 from agent.http.routing import NOTHING, Forwards
+from agent.overload import BusyError
 from agent.secrets.credentials import can_be_sent
 from gossip.errors import GossipError
 

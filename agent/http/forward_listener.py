@@ -46,7 +46,7 @@ from agent.forward.trust import believes_address, opening_keys
 from agent.http.access_log import redact
 from agent.http.app import ROUTES
 from agent.http.endpoints import Endpoints
-from agent.http.errors import HttpError, TooLargeError
+from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.gate import GateLimits
 from agent.http.guard import Caller, Guard, proxy_header
 from agent.http.listener import ACCEPTED, Listener, local_ip, remote_ip

@@ -25,7 +25,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, cast
 
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 from gossip.swim.places import Bounds, Places, network_of
 from gossip.wire.address import plain_ip
 

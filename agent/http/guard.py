@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from urllib.parse import urlsplit
 
 from agent.config.addresses import UNIX
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 from gossip.interfaces import is_own
 
 if TYPE_CHECKING:

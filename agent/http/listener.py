@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.http._aiohttp import BaseRequest, RequestHandler, Server, StreamResponse
 from agent.http.access_log import log_access
-from agent.http.errors import HttpError, TooLargeError
+from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.gate import Gate, GateLimits
 from agent.http.sending import TEXT, WholeAnswer
 from agent.net.listeners import listen_tcp, serve

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import unquote_to_bytes
 
 from agent.durations import parse_duration
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

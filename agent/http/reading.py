@@ -12,7 +12,7 @@ from math import inf
 from typing import TYPE_CHECKING, TypeVar
 from urllib.parse import quote
 
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 from agent.http.query import blocking, consistency
 from agent.store.entries import folded
 from gossip.serf.coordinates import distance

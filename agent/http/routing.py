@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import quote, urlsplit
 
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 from agent.http.query import parse_all, token_of, unquote
 
 if TYPE_CHECKING:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from agent.errors import BusyError
 from agent.logs.lines import Value
+from agent.overload import BusyError
 from agent.pools.events import (
     EVENT_PREFIX,
     REMOTE_EXEC,

@@ -13,7 +13,7 @@ from agent.config.rules import RESERVED_TAGS
 from agent.logs.lines import Value
 from agent.patterns import PatternError, compile_pattern, searches
 from agent.process.runtime import runtime_stats
-from agent.rpc.errors import RpcError
+from agent.rpc.command_error import RpcError
 from gossip.errors import JoinError
 from gossip.wire.address import parse_ip
 from gossip.wire.codec import boolean, raw, text, text_map, texts

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from agent.rpc.errors import RpcError
+from agent.rpc.command_error import RpcError
 from gossip.errors import GossipError
 from gossip.wire.codec import text
 from gossip.wire.keyring import decode_key

@@ -15,8 +15,10 @@ import hmac
 import logging
 from typing import TYPE_CHECKING, Any
 
-from agent.rpc import commands, keys, queries, streams
-from agent.rpc.errors import RpcError
+from agent.rpc import commands, keys
+from agent.rpc import query_commands as queries
+from agent.rpc import stream_commands as streams
+from agent.rpc.command_error import RpcError
 from gossip.errors import GossipError, WireError
 from gossip.tasks import Tasks
 from gossip.wire.codec import FieldError, int64, text

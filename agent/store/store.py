@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, TypeVar
 
 from agent.durations import parse_duration
-from agent.errors import BusyError
+from agent.overload import BusyError
 from agent.store.catalog import Catalog
 from agent.store.changes import Change, KeysRemoved, LockDelay, SessionEnded, TokenRemoved
 from agent.store.copies import Copies

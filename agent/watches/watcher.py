@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, assert_never
 from agent.check_runners.names import Names
 from agent.logs.lines import Value
 from agent.net.dial import Dialer
-from agent.watches.http import call_handler
 from agent.watches.plan import KV_TYPES, QUERY, HttpHandler, ScriptHandler
 from agent.watches.pool_events import PoolEvents
 from agent.watches.progress import AnswerError, Progress
 from agent.watches.script import run_handler
+from agent.watches.webhook import call_handler
 from gossip.errors import GossipError
 from gossip.tasks import Tasks
 

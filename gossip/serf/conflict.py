@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING
 
 from gossip.errors import LimitError, WireError
 from gossip.events import MemberStatus, NameConflictLost, QueryAnswer, QueryReply
-from gossip.serf.asking import Collector, Question
 from gossip.serf.leave import Lifecycle
+from gossip.serf.outgoing_queries import OpenQuery, Question
 from gossip.serf.tags import tags_of
 from gossip.wire.address import format_address
 from gossip.wire.serf import ConflictResponse, MemberInfo, Query, decode_serf
@@ -46,7 +46,7 @@ class NameConflict:
         self._next_vote_at = 0.0
         self._booked = False
         self._other: NodeInfo | None = None
-        self._collector: Collector | None = None
+        self._collector: OpenQuery | None = None
         self._votes = 0
         self._voters = 0
 

@@ -16,17 +16,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from gossip.events import MemberStatus
-from gossip.serf.asking import Asking, Collector, Question
 from gossip.serf.coalesce import Coalescer
 from gossip.serf.conflict import NameConflict
 from gossip.serf.delegate import SerfDelegate
+from gossip.serf.incoming_queries import Queries
 from gossip.serf.intents import Intents
 from gossip.serf.key_queries import KeyChange, KeyQueries
 from gossip.serf.lamport import LamportClock
 from gossip.serf.leave import Departure, Lifecycle
 from gossip.serf.members import MemberRegistry
+from gossip.serf.outgoing_queries import OpenQuery, QueryManager, Question
 from gossip.serf.pool_coordinates import PoolCoordinates
-from gossip.serf.queries import Queries
 from gossip.serf.rejoin import Rejoin
 from gossip.serf.repair import PATIENCE, PATIENCE_TICKS, Requests
 from gossip.serf.ring import EventRing
@@ -140,7 +140,7 @@ class Node:
         self.coordinates: PoolCoordinates | None = None
         if config.coordinates:
             self.coordinates = PoolCoordinates(config.name, self.members, self.stats, rng)
-        self.asking = Asking(self, rng)
+        self.asking = QueryManager(self, rng)
         self.name_conflict = NameConflict(self)
         self.queries = Queries(
             self,
@@ -265,15 +265,15 @@ class Node:
         *,
         on_reply: Callable[[QueryReply, float], None],
         on_closed: Callable[[float], None],
-    ) -> Collector:
-        """Ask the members; what comes back goes to the callbacks, see `Asking.ask`.
+    ) -> OpenQuery:
+        """Ask the members; what comes back goes to the callbacks, see `QueryManager.ask`.
 
         Raises:
             LimitError: it is too large, or too many are open; nothing was sent.
         """
         return self.asking.ask(question, self.enter(now), on_reply=on_reply, on_closed=on_closed)
 
-    def close_query(self, collector: Collector, now: float) -> None:
+    def close_query(self, collector: OpenQuery, now: float) -> None:
         """Take no more replies to a query of ours."""
         self.asking.close(collector, self.enter(now))
 

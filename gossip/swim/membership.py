@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
 from gossip.swim.awareness import Awareness
-from gossip.swim.credibility import doubt_about_accusation, doubt_about_alive
 from gossip.swim.dissemination import Dissemination
 from gossip.swim.inbound import Inbound
 from gossip.swim.members import MemberTable, NodeInfo, Record, Status, supersedes
@@ -25,6 +24,7 @@ from gossip.swim.push_pull import StateExchange
 from gossip.swim.reminders import Reminders
 from gossip.swim.suspicion import Suspicions
 from gossip.swim.timers import Timers
+from gossip.swim.validation import reject_accusation_reason, reject_reason
 from gossip.wire.messages import (
     Ack,
     Alive,
@@ -289,7 +289,7 @@ class Membership(Outbox):
                 return  # nearly every alive ends here
         if self.leaving and alive.node == self.config.name:
             return
-        if doubt := doubt_about_alive(alive, record):
+        if doubt := reject_reason(alive, record):
             self.stats[doubt] += 1
             return
         info = NodeInfo(alive.node, alive.addr, alive.port, alive.meta, alive.vsn)
@@ -366,7 +366,7 @@ class Membership(Outbox):
         record = self.table.get(news.node)
         if record is None or news.incarnation < record.incarnation:
             return None
-        if doubt := doubt_about_accusation(news, record):
+        if doubt := reject_accusation_reason(news, record):
             self.stats[doubt] += 1
             return None
         return record

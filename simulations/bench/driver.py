@@ -110,7 +110,14 @@ async def measure(loop: str, packets: int) -> dict[str, dict[str, float]]:
     """Drive one fresh node on this kind of event loop."""
     with Ports() as ports, tempfile.TemporaryDirectory(prefix="gossip-driver-") as folder:
         port, log = ports.take(), Path(folder) / "log"
-        command = [sys.executable, "-m", "simulations.bench.node", NAME, str(port), "-quiet"]
+        command = [
+            sys.executable,
+            "-m",
+            "simulations.bench.library_member",
+            NAME,
+            str(port),
+            "-quiet",
+        ]
         node = Process(NAME, [*command, "-loop", loop], log=log, commanded=True)
         async with node:
             await eventually(

@@ -26,8 +26,8 @@ from typing import TYPE_CHECKING
 
 from simulations.bench.figure import Goal, Group, Quantity, Samples
 from simulations.bench.lab import share, to_stderr
+from simulations.bench.library_member import new_loop
 from simulations.bench.load import Answer, Client, LoadError, checked, load
-from simulations.bench.node import new_loop
 from simulations.bench.options import chosen
 from simulations.bench.report import Report
 from simulations.bench.served import SYSTEMS, WRITERS, Catalog, Served, cores, served

@@ -65,7 +65,7 @@ def log_news(at: float, lines: bytes) -> Iterable[News]:
 
 
 def json_news(_at: float, lines: bytes) -> Iterable[News]:
-    """News in lines of ``simulations.bench.node``, which carry their own times."""
+    """News in lines of ``simulations.bench.library_member``, which carry their own times."""
     for line in lines.splitlines():
         if line.startswith(b"["):
             at, kind, subject = json.loads(line)

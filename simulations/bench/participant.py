@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from simulations.bench.news import Kind, News, NewsFeed, json_news, log_news
 from simulations.cluster.agent import HOST, LocalAgent
 from simulations.cluster.cluster import DEFAULT_COMMAND
-from simulations.local.http import HttpError
+from simulations.local.http_requests import HttpError
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
@@ -162,7 +162,7 @@ class ConsulParticipant(HttpParticipant):
 
 
 class NodeParticipant(Participant):
-    """Our library without the agent around it: ``python -m simulations.bench.node``."""
+    """Our library without the agent around it: ``python -m simulations.bench.library_member``."""
 
     def __init__(self, name: str, ports: Ports, folder: Path) -> None:
         self.news = NewsFeed(json_news)
@@ -170,7 +170,13 @@ class NodeParticipant(Participant):
         self.name = name
         self.process = Process(
             name,
-            [DEFAULT_COMMAND[0], "-m", "simulations.bench.node", name, str(self.gossip[1])],
+            [
+                DEFAULT_COMMAND[0],
+                "-m",
+                "simulations.bench.library_member",
+                name,
+                str(self.gossip[1]),
+            ],
             log=folder / f"{name}.log",
             watch=self._watch,
             commanded=True,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
 from gossip.wire.address import join_host_port
-from simulations.local.http import Response, request
+from simulations.local.http_requests import Response, request
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 

@@ -23,7 +23,7 @@ from simulations.cluster.cluster import LocalCluster
 from simulations.cluster.datacenters import LocalDatacenters
 from simulations.cluster.screen import Screen, clock, table_of
 from simulations.commands.terminal import add_command, between
-from simulations.local.http import HttpError
+from simulations.local.http_requests import HttpError
 from simulations.local.wait import eventually
 
 if TYPE_CHECKING:

@@ -110,7 +110,7 @@ async def _cycles(report: Report, count: int, folder: Path, port: int, dice: ran
     written = 0
     for number in range(count):
         journal = folder / f"journal-{number}"
-        command = [sys.executable, "-m", "simulations.restarts.node", VICTIM, str(port)]
+        command = [sys.executable, "-m", "simulations.restarts.victim", VICTIM, str(port)]
         command += [str(folder / "snapshot"), str(journal)]
         async with Process(VICTIM, command, log=folder / "log") as process:
             await _live(process, journal, dice, report)

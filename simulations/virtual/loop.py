@@ -28,7 +28,7 @@ from simulations.world.trace import Trace
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from simulations.virtual.streams import VirtualServer
+    from simulations.virtual.transports import VirtualServer
 
 __all__ = ["START", "StalledError", "VirtualLoop"]
 

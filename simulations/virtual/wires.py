@@ -11,7 +11,7 @@ from contextvars import copy_context
 from typing import TYPE_CHECKING, Any
 
 from gossip.wire.address import join_host_port
-from simulations.virtual.streams import Stream, VirtualServer
+from simulations.virtual.transports import Stream, VirtualServer
 
 if TYPE_CHECKING:
     from collections.abc import Callable

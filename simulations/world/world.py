@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any
 
 from gossip.config import Config
 from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply
-from gossip.serf.asking import Question
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
+from gossip.serf.outgoing_queries import Question
 from gossip.wire.address import parse_ip
 from simulations.world.chains import NOTHING
 from simulations.world.connections import dial
@@ -27,7 +27,7 @@ from simulations.world.network import Network, Weather
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from gossip.serf.asking import Collector
+    from gossip.serf.outgoing_queries import OpenQuery
     from gossip.serf.snapshot import Snapshot
     from gossip.swim.exchange import Exchange
     from gossip.wire.address import Address
@@ -52,7 +52,7 @@ class Asked:
     """A query of one node, and what came back when."""
 
     def __init__(self) -> None:
-        self.collector: Collector | None = None
+        self.collector: OpenQuery | None = None
         self.replies: list[tuple[float, QueryReply]] = []
         self.closed_at: list[float] = []
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 from agent.http.guard import Caller, Guard, host_name, parse_ip
 from tests.helpers_agent import agent_config
 

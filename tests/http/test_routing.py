@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.http.app import ROUTES
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 from agent.http.routing import Router, Target
 
 router = Router(ROUTES)

@@ -10,7 +10,7 @@ import pytest
 
 from agent.pools.events import EVENT_PREFIX, decode_event, encode_event
 from gossip import UserEvent
-from simulations.local.http import Response, request
+from simulations.local.http_requests import Response, request
 from simulations.local.wait import eventually
 from tests.helpers_agent import FAST, TestAgent, running
 

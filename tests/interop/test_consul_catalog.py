@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from simulations.local.http import request
+from simulations.local.http_requests import request
 from simulations.local.wait import eventually
 from tests.helpers_agent import running
 from tests.helpers_forward import SERVER
 from tests.helpers_processes import output_of
 
 if TYPE_CHECKING:
-    from simulations.local.http import Response
+    from simulations.local.http_requests import Response
     from simulations.peers import ConsulAgent
 
 pytestmark = [pytest.mark.interop, pytest.mark.usefixtures("no_sync")]

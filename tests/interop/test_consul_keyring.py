@@ -15,7 +15,7 @@ import pytest
 
 from agent.pools.keyring import NOT_OURS
 from gossip.wire.keyring import decode_key, encode_key, fingerprint
-from simulations.local.http import request
+from simulations.local.http_requests import request
 from simulations.local.wait import eventually
 from simulations.peers import find_peer
 from tests.helpers_agent import FAST, WAN, TestAgent, running

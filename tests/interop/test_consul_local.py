@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from simulations.local.http import request
+from simulations.local.http_requests import request
 from simulations.local.wait import eventually
 from tests.helpers_agent import running
 from tests.helpers_processes import output_of
@@ -17,7 +17,7 @@ from tests.helpers_processes import output_of
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from simulations.local.http import Response
+    from simulations.local.http_requests import Response
     from simulations.peers import ConsulAgent
     from tests.helpers_agent import TestAgent
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.local.anti_entropy import schedule
-from simulations.local.http import request
+from simulations.local.http_requests import request
 from simulations.local.wait import eventually
 from tests.helpers_agent import FAST, running
 from tests.helpers_forward import SERVER

@@ -12,7 +12,7 @@ import pytest
 from agent.leadership.claims import LEAD_TAG
 from agent.pools.servers import FORWARD_TAG
 from simulations.cluster.agent import ALIVE, FAILED, LEFT
-from simulations.local.http import HttpError
+from simulations.local.http_requests import HttpError
 from simulations.local.wait import eventually
 from simulations.peers import find_peer
 from tests.helpers_agent import WAN, TestAgent, running

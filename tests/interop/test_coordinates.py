@@ -19,7 +19,7 @@ from tests.interop.test_cli import both
 from tests.interop.test_consul_agent import LAN
 
 if TYPE_CHECKING:
-    from simulations.local.http import Response
+    from simulations.local.http_requests import Response
     from simulations.local.ports import Ports
     from simulations.peers import ConsulAgent, SerfAgent
 

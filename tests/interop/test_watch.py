@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from simulations.local.http import request
+from simulations.local.http_requests import request
 from simulations.local.wait import eventually
 from simulations.peers import find_peer
 from tests.helpers_agent import running

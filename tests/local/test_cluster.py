@@ -16,7 +16,7 @@ import pytest
 
 from simulations.cluster import LocalCluster
 from simulations.cluster.agent import LEFT
-from simulations.local.http import HttpError, request
+from simulations.local.http_requests import HttpError, request
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 

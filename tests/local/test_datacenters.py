@@ -15,7 +15,7 @@ import pytest
 
 from simulations.cluster import LocalDatacenters
 from simulations.cluster.agent import FAILED, LEFT
-from simulations.local.http import HttpError, request
+from simulations.local.http_requests import HttpError, request
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from tests.local.test_cluster import demo, finished

@@ -7,7 +7,7 @@ import socket
 
 import pytest
 
-from simulations.local.http import HttpError, request
+from simulations.local.http_requests import HttpError, request
 from simulations.local.ports import Ports, is_free
 from simulations.local.wait import eventually
 

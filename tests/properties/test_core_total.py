@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from gossip.serf.queries import MAX_IDS_PER_TIME
+from gossip.serf.incoming_queries import MAX_IDS_PER_TIME
 from gossip.serf.ring import MAX_BUFFERED_EVENTS
 from gossip.swim.probe import MAX_RELAYED_PINGS
 from gossip.wire.messages import (

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.rpc.errors import RpcError as Refused
-from agent.rpc.queries import MAX_PENDING, PendingQueries
+from agent.rpc.command_error import RpcError as Refused
+from agent.rpc.query_commands import MAX_PENDING, PendingQueries
 from gossip.events import QueryReceived
 from gossip.wire.rpc import encode_answer
 from simulations.peers import RpcError

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.logs.stream import KEPT, LogEntry
-from agent.rpc.errors import RpcError as Refused
-from agent.rpc.streams import QUEUE, Filter, parse_filters
+from agent.rpc.command_error import RpcError as Refused
+from agent.rpc.stream_commands import QUEUE, Filter, parse_filters
 from gossip import MemberFailed, MemberJoined, MemberUpdated, UserEvent
 from simulations.peers import RpcError
 from tests.helpers_agent import eventually

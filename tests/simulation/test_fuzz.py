@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 from agent.http.query import blocking, parse_parameters
 from gossip.errors import WireError
 from simulations.__main__ import main

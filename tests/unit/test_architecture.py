@@ -51,7 +51,7 @@ IMPURE = {
 ONLY_IN = {  # within gossip
     "msgpack": {"gossip.wire.codec"},
     "cryptography": {"gossip.wire.keyring"},
-    "re2": {"gossip.serf.queries"},
+    "re2": {"gossip.serf.incoming_queries"},
     "asyncio_dgram": {"gossip.datagrams"},
 }
 LAZY = {"cryptography", "re2"}
@@ -305,7 +305,7 @@ def test_r10_pure_modules_call_no_clock_or_chance_of_the_interpreter() -> None:
         ),
         ("gossip.aio", "from simulations.world.world import World", "not part of the protocol"),
         ("gossip.wire.serf", "import msgpack", "which belongs in ['gossip.wire.codec']"),
-        ("gossip.serf.queries", "import re2", "imports re2 before it is needed"),
+        ("gossip.serf.incoming_queries", "import re2", "imports re2 before it is needed"),
         ("gossip.wire.keyring", "from cryptography import x", "before it is needed"),
         (
             "gossip.swim.probe",
@@ -324,7 +324,7 @@ def test_the_checker_finds_each_kind_of_breach(module: str, source: str, breach:
     ("module", "source"),
     [
         ("gossip.swim.timers", "if TYPE_CHECKING:\n    from random import Random"),
-        ("gossip.serf.queries", "def f():\n    import re2"),
+        ("gossip.serf.incoming_queries", "def f():\n    import re2"),
         ("gossip.serf.node", "from gossip.swim.probe import Prober"),
         ("gossip.aio", "import asyncio, socket, time"),
         ("agent.agent", "from gossip import Cluster"),

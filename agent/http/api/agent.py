@@ -9,7 +9,7 @@ from agent.description import Description
 from agent.http.access import lists, own_node, reads, writes
 from agent.http.api.coordinate import render_coordinate
 from agent.http.api.debug_config import debug_config
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 from agent.http.filters.fields import MEMBER
 from agent.http.query import blocking
 from agent.http.routing import Call, Methods, Reply, Route

@@ -10,7 +10,7 @@ from agent.catalog.registrations import check_of, node_of, service_of
 from agent.decode import Body
 from agent.http.access import OPEN, READABLE, Access, lists
 from agent.http.api.entries import node_data, node_json, row_data, row_json, service_data
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 from agent.http.filters.fields import NODE, ROW, SERVICE
 from agent.http.query import consistency
 from agent.http.reading import (

@@ -17,7 +17,7 @@ from agent.http.api.local_access import (
     MAX_BODY,
     REGISTER_CHECK,
 )
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 from agent.http.filters.fields import CHECK
 from agent.http.guard import proxy_header
 from agent.http.query import parse_truth, token_of

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.http.access import READABLE
 from agent.http.api.entries import check_data, check_json, instance_data, instance_json
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 from agent.http.filters.fields import CHECK, INSTANCE
 from agent.http.query import parse_truth
 from agent.http.reading import (

@@ -14,7 +14,7 @@ from agent.acl.rules import Policy
 from agent.catalog.definitions import CheckDefinition, check_definition, service_definition
 from agent.decode import Body
 from agent.http.access import Access, own_node
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

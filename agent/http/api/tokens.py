@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from agent.decode import Body
 from agent.http.access import own_node, writes
-from agent.http.errors import HttpError
+from agent.http.error_responses import HttpError
 from agent.http.routing import Methods, Reply, Route
 from agent.secrets.credentials import TOKENS, can_be_sent
 from agent.tls.settings import token_warnings

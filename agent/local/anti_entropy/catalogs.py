@@ -11,9 +11,9 @@ from urllib.parse import quote
 from agent.catalog.definitions import service_entry
 from agent.catalog.registrations import check_of, deregistration_data, node_of, registration_data
 from agent.decode import Body
-from agent.errors import BusyError
 from agent.forward.forwarder import NO_SERVERS
 from agent.forward.messages import MAX_BODY
+from agent.overload import BusyError
 from agent.secrets.credentials import can_be_sent
 from agent.store.entries import DiskError, NameTakenError, Registration, StoreError
 from gossip.errors import GossipError

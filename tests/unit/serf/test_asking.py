@@ -8,13 +8,13 @@ import pytest
 
 from gossip.errors import LimitError
 from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply
-from gossip.serf.asking import MAX_OPEN_QUERIES, SPARE_REPLIES, Question
+from gossip.serf.outgoing_queries import MAX_OPEN_QUERIES, SPARE_REPLIES, Question
 from gossip.wire.serf import Query, QueryFlag, QueryResponse
 from gossip.wire.values import NodeFilter, TagFilter
 from tests.rigs import PORT, NodeRig, ip_of
 
 if TYPE_CHECKING:
-    from gossip.serf.asking import Collector
+    from gossip.serf.outgoing_queries import OpenQuery
 
 
 class Asked:
@@ -23,7 +23,7 @@ class Asked:
     def __init__(self, rig: NodeRig, name: str = "uptime", **question: Any) -> None:
         self.replies: list[QueryReply] = []
         self.closed_at: list[float] = []
-        self.collector: Collector = rig.node.query(
+        self.collector: OpenQuery = rig.node.query(
             Question(name, **question),
             rig.now,
             on_reply=lambda reply, _now: self.replies.append(reply),

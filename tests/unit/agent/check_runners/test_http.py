@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.catalog.definitions import check_definition
-from agent.check_runners import http
-from agent.check_runners.http import MAX_BODY
+from agent.check_runners import http_check as http
+from agent.check_runners.http_check import MAX_BODY
 from agent.check_runners.names import Names
 from agent.decode import Body
 from agent.net.dial import Dialer

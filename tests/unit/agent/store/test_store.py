@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.errors import BusyError
+from agent.overload import BusyError
 from agent.store import store as store_module
 from agent.store.entries import (
     CheckEntry,

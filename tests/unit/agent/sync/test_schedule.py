@@ -14,11 +14,11 @@ import pytest
 
 from agent.catalog.definitions import check_definition, service_definition
 from agent.decode import Body
-from agent.errors import BusyError
 from agent.local.anti_entropy.catalogs import Held, NobodyError, RefusedError
 from agent.local.anti_entropy.schedule import GRACE, PATIENCE, RETRY_INTERVAL, Syncer, scale
 from agent.local.changes import Kind
 from agent.local.state import LocalState
+from agent.overload import BusyError
 from agent.store.entries import (
     CheckEntry,
     Deregistration,

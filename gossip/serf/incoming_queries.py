@@ -2,7 +2,7 @@
 
 A query is passed on once, whether or not it is meant for us. Names that begin with ``_serf_`` are
 questions of the protocol itself and never reach the application; everything else is told to it, and it
-may answer once, before the deadline. Queries of our own come here too: see `gossip.serf.asking`.
+may answer once, before the deadline. Queries of our own come here too: see `gossip.serf.outgoing_queries`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from gossip.errors import LimitError, QueryError, WireError
 from gossip.events import QueryReceived
-from gossip.serf.asking import MAX_QUERY_TIMEOUT
+from gossip.serf.outgoing_queries import MAX_QUERY_TIMEOUT
 from gossip.serf.tags import tags_of
 from gossip.wire.address import format_address, is_usable, join_host_port
 from gossip.wire.messages import UserMessage

@@ -1,4 +1,4 @@
-"""Asking: queries of our own, and the replies that members send to them.
+"""QueryManager: queries of our own, and the replies that members send to them.
 
     ask --> open --deadline, closed early--> closed
              | ^
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from gossip.swim.timers import Timer
     from gossip.wire.address import Address
 
-__all__ = ["KEY_QUERIES", "MAX_QUERY_TIMEOUT", "Asking", "Collector", "Question"]
+__all__ = ["KEY_QUERIES", "MAX_QUERY_TIMEOUT", "OpenQuery", "QueryManager", "Question"]
 
 KEY_QUERIES = frozenset(
     {"_serf_install-key", "_serf_list-keys", "_serf_remove-key", "_serf_use-key"}
@@ -73,7 +73,7 @@ class Question:
     timeout: float | None = None
 
 
-class Collector:
+class OpenQuery:
     """One query of ours and who has replied.
 
     Attributes:
@@ -122,13 +122,13 @@ class Collector:
         return f"query_{kind}"
 
 
-class Asking:
+class QueryManager:
     """The asking side of queries for a `Node`."""
 
     def __init__(self, node: Node, rng: Random) -> None:
         self._node = node
         self._rng = rng
-        self._open: dict[tuple[int, int], Collector] = {}
+        self._open: dict[tuple[int, int], OpenQuery] = {}
 
     def ask(
         self,
@@ -137,7 +137,7 @@ class Asking:
         *,
         on_reply: Callable[[QueryReply, float], None],
         on_closed: Callable[[float], None],
-    ) -> Collector:
+    ) -> OpenQuery:
         """Send a query to everybody, ourselves included.
 
         Args:
@@ -160,7 +160,7 @@ class Asking:
         encoded = self._checked(query)
         limit = REPLIES_PER_MEMBER * len(node.members) + SPARE_REPLIES
         deadline = now + query.timeout_ns / 1e9
-        collector = Collector(query, deadline, limit, on_reply, on_closed, secret=secret)
+        collector = OpenQuery(query, deadline, limit, on_reply, on_closed, secret=secret)
         self._open[query.ltime, query.id] = collector
         collector.timer = node.membership.timers.call_at(
             deadline, lambda now: self.close(collector, now)
@@ -205,7 +205,7 @@ class Asking:
         """Whether a query is one of ours that is open: its replies need no network."""
         return (query.ltime, query.id) in self._open
 
-    def close(self, collector: Collector, now: float) -> None:
+    def close(self, collector: OpenQuery, now: float) -> None:
         """Take no more replies; closing again does nothing."""
         if self._open.pop((collector.ltime, collector.id), None) is not None:
             self._node.membership.timers.cancel(collector.timer)

@@ -14,8 +14,8 @@ from agent.logs.stream import LogEntry, lost
 from agent.pools.event_filters import Filter, FilterError
 from agent.pools.event_filters import parse_filters as parse_event_filters
 from agent.pools.merged_events import MEMBER_KINDS
+from agent.rpc.command_error import RpcError
 from agent.rpc.commands import render_member
-from agent.rpc.errors import RpcError
 from gossip.events import Gap, QueryReceived, UserEvent
 from gossip.wire.codec import text, u64
 

@@ -1,4 +1,4 @@
-"""``python -m simulations.bench.node NAME PORT``: our library without the agent, driven by lines.
+"""``python -m simulations.bench.library_member NAME PORT``: our library without the agent, driven by lines.
 
 Standard input takes ``join HOST:PORT``, ``fire NAME PAYLOADHEX``, ``leave``, ``members`` and
 ``stats``. Standard output has ``=ok`` or ``=error`` and text for the start and for every command but
@@ -167,7 +167,9 @@ async def run(name: str, port: int, *, quiet: bool) -> None:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the node; returns its exit status."""
-    parser = argparse.ArgumentParser(prog="python -m simulations.bench.node", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="python -m simulations.bench.library_member", description=__doc__
+    )
     parser.add_argument("name", help="node name")
     parser.add_argument("port", type=int, help="gossip port on 127.0.0.1")
     parser.add_argument("-loop", choices=("auto", "asyncio", "uvloop"), default="auto")

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from gossip.swim.members import Record
     from gossip.wire.messages import Alive, Dead, Suspect
 
-__all__ = ["doubt_about_accusation", "doubt_about_alive"]
+__all__ = ["reject_accusation_reason", "reject_reason"]
 
 MAX_INCARNATION_JUMP = 2**24
 """News further ahead of what we hold is refused: one absurd accusation could never be refuted."""
@@ -22,7 +22,7 @@ MAX_INCARNATION = 2**32 - 2
 """Beyond it nobody could refute any more; such news is dropped and counted."""
 
 
-def doubt_about_alive(alive: Alive, record: Record | None) -> str:
+def reject_reason(alive: Alive, record: Record | None) -> str:
     """The counter of what is wrong with a claim to be alive; empty when it is credible.
 
     Args:
@@ -44,7 +44,7 @@ def doubt_about_alive(alive: Alive, record: Record | None) -> str:
     return ""
 
 
-def doubt_about_accusation(news: Suspect | Dead, record: Record) -> str:
+def reject_accusation_reason(news: Suspect | Dead, record: Record) -> str:
     """The counter of what is wrong with an accusation of this member; empty when it is credible."""
     if not news.sender or news.incarnation > _highest_incarnation(record):
         return "accusations_refused"

@@ -1,6 +1,6 @@
 """The node that is killed: it fires events and writes down what it is told, a line each.
 
-                                 python -m simulations.restarts.node NAME PORT SNAPSHOT JOURNAL
+                                 python -m simulations.restarts.victim NAME PORT SNAPSHOT JOURNAL
     joined NAME
     event LTIME NAME
 

@@ -19,14 +19,14 @@ ENVIRONMENT = ROOT / ".venv-lowest"
 LEFT_OUT = {"matplotlib", "mypy", "numpy", "py-consul", "ruff"}
 """What the chosen tests do not use."""
 TESTS = (
-    "tests/driver/test_cluster.py",
-    "tests/driver/test_datagrams.py",
-    "tests/driver/test_keys.py",
-    "tests/http/test_aiohttp_half.py",
-    "tests/http/test_app.py",
-    "tests/http/test_guard.py",
-    "tests/plugin/test_virtual.py",
-    "tests/unit/wire/test_codec.py",
+    "tests/gossip/driver/test_cluster.py",
+    "tests/gossip/driver/test_datagrams.py",
+    "tests/gossip/driver/test_keys.py",
+    "tests/agent/http/test_aiohttp_half.py",
+    "tests/agent/http/test_app.py",
+    "tests/agent/http/test_guard.py",
+    "tests/simulations/fixture/test_virtual.py",
+    "tests/gossip/wire/test_codec.py",
 )
 
 

@@ -6,7 +6,7 @@ nodes send alike is written and read once, and of its records only those are mer
 else than the roster, or about which the receiver holds something else. All other records are claims
 that a member is alive at the incarnation at which it is held alive, which the core ignores.
 
-`tests/simulation/test_shared.py` shows that histories with and without this are the same.
+`tests/simulations/world/test_shared.py` shows that histories with and without this are the same.
 """
 
 from __future__ import annotations

@@ -10,8 +10,8 @@ import pytest_asyncio
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from simulations.peers import ConsulAgent
-from tests.helpers_clients import ID, MASTER, SETTINGS, WEB, Pool, complete, ours, settings
-from tests.helpers_peers import require
+from tests.support.clients import ID, MASTER, SETTINGS, WEB, Pool, complete, ours, settings
+from tests.support.peers import require
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -17,14 +17,14 @@ from agent.pools.servers import FORWARD_TAG
 from gossip.wire.keyring import encode_key
 from simulations.cluster.agent import FAILED, LEFT
 from simulations.local.wait import eventually
-from tests.helpers_clients import KEY
-from tests.helpers_peers import require
+from tests.support.clients import KEY
+from tests.support.peers import require
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from simulations.cluster.agent import LocalAgent
-    from tests.helpers_clients import Pool
+    from tests.support.clients import Pool
 
 pytestmark = [pytest.mark.interop, pytest.mark.asyncio(loop_scope="module")]
 

@@ -9,12 +9,12 @@ import pytest
 
 from simulations.local.process import Process
 from simulations.local.wait import eventually
-from tests.pages import blocks, section
+from tests.support.pages import blocks, section
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.helpers_clients import Pool
+    from tests.support.clients import Pool
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -13,14 +13,14 @@ import pytest
 import pytest_asyncio
 
 from simulations.cluster.agent import ALIVE, FAILED, LEFT
-from tests.helpers_clients import MASTER, RULES
-from tests.helpers_peers import missing
+from tests.support.clients import MASTER, RULES
+from tests.support.peers import missing
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from simulations.cluster import LocalAgent
-    from tests.helpers_clients import Pool
+    from tests.support.clients import Pool
 
 pytestmark = [pytest.mark.interop, pytest.mark.asyncio(loop_scope="module")]
 

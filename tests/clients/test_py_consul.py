@@ -13,13 +13,13 @@ import pytest
 from consul.exceptions import ACLDisabled, ACLPermissionDenied, BadRequest, ClientError, NotFound
 
 from simulations.cluster.agent import ALIVE, FAILED, LEFT
-from tests.helpers_clients import MASTER, RULES
+from tests.support.clients import MASTER, RULES
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from simulations.cluster import LocalAgent
-    from tests.helpers_clients import Pool
+    from tests.support.clients import Pool
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

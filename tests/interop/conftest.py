@@ -11,8 +11,8 @@ import pytest
 from gossip import Cluster, Config
 from simulations.local.ports import Ports
 from simulations.peers import ConsulAgent, SerfAgent
-from tests.helpers_forward import no_sync  # noqa: F401 - a fixture
-from tests.helpers_peers import require
+from tests.support.forwarding import no_sync  # noqa: F401 - a fixture
+from tests.support.peers import require
 
 if TYPE_CHECKING:
     from pathlib import Path

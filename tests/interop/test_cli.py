@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -13,14 +12,14 @@ import pytest
 from agent.config.parse import parse
 from agent.pools.servers import FORWARD_TAG
 from simulations.peers import find_peer
-from tests.helpers_agent import eventually
+from tests import ROOT
+from tests.support.agents import eventually
 
 if TYPE_CHECKING:
     from simulations.peers import ConsulAgent
 
 pytestmark = pytest.mark.interop
 
-ROOT = Path(__file__).parents[2]
 ID = "3d9a3f0a-5b6c-4f7e-9b3e-0123456789ab"
 ABSENT = "127.0.0.1:1"
 

@@ -12,7 +12,7 @@ from agent.pools.events import EVENT_PREFIX, decode_event, encode_event
 from gossip import UserEvent
 from simulations.local.http_requests import Response, request
 from simulations.local.wait import eventually
-from tests.helpers_agent import FAST, TestAgent, running
+from tests.support.agents import FAST, TestAgent, running
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -10,9 +10,9 @@ import pytest
 
 from simulations.local.http_requests import request
 from simulations.local.wait import eventually
-from tests.helpers_agent import running
-from tests.helpers_forward import SERVER
-from tests.helpers_processes import output_of
+from tests.support.agents import running
+from tests.support.forwarding import SERVER
+from tests.support.processes import output_of
 
 if TYPE_CHECKING:
     from simulations.local.http_requests import Response

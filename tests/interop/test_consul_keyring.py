@@ -8,7 +8,6 @@ import json
 import os
 import re
 import sys
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -18,17 +17,18 @@ from gossip.wire.keyring import decode_key, encode_key, fingerprint
 from simulations.local.http_requests import request
 from simulations.local.wait import eventually
 from simulations.peers import find_peer
-from tests.helpers_agent import FAST, WAN, TestAgent, running
-from tests.helpers_forward import SERVER
+from tests import ROOT
+from tests.support.agents import FAST, WAN, TestAgent, running
+from tests.support.forwarding import SERVER
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
+    from pathlib import Path
 
     from simulations.peers import ConsulAgent
 
 pytestmark = pytest.mark.interop
 
-ROOT = Path(__file__).parents[2]
 LAN = {key: value for key, value in FAST.items() if key.endswith("delay")}
 OLD, NEW = encode_key(b"a" * 32), encode_key(b"b" * 32)
 OURS = [sys.executable, "-m", "agent"]

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from simulations.local.wait import eventually
-from tests.helpers_agent import FAST, running
-from tests.helpers_forward import SERVER
+from tests.support.agents import FAST, running
+from tests.support.forwarding import SERVER
 
 if TYPE_CHECKING:
     from simulations.peers import ConsulAgent

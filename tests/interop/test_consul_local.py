@@ -11,15 +11,15 @@ import pytest
 
 from simulations.local.http_requests import request
 from simulations.local.wait import eventually
-from tests.helpers_agent import running
-from tests.helpers_processes import output_of
+from tests.support.agents import running
+from tests.support.processes import output_of
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from simulations.local.http_requests import Response
     from simulations.peers import ConsulAgent
-    from tests.helpers_agent import TestAgent
+    from tests.support.agents import TestAgent
 
 pytestmark = pytest.mark.interop
 

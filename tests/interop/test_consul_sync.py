@@ -13,8 +13,8 @@ import pytest
 from agent.local.anti_entropy import schedule
 from simulations.local.http_requests import request
 from simulations.local.wait import eventually
-from tests.helpers_agent import FAST, running
-from tests.helpers_forward import SERVER
+from tests.support.agents import FAST, running
+from tests.support.forwarding import SERVER
 
 if TYPE_CHECKING:
     from simulations.peers import ConsulAgent

@@ -12,7 +12,7 @@ import pytest
 from agent.config.schema import AgentConfig
 from agent.tls.contexts import load_tls
 from agent.tls.settings import TlsSettings
-from tests.helpers_peers import require
+from tests.support.peers import require
 
 if TYPE_CHECKING:
     from pathlib import Path

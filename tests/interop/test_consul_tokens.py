@@ -7,8 +7,8 @@ import os
 
 import pytest
 
-from tests.helpers_agent import running
-from tests.helpers_peers import require
+from tests.support.agents import running
+from tests.support.peers import require
 
 pytestmark = pytest.mark.interop
 

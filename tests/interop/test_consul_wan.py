@@ -15,8 +15,8 @@ from simulations.cluster.agent import ALIVE, FAILED, LEFT
 from simulations.local.http_requests import HttpError
 from simulations.local.wait import eventually
 from simulations.peers import find_peer
-from tests.helpers_agent import WAN, TestAgent, running
 from tests.interop.test_cli import run
+from tests.support.agents import WAN, TestAgent, running
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable

@@ -14,9 +14,9 @@ from gossip.serf.coordinates import ORIGIN
 from gossip.wire.address import join_host_port
 from simulations.local.wait import eventually
 from simulations.peers import find_peer
-from tests.helpers_agent import running
 from tests.interop.test_cli import both
 from tests.interop.test_consul_agent import LAN
+from tests.support.agents import running
 
 if TYPE_CHECKING:
     from simulations.local.http_requests import Response

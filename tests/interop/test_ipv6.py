@@ -16,8 +16,8 @@ from gossip.wire.address import join_host_port
 from simulations.cluster import LocalCluster
 from simulations.local.wait import eventually
 from simulations.peers import find_peer
-from tests.helpers_agent import FAST, running
-from tests.helpers_processes import output_of
+from tests.support.agents import FAST, running
+from tests.support.processes import output_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable

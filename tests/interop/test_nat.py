@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.own_network import run_in_own_network
+from tests.support.own_network import run_in_own_network
 
 pytestmark = pytest.mark.interop
 

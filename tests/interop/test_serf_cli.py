@@ -14,7 +14,7 @@ import pytest
 
 from agent.logs.stream import LogEntry
 from agent.rpc.server import RpcServer
-from tests.helpers_agent import TestAgent, eventually, running
+from tests.support.agents import TestAgent, eventually, running
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

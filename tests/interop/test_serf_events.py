@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING
 import pytest
 
 from simulations.local.wait import eventually
-from tests.helpers_agent import running
+from tests.support.agents import running
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from simulations.peers import SerfAgent
-    from tests.helpers_agent import TestAgent
     from tests.interop.conftest import StartSerf
+    from tests.support.agents import TestAgent
 
 pytestmark = pytest.mark.interop
 

@@ -12,7 +12,7 @@ import pytest
 from agent.watches.serf_handlers import event_handler_plans
 from agent.watches.watcher import Watches
 from simulations.local.wait import eventually
-from tests.helpers_agent import running
+from tests.support.agents import running
 
 if TYPE_CHECKING:
     from pathlib import Path

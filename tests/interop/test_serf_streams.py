@@ -9,7 +9,7 @@ import pytest
 
 from agent.rpc.server import RpcServer
 from simulations.peers import SerfRpc
-from tests.helpers_agent import eventually, running
+from tests.support.agents import eventually, running
 
 if TYPE_CHECKING:
     from simulations.peers.rpc import Record

@@ -14,7 +14,7 @@ from gossip.swim.members import Status
 from gossip.wire.address import join_host_port
 from simulations.cluster.agent import LocalAgent
 from simulations.local.wait import eventually
-from tests.helpers_processes import output_of
+from tests.support.processes import output_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -7,7 +7,6 @@ import contextlib
 import json
 import os
 import sys
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -15,16 +14,17 @@ import pytest
 from simulations.local.http_requests import request
 from simulations.local.wait import eventually
 from simulations.peers import find_peer
-from tests.helpers_agent import running
-from tests.helpers_forward import SERVER
-from tests.helpers_processes import output_of
+from tests import ROOT
+from tests.support.agents import running
+from tests.support.forwarding import SERVER
+from tests.support.processes import output_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
+    from pathlib import Path
 
 pytestmark = pytest.mark.interop
 
-ROOT = Path(__file__).parents[2]
 OURS = [sys.executable, "-m", "agent"]
 NODE = {
     "Node": "db",

@@ -1,0 +1,83 @@
+"""The data directory that an agent makes or finds."""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING
+
+import pytest
+
+from agent.process.data_dir import data_dir
+from gossip.errors import ConfigError
+from tests.support.files import give_away
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+def open_and_close(path: Path) -> None:
+    with data_dir(str(path)):
+        pass
+
+
+def test_folders_that_are_made_are_private(tmp_path: Path) -> None:
+    with data_dir(str(tmp_path / "new" / "data")):
+        assert (tmp_path / "new").stat().st_mode & 0o777 == 0o700
+        assert (tmp_path / "new" / "data").stat().st_mode & 0o777 == 0o700
+
+
+def test_folders_of_earlier_versions_open_as_before(tmp_path: Path) -> None:
+    for name in ("serf", "services", "checks", "checks/state"):
+        (tmp_path / name).mkdir()
+        (tmp_path / name).chmod(0o755)
+    tmp_path.chmod(0o755)
+    open_and_close(tmp_path)
+
+
+@pytest.mark.promise("A data directory that others may write to is refused.")
+@pytest.mark.parametrize("folder", [".", "serf", "services", "checks", "checks/state"])
+def test_a_folder_that_others_may_write_to_is_refused_before_anything_is_written(
+    tmp_path: Path, folder: str
+) -> None:
+    (tmp_path / folder).mkdir(parents=True, exist_ok=True)
+    (tmp_path / "node-id").touch()
+    (tmp_path / folder).chmod(0o777)
+    with pytest.raises(ConfigError, match=rf"{tmp_path / folder} has mode 0777.*chmod go-w "):
+        open_and_close(tmp_path)
+    assert not (tmp_path / "agent.lock").exists()
+
+
+def test_an_empty_volume_is_made_private(tmp_path: Path) -> None:
+    tmp_path.chmod(0o777)
+    open_and_close(tmp_path)
+    assert tmp_path.stat().st_mode & 0o777 == 0o700
+
+
+@pytest.mark.parametrize("folder", [".", "checks"])
+def test_a_folder_of_another_user_is_refused(
+    tmp_path: Path, folder: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / folder).mkdir(exist_ok=True)
+    give_away(tmp_path / folder, monkeypatch)
+    with pytest.raises(ConfigError, match=r"belongs to user .*chown -R"):
+        open_and_close(tmp_path)
+
+
+def test_what_a_killed_agent_left_unfinished_is_removed(tmp_path: Path) -> None:
+    for name in (".node-id.12", "serf/.local.keyring.4711", "checks/state/.ab.0123abcd.new"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+    (tmp_path / "node-id").touch()
+    open_and_close(tmp_path)
+    assert sorted(name for _, _, files in os.walk(tmp_path) for name in files) == [
+        "agent.lock",
+        "node-id",
+    ]
+
+
+def test_an_agent_that_runs_keeps_its_unfinished_files(tmp_path: Path) -> None:
+    with data_dir(str(tmp_path)):
+        (tmp_path / ".node-id.12").touch()
+        with pytest.raises(ConfigError, match="in use by another agent"):
+            open_and_close(tmp_path)
+        assert (tmp_path / ".node-id.12").exists()

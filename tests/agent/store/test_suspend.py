@@ -1,0 +1,95 @@
+"""A store whose server does not lead any more refuses everything, also what had begun."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING
+
+import pytest
+
+from agent.store.entries import NodeEntry, Registration, ServiceEntry, SuspendedError
+from agent.store.store import Store
+from agent.store.watch import NODES
+from tests.support.agents import eventually
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+
+WEB = ServiceEntry(node="a", id="web", service="web")
+
+
+def node(name: str) -> Registration:
+    return Registration(node=NodeEntry(node=name, address="10.0.0.1"))
+
+
+@asynccontextmanager
+async def catalog() -> AsyncIterator[Store]:
+    store = Store(None)
+    await store.start()
+    try:
+        yield store
+    finally:
+        await store.close()
+
+
+async def test_a_suspended_store_refuses_reads_and_writes_until_it_resumes() -> None:
+    async with catalog() as store:
+        index = await store.register(node("a"))
+        store.suspend("because")
+        with pytest.raises(SuspendedError, match="because"):
+            await store.register(node("b"))
+        with pytest.raises(SuspendedError, match="because"):
+            await store.index_of(NODES)
+        store.resume()
+        assert await store.index_of(NODES) == index
+        assert await store.register(node("b")) > index
+
+
+async def test_nobody_is_told_that_a_write_was_done_once_the_store_is_suspended() -> None:
+    async with catalog() as store:
+        writes = [asyncio.ensure_future(store.register(node(str(n)))) for n in range(600)]
+        await asyncio.sleep(0)  # the first of them are with the disk now, the others wait
+        store.suspend("because")
+        results = await asyncio.gather(*writes, return_exceptions=True)
+        assert {type(result) for result in results} == {SuspendedError}
+        store.resume()
+        assert await store.register(node("new"))
+
+
+async def test_who_waits_for_a_change_is_told_at_once() -> None:
+    async with catalog() as store:
+        index = await store.register(node("a"))
+        waiting = [
+            asyncio.ensure_future(store.index_of(NODES, exceeding=index, wait=60)) for _ in range(3)
+        ]
+        await eventually(lambda: store.watch.waiting == 3)
+        store.suspend("because")
+        for one in waiting:
+            with pytest.raises(SuspendedError, match="because"):
+                await one
+        assert store.watch.waiting == 0
+
+
+async def test_an_index_of_another_catalog_is_answered_soon(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("agent.store.store.OTHER_INDEX_WAIT", 0.01)
+    async with catalog() as store:
+        index = await store.register(node("a"))
+        async with asyncio.timeout(10):
+            assert await store.index_of(NODES, exceeding=index + 1, wait=60) == index
+
+
+async def test_an_index_from_before_the_change_of_leader_is_answered_at_once() -> None:
+    async with catalog() as store:
+        index = await store.register(node("a"))
+        await store.register(
+            Registration(node=NodeEntry(node="a", address="10.0.0.1"), service=WEB)
+        )
+        assert await store.index_of(NODES, exceeding=index, wait=0.01) == index
+        store.suspend("because")
+        store.resume()
+        async with asyncio.timeout(10):
+            assert await store.index_of(NODES, exceeding=index, wait=60) == store.index

@@ -1,0 +1,234 @@
+"""Programs that handle the events of a pool and answer its queries."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import json
+import os
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from agent.decode import Body
+from agent.pools import merged_events as merged
+from agent.watches.plan import PlanError, watch_definition
+from agent.watches.serf_handlers import event_handler_plans
+from agent.watches.watcher import Watches
+from gossip import QueryAnswer
+from tests.agent.process.test_run import client, started
+from tests.support.agents import eventually, running
+from tests.support.processes import is_alive, pid_in
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+    from pathlib import Path
+
+    from agent.watches.plan import Plan
+    from tests.agent.process.test_run import Process
+    from tests.support.agents import TestAgent
+
+
+@pytest.fixture(autouse=True)
+def _soon(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Members need not be quiet for a second before handlers are told."""
+    monkeypatch.setattr(merged, "QUIET", 0.05)
+
+
+@asynccontextmanager
+async def handling(one: TestAgent, *plans: Plan | str) -> AsyncIterator[Watches]:
+    """Plans, or entries of Serf's event handlers, that an agent has while it runs."""
+    watches = Watches(one.http.ask, one.agent)
+    watches.follow(
+        [
+            found
+            for plan in plans
+            for found in (event_handler_plans(plan) if isinstance(plan, str) else [plan])
+        ]
+    )
+    await asyncio.sleep(0)  # their tasks have begun
+    try:
+        yield watches
+    finally:
+        await watches.close()
+
+
+def query_watch(**keys: Any) -> Plan:
+    return watch_definition(Body({"type": "query"} | keys))
+
+
+async def answers(one: TestAgent, name: str, payload: bytes = b"", count: int = 1) -> list[bytes]:
+    """The first so many answers to a query."""
+    async with asyncio.timeout(10), one.agent.cluster.query(name, payload, timeout=10) as replies:
+        got = [await anext(replies) for _ in range(count)]
+    return [reply.payload for reply in got if isinstance(reply, QueryAnswer)]
+
+
+async def test_what_a_program_prints_answers_a_query(one: TestAgent) -> None:
+    watch = query_watch(name="load", args=["sh", "-c", "echo $SERF_QUERY_NAME; cat; echo e >&2"])
+    async with handling(one, watch) as watches:
+        assert await answers(one, "load", b"now") == [b"load\nnow\ne\n"]
+        assert watches.stats()["handled"] == 1
+
+
+async def test_only_a_query_that_is_wanted_and_handled_has_an_answer(
+    one: TestAgent, caplog: pytest.LogCaptureFixture
+) -> None:
+    entries = [
+        "query:silent=true",
+        "query:fails=echo no; exit 3",
+        "query:large=head -c 2000 /dev/zero",
+        "query:huge=head -c 20000 /dev/zero",
+        "user:other=echo no",
+        "query:last=echo yes",
+    ]
+    async with handling(one, *entries) as watches:
+        names = ("silent", "fails", "large", "huge", "other")
+        asked = [one.agent.cluster.query(name, timeout=10) for name in names]
+        await eventually(lambda: watches.stats()["handled"] == 4)
+        await eventually(lambda: watches.stats()["handling"] == 0)
+        assert await answers(one, "last") == [b"yes\n"]
+        for replies in asked:
+            replies.close()
+            assert [reply async for reply in replies] == []
+        assert watches.stats()["handlers_failed"] == 3
+    assert "event handler failed event=query:fails code=3" in caplog.text
+    assert 'query not answered name=large error="answer of 2000 bytes exceeds' in caplog.text
+    assert 'query not answered name=huge error="the program printed 20000 bytes' in caplog.text
+
+
+async def test_queries_are_answered_while_an_event_is_handled(
+    one: TestAgent, tmp_path: Path
+) -> None:
+    gate = tmp_path / "gate"
+    os.mkfifo(gate)
+    entry = f"user,query=test $SERF_EVENT = user && cat {gate} || echo free"
+    async with handling(one, entry) as watches:
+        await one.agent.fire_serf("slow", coalesce=False)
+        await eventually(lambda: watches.stats()["handling"] == 1)
+        assert await answers(one, "load") == [b"free\n"]
+        await asyncio.to_thread(gate.write_text, "go")
+
+
+async def test_handlers_are_told_of_events_in_order_under_their_plain_names(
+    one: TestAgent, tmp_path: Path
+) -> None:
+    file = tmp_path / "told"
+    async with handling(one, f"user=(echo $SERF_USER_EVENT $SERF_USER_LTIME; cat) >>{file}"):
+        await one.agent.fire_serf("plain", b"v1", coalesce=False)
+        await one.agent.fire("consuls", b"v2")
+        await one.agent.fire("for-others", b"v3", node="^x$")
+        await one.agent.cluster.fire("consul:new-leader", b"x", coalesce=False)
+        await one.agent.fire_serf("last", coalesce=False)
+        await eventually(lambda: file.exists() and "last" in file.read_text())
+
+    assert file.read_text() == "plain 1\nv1\nconsuls 2\nv2\nlast 5\n"
+
+
+async def test_of_events_that_may_be_coalesced_the_last_is_handled(
+    one: TestAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(merged, "QUIET", 1.0)  # more than it takes to fire them
+    file = tmp_path / "told"
+    async with handling(one, f"user=cat >>{file}"):
+        for number in range(3):
+            await one.put("/v1/event/fire/deploy?serf", b"v%d" % number)
+        await eventually(lambda: file.exists() and file.read_text())
+
+    assert file.read_text() == "v2\n"
+
+
+async def test_a_name_that_no_environment_can_hold_is_logged_and_the_next_event_handled(
+    one: TestAgent, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    file = tmp_path / "told"
+    async with handling(one, f"user=printenv SERF_USER_EVENT >>{file}"):
+        for name in ("a\0b", "\udcff", "last"):
+            await one.agent.cluster.fire(name, coalesce=False)
+        await eventually(lambda: file.exists() and b"last" in file.read_bytes())
+
+    assert file.read_bytes() == b"\xff\nlast\n"
+    assert "event handler cannot run event=" in caplog.text
+
+
+async def test_joins_are_told_from_the_start_this_node_first(tmp_path: Path) -> None:
+    file = tmp_path / "told"
+    entry = f"member-join,member-leave=(echo $SERF_EVENT; cut -f1) >>{file}"
+    async with running("a") as a, running("b") as b, handling(a, entry):
+        await eventually(lambda: file.exists() and "a\n" in file.read_text())
+        await a.put(f"/v1/agent/join/{b.gossip}")
+        await eventually(lambda: "b\n" in file.read_text())
+        await b.agent.leave()
+        await eventually(lambda: "leave\nb\n" in file.read_text())
+    assert file.read_text() == "member-join\na\nmember-join\nb\nmember-leave\nb\n"
+
+
+async def test_a_handler_that_is_taken_away_ends_with_its_program(
+    one: TestAgent, tmp_path: Path
+) -> None:
+    file = tmp_path / "pid"
+    async with handling(one, f"query=echo $$ >{file}; sleep 1000") as watches:
+        one.agent.cluster.query("x", timeout=10)
+        pid = await pid_in(file)
+        watches.follow(event_handler_plans("query=echo new"))
+        await eventually(lambda: not is_alive(pid))
+        assert await answers(one, "x") == [b"new\n"]
+
+
+async def test_secrets_of_the_agent_are_not_in_the_environment(
+    one: TestAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("CONSUL_HTTP_TOKEN", "hidden")
+    monkeypatch.setenv("SERF_ENCRYPT_KEY", "hidden")
+    async with handling(one, "query=env | grep -c hidden; echo $SERF_SELF_NAME"):
+        assert await answers(one, "x") == [b"0\none\n"]
+
+
+@pytest.mark.parametrize(
+    ("keys", "text"),
+    [
+        ({}, "Must define a watch handler"),
+        (
+            {"handler_type": "http", "http_handler_config": {"path": "http://127.0.0.1/"}},
+            "Queries are answered by a program",
+        ),
+        ({"args": ["x"], "datacenter": "dc1"}, "Invalid parameters: [datacenter]"),
+    ],
+)
+def test_a_query_watch_that_cannot_answer_is_refused(keys: dict[str, Any], text: str) -> None:
+    with pytest.raises(PlanError) as caught:
+        query_watch(**keys)
+    assert str(caught.value).startswith(text)
+
+
+def test_handlers_of_a_process_come_from_files_and_flags_and_change_with_a_reload(
+    tmp_path: Path,
+) -> None:
+    settings = tmp_path / "settings.json"
+
+    def write(text: str) -> None:
+        watch = {"type": "query", "name": "file", "handler": f"printf {text}"}
+        handlers = [f"query:entry=printf {text}"]
+        settings.write_text(json.dumps({"watches": [watch], "event_handlers": handlers}))
+
+    def asked(agent: Process, name: str) -> str:
+        text = agent.get(f"/v1/agent/query/{name}?timeout=2s", "PUT", b"")[1]
+        (reply,) = json.loads(text)["Replies"]
+        return base64.b64decode(reply["Payload"]).decode()
+
+    write("old")
+    flag = "-event-handler=query:flag=printf $SERF_SELF_NAME"
+    with started(*client(tmp_path, f"-config-file={settings}", flag)) as agent:
+        agent.until("Log data")
+        assert [asked(agent, name) for name in ("file", "entry", "flag")] == ["old", "old", "web-1"]
+        write("new")
+        assert agent.get("/v1/agent/reload", "PUT")[0] == 200
+        assert [asked(agent, name) for name in ("file", "entry", "flag")] == ["new", "new", "web-1"]
+
+
+def test_a_mistake_in_an_event_handler_is_named(tmp_path: Path) -> None:
+    with started(*client(tmp_path, "-event-handler=deploy=./x")) as agent:
+        code, _, err = agent.end()
+    assert code == 1
+    assert "flag -event-handler: unknown event 'deploy': there are member-join, " in err

@@ -1,0 +1,81 @@
+"""The page about configuration has every key and flag, and says of each what the program does with it."""
+
+from __future__ import annotations
+
+import re
+
+from agent.config.consul_keys import CONSUL_FLAGS, REFUSED, WITHOUT_EFFECT
+from agent.config.files import read_document
+from agent.config.parse import AGENT_FLAGS
+from agent.config.serf_files import SAME, TRANSLATED
+from agent.config.serf_files import WITHOUT_EFFECT as SERF_WITHOUT_EFFECT
+from agent.config.settings import SETTINGS
+from tests import ROOT
+
+PAGE = (ROOT / "docs" / "configuration.md").read_text()
+
+
+def section(title: str) -> str:
+    return PAGE.partition(f"\n## {title}\n")[2].partition("\n## ")[0]
+
+
+def rows(title: str) -> list[list[str]]:
+    """The cells of all tables in a section, without their heads."""
+    lines = [line for line in section(title).splitlines() if line.startswith("| ")]
+    return [
+        [cell.strip() for cell in line.strip("|").split(" | ")]
+        for line, before in zip(lines, ["", *lines], strict=False)
+        if "---" not in line and before and not line.startswith(("| key", "| reason", "| flag"))
+    ]
+
+
+def quoted(cell: str) -> list[str]:
+    return re.findall(r"`([^`]+)`", cell)
+
+
+def test_every_setting_stands_there_with_its_flag() -> None:
+    documented = {}
+    for keys, flags, meaning in rows("Settings"):
+        assert meaning
+        expected = [
+            f"-{SETTINGS[k].flag}" for k in quoted(keys) if k in SETTINGS and SETTINGS[k].flag
+        ]
+        assert quoted(flags) == expected, keys
+        documented |= dict.fromkeys(quoted(keys), meaning)
+    in_files = {key for key, setting in SETTINGS.items() if setting.file}
+    elsewhere = {"ports.dns", "ports.https", "ports.rpc"}
+    assert documented.keys() == (in_files - elsewhere) | {"service", "check"}
+
+
+def test_every_key_without_effect_stands_there_with_the_reason() -> None:
+    title = "Keys of Consul that have no effect"
+    assert {reason: tuple(quoted(keys)) for reason, keys in rows(title)} == WITHOUT_EFFECT
+    flags = {f"-{flag}" for flag, (key, _) in CONSUL_FLAGS.items() if key not in REFUSED}
+    assert set(quoted(section(title).rpartition("\n\n")[2])) == flags
+
+
+def test_every_refused_key_stands_there_with_the_reason() -> None:
+    found = {
+        quoted(key)[0]: (when, why) for key, when, why in rows("Keys of Consul that are refused")
+    }
+    assert found == {key: (refusal.when, refusal.reason) for key, refusal in REFUSED.items()}
+
+
+def test_every_key_of_serf_stands_there() -> None:
+    found = {quoted(key)[0]: here for key, here in rows("Files of Serf")}
+    assert found == {key: here for key, (here, _) in TRANSLATED.items()}
+    assert set(SAME) <= SETTINGS.keys()
+    assert set(quoted(section("Files of Serf"))) >= {*SAME, *SERF_WITHOUT_EFFECT}
+
+
+def test_every_flag_stands_there() -> None:
+    flags = {f"-{flag.name}" for flag in AGENT_FLAGS}
+    secret = {f"-{flag.name}-file" for flag in AGENT_FLAGS if flag.secret}
+    documented = {word for line in PAGE.splitlines() for word in quoted(line)}
+    assert flags - secret - {"-format"} - documented == set()
+
+
+def test_the_example_is_read() -> None:
+    (example,) = re.findall(r"```hcl\n(.*?)```", PAGE, re.DOTALL)
+    document, duplicates = read_document(example.encode(), "hcl")
+    assert (document["service"]["check"]["interval"], duplicates) == ("10s", [])

@@ -1,0 +1,241 @@
+"""The how-tos of the documentation do what they say, command by command."""
+
+from __future__ import annotations
+
+import os
+import sys
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+from simulations.local.process import Process
+from tests.support.howto import script
+from tests.support.pages import ROOT, blocks, section
+from tests.support.peers import missing, require
+
+LIMIT = 200
+"""Seconds for all the commands of one; most take ten."""
+
+
+@dataclass(frozen=True)
+class HowTo:
+    """One block of commands and what has to come of it.
+
+    Attributes:
+        page: of docs/.
+        section: the heading that it stands under.
+        number: of its blocks of commands.
+        before: commands that set the stage.
+        shows: what commands print, by how they begin.
+        after: commands that look at what came of it.
+        peers: genuine programs that it needs.
+    """
+
+    page: str
+    section: str
+    number: int = 0
+    before: str = ""
+    shows: dict[str, str] = field(default_factory=dict)
+    after: str = ""
+    peers: tuple[str, ...] = ()
+
+
+ONE = "gossip agent -node=one -bind=10.0.0.1 -data-dir=/var/lib/gossip\n"
+
+ENCRYPTED = """gossip keygen >key
+gossip agent -server -bootstrap -node=one -bind=10.0.0.1 -data-dir=/var/lib/gossip -encrypt-file=key
+# on 10.0.0.2
+gossip agent -node=two -bind=10.0.0.2 -data-dir=/var/lib/gossip -encrypt-file=key -retry-join=10.0.0.1
+# on 10.0.0.1
+"""
+
+LEADER = (
+    ONE.replace("agent", "agent -server -bootstrap")
+    + "before_long 30 shows one 'gossip catalog nodes'\n"
+)
+
+HOW_TOS = [
+    HowTo("kv", "Keys", before=LEADER, shows={"gossip watch": "app/workers"}),
+    HowTo("kv", "Locks", before=LEADER, shows={"gossip lock -n=2": "two at a time"}),
+    HowTo("kv", "Sessions", before=LEADER, shows={"gossip lock": "serfHealth"}),
+    HowTo("acl", "Turn ACLs on", shows={"gossip acl list": "web +client"}),
+    HowTo(
+        "services",
+        "Register a service",
+        shows={
+            "curl 'http://127.0.0.1:8500/v1/health/service/db": r'"Node":"two".*"Output":"512 MiB free"',
+            "curl 'http://127.0.0.1:8500/v1/health/state/critical'": "_service_maintenance:db",
+            "gossip events": "deploy",
+        },
+        after="gossip events\n",
+    ),
+    HowTo(
+        "services",
+        "Watches",
+        shows={"gossip watch": '"Name": ?"deploy"', "cat deploys.json": "deploy"},
+    ),
+    HowTo(
+        "datacenters",
+        "Join datacenters",
+        shows={
+            "gossip members -wan": r"(?s)east-1\.east.*alive.*west-1\.west.*alive",
+            "gossip rtt -wan": r"[0-9.]+ ?ms",
+            "gossip events": "deploy",
+        },
+        after="gossip events\n",
+    ),
+    HowTo(
+        "keys",
+        "Encrypt a new pool",
+        shows={
+            "gossip keyring -list": r"(?m)\[2/2\]",
+            "gossip members": "(?s)one.*alive.*two.*alive",
+        },
+        after="gossip members\n",
+    ),
+    HowTo(
+        "keys",
+        "Encrypt a running pool",
+        before="""gossip agent -server -bootstrap -node=one -bind=10.0.0.1 -data-dir=/var/lib/gossip
+# on 10.0.0.2
+gossip agent -node=two -bind=10.0.0.2 -data-dir=/var/lib/gossip -retry-join=10.0.0.1
+# on 10.0.0.1
+""",
+        shows={
+            "gossip keyring -list": r"\[2/2\]",
+            "gossip members": "(?s)one.*alive.*two.*alive",
+        },
+    ),
+    HowTo(
+        "keys",
+        "Rotate a key",
+        before=ENCRYPTED,
+        shows={
+            "gossip keyring -rotate": "(?s)install .* ok.*use .* ok.*verify .* ok.*remove .* ok",
+            "gossip keyring -list": r"\[2/2\]",
+            "gossip members": "(?s)one.*alive.*three.*alive.*two.*alive",
+        },
+        after="""# on 10.0.0.3
+gossip agent -node=three -bind=10.0.0.3 -data-dir=/var/lib/gossip -encrypt-file=key -retry-join=10.0.0.1
+gossip members
+""",
+    ),
+    HowTo(
+        "security",
+        "TLS between servers",
+        before="""mkdir server client
+gossip agent -server -bootstrap -node=one -bind=10.0.0.1 -data-dir=/var/lib/gossip -config-dir=server
+# on 10.0.0.2
+gossip agent -node=two -bind=10.0.0.2 -data-dir=/var/lib/gossip -config-dir=client -retry-join=10.0.0.1
+# on 10.0.0.1
+""",
+        shows={"curl http://127.0.0.1:8500/v1/catalog/service/consul": r'"Node": ?"one"'},
+    ),
+    HowTo(
+        "serf-and-consul",
+        "Stand in for a Serf agent",
+        before="serf agent -node=genuine -bind=10.0.0.1:7946 -event-handler='user:deploy=cat >>theirs'"
+        ' -event-handler=query:load=uptime >"$TMPDIR/log" 2>&1 &\n'
+        "before_long 30 serf members >/dev/null 2>&1\n",
+        shows={
+            "gossip query load": "(?s)genuine.*load average.*Total Responses: 2",
+            "gossip events": "deploy +v2",
+        },
+        peers=("serf",),
+    ),
+    HowTo("services", "Watches", 1, shows={"gossip query disk": "Filesystem"}),
+    HowTo("agent", "Restarts", before=ONE, shows={"gossip members": "three .*alive"}),
+    HowTo(
+        "agent",
+        "Queries",
+        before=ONE
+        + """
+here "$PYTHON" -c '
+import asyncio
+from gossip import Cluster, Config
+async def main():
+    config = Config.lan("web-3", bind="10.0.0.1", port=8302, tags={"role": "web"})
+    async with Cluster(config) as cluster:
+        cluster.on_query("uptime", lambda query: b"42")
+        await cluster.join(["10.0.0.1:8301"])
+        await asyncio.Event().wait()
+asyncio.run(main())
+' >>"$TMPDIR/log" 2>&1 &
+before_long 60 at_least 2 127.0.0.1:8500
+""",
+        shows={"gossip query": "(?s)web-3.*42", "gossip reachability": "all live nodes"},
+    ),
+    HowTo(
+        "agent",
+        "Tags and other settings, while it runs",
+        shows={"gossip members -detailed": "tier=cache"},
+    ),
+    HowTo(
+        "agent",
+        "IPv6",
+        shows={"gossip members": r"(?s)one +\[::1\]:8301 +alive.*two +\[::1\]:8311 +alive"},
+    ),
+    HowTo(
+        "serf-and-consul",
+        "Serf's command line",
+        shows={
+            "serf members": "one.*alive",
+            "serf event": "dispatched",
+            "serf reachability": "Success",
+        },
+        peers=("serf",),
+    ),
+    HowTo(
+        "serf-and-consul",
+        "Join genuine agents",
+        before="gossip keygen >key\n"
+        'serf agent -node=genuine -bind=10.0.0.1:7946 -encrypt="$(cat key)" >"$TMPDIR/log" 2>&1 &\n'
+        "before_long 30 serf members >/dev/null 2>&1\n",
+        shows={"serf members": "ours.*alive", "gossip members": "genuine.*alive"},
+        after="gossip members\n# on 10.0.0.1\nserf members\n",
+        peers=("serf",),
+    ),
+    HowTo(
+        "serf-and-consul",
+        "Join genuine agents",
+        1,
+        before="gossip keygen >key\n"
+        "consul agent -server -bootstrap -node=genuine -bind=10.0.0.1"
+        ' -data-dir="$TMPDIR/genuine" -encrypt="$(cat key)" -disable-host-node-id'
+        " -hcl='performance { raft_multiplier = 1 }' >\"$TMPDIR/log\" 2>&1 &\n"
+        "before_long 60 consul members >/dev/null 2>&1\n",
+        shows={"consul catalog nodes": "ours", "consul members": "ours.*alive"},
+        after="# on 10.0.0.1\nconsul members\nconsul catalog nodes\n",
+        peers=("consul",),
+    ),
+]
+
+
+@pytest.mark.timeout(LIMIT + 20)
+@pytest.mark.parametrize("how_to", HOW_TOS, ids=lambda how_to: f"{how_to.section} {how_to.number}")
+async def test_a_how_to_does_what_it_says(how_to: HowTo, tmp_path: Path) -> None:
+    folders = [str(Path(require(peer)).parent) for peer in how_to.peers]
+    file = tmp_path / "script"
+    commands = blocks("sh", section(how_to.page, how_to.section))[how_to.number]
+    commands = how_to.before + commands + how_to.after
+    file.write_text(script(commands, how_to.shows))
+    process = Process(
+        "the how-to",
+        [sys.executable, "-m", "tests.support.howto", str(file)],
+        log=tmp_path / "output",
+        environment={
+            "PYTHONPATH": str(ROOT),
+            "TMPDIR": str(tmp_path),
+            "PATH": os.pathsep.join(
+                [*folders, str(Path(sys.executable).parent), os.environ["PATH"]]
+            ),
+        },
+    )
+    async with process:
+        status = await process.wait(LIMIT)
+
+    output = (tmp_path / "output").read_text(errors="replace")
+    if "allows no network namespaces" in output:
+        missing(output.strip())
+    assert (status, output.splitlines()[-1:]) == (0, ["!! done"]), output

@@ -1,0 +1,26 @@
+"""Every coroutine test of this folder runs on asyncio's own loop and on uvloop."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack
+from typing import Any
+
+import pytest
+
+from gossip import Cluster, Config
+from tests.support.loops import pytest_asyncio_loop_factories  # noqa: F401
+
+StartNode = Callable[..., Awaitable[Cluster]]
+
+
+@pytest.fixture
+async def start_node() -> AsyncIterator[StartNode]:
+    """A function that starts one more node on loopback, closed with the test."""
+    async with AsyncExitStack() as stack:
+
+        async def start(name: str, **settings: Any) -> Cluster:
+            config = Config.local(name, **({"bind": "127.0.0.1", "port": 0} | settings))
+            return await stack.enter_async_context(Cluster(config))
+
+        yield start

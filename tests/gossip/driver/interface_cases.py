@@ -1,0 +1,180 @@
+"""What a node announces that is bound to all addresses; run by test_own_networks.py."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from ipaddress import ip_address
+from typing import TYPE_CHECKING
+
+import pytest
+
+from gossip import Cluster, Config, ConfigError, MemberUpdated
+from gossip.interfaces import is_own
+from gossip.wire.address import join_host_port
+from tests.support.agents import eventually, running
+from tests.support.driver import address, until, until_alive
+from tests.support.forwarding import server
+from tests.support.own_network import ip
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+ALL = "0.0.0.0"
+LAN = "172.18.0.5/16 dev eth0"
+
+
+@pytest.fixture(autouse=True)
+def _clean() -> Iterator[None]:
+    """Every test begins and ends with interfaces that have no address."""
+    yield
+    ip(*(f"addr flush dev {name}" for name in ("eth0", "eth1")))
+
+
+async def announced(bind: str = ALL) -> str:
+    async with Cluster(Config.lan("x", bind=bind, port=0)) as cluster:
+        return cluster.local_address[0]
+
+
+async def test_without_a_default_route_it_is_the_address_of_the_interface() -> None:
+    ip(f"addr add {LAN}")
+
+    assert await announced() == "172.18.0.5"
+    assert await announced("::") == "172.18.0.5"
+
+
+async def test_a_private_address_is_preferred_to_a_public_one() -> None:
+    ip("addr add 8.8.4.4/24 dev eth0", "addr add 10.1.0.5/24 dev eth1")
+
+    assert await announced() == "10.1.0.5"
+
+
+async def test_ipv6_is_announced_by_a_node_that_is_bound_to_it() -> None:
+    ip(f"addr add {LAN}", "addr add fd00::5/64 dev eth0 nodad")
+
+    assert await announced() == "172.18.0.5"
+    assert await announced("::") == "fd00::5"
+
+
+async def test_several_addresses_are_named_and_the_user_has_to_choose() -> None:
+    ip(f"addr add {LAN}", "addr add 10.1.0.5/24 dev eth1")
+
+    with pytest.raises(ConfigError, match="Choose one with bind or advertise") as error:
+        await announced()
+
+    assert "172.18.0.5 (eth0)" in str(error.value)
+    assert "10.1.0.5 (eth1)" in str(error.value)
+    assert await announced("10.1.0.5") == "10.1.0.5"
+
+
+async def test_the_default_route_chooses_among_several_addresses() -> None:
+    ip(f"addr add {LAN}", "addr add 10.1.0.5/24 dev eth1", "route add default via 10.1.0.1")
+
+    assert await announced() == "10.1.0.5"
+
+
+async def test_an_interface_that_is_down_has_no_say() -> None:
+    ip(f"addr add {LAN}", "addr add 10.1.0.5/24 dev eth1", "link set eth1 down")
+    try:
+        assert await announced() == "172.18.0.5"
+    finally:
+        ip("link set eth1 up")
+
+
+async def test_loopback_is_announced_with_a_warning_where_there_is_nothing_else(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    with caplog.at_level(logging.WARNING):
+        assert await announced() == "127.0.0.1"
+
+    assert "127.0.0.1" in caplog.text
+    caplog.clear()
+    assert await announced("127.0.0.1") == "127.0.0.1"
+    assert not caplog.text
+
+
+async def test_the_address_of_a_network_that_comes_later_is_announced() -> None:
+    async with Cluster(Config.lan("x", port=0)) as cluster:
+        assert cluster.local_address[0] == "127.0.0.1"
+        changes = cluster.subscribe(kinds=(MemberUpdated,))
+
+        ip(f"addr add {LAN}")
+
+        async with asyncio.timeout(10):
+            await anext(changes)
+        assert cluster.local_address[0] == cluster.local_member().addr == "172.18.0.5"
+
+        ip("addr add 10.1.0.5/24 dev eth1", "route add default via 10.1.0.1")
+
+        async with asyncio.timeout(10):
+            await anext(changes)
+        assert cluster.local_address[0] == "10.1.0.5"
+
+
+async def test_an_address_that_others_know_stays(caplog: pytest.LogCaptureFixture) -> None:
+    """They would take a member that moves for a second one of its name."""
+    async with Cluster(Config.lan("x", port=0)) as one, Cluster(Config.lan("y", port=0)) as two:
+        await two.join([address(one)])
+        await until_alive([one, two], {"x", "y"})
+
+        ip(f"addr add {LAN}")
+
+        async with asyncio.timeout(10):
+            await until(lambda: caplog.text.count("restart it to announce 172.18.0.5") == 2)
+        assert {member.addr for member in one.members()} == {"127.0.0.1"}
+
+
+async def test_a_server_that_started_first_has_its_address_in_the_catalog_and_as_leader() -> None:
+    async with server("one", "dc1", bind_addr=ALL, bootstrap=True) as one:
+        ip(f"addr add {LAN}")
+
+        async def listed() -> bool:
+            nodes = (await one.get("/v1/catalog/nodes")).json
+            return [node["Address"] for node in nodes] == ["172.18.0.5"]
+
+        await eventually(listed)
+        assert (await one.get("/v1/status/leader")).json == f"172.18.0.5:{one.server_port}"
+
+
+async def test_a_client_that_started_before_its_network_shows_its_address() -> None:
+    async with running("web", bind_addr=ALL) as web:
+        ip(f"addr add {LAN}")
+
+        await eventually(lambda: web.agent.cluster.local_address[0] == "172.18.0.5")
+        shown = (await web.get("/v1/agent/self")).json
+        assert shown["Member"]["Addr"] == "172.18.0.5"
+
+
+async def test_every_address_of_this_machine_may_change_state_over_http() -> None:
+    ip(f"addr add {LAN}", "addr add 10.1.0.5/24 dev eth1", "addr add fd00::5/64 dev eth0 nodad")
+    async with running("one", client_addr="::") as one:
+        for source, target in (
+            ("172.18.0.5", "172.18.0.5"),
+            ("172.18.0.5", "127.0.0.1"),
+            ("10.1.0.5", "172.18.0.5"),
+            ("fd00::5", "::1"),
+        ):
+            assert await _put(source, target, one.port) == 200, (source, target)
+
+
+async def test_addresses_of_others_are_not_ours() -> None:
+    ip(f"addr add {LAN}", "addr add fd00::5/64 dev eth0 nodad", "route add default via 172.18.0.1")
+
+    assert is_own(ip_address("172.18.0.5"))
+    async with asyncio.timeout(10):
+        await until(lambda: is_own(ip_address("fd00::5")))  # its route comes a moment later
+    others = ("172.18.0.6", "172.18.255.255", "192.0.2.1", "fd00::6", "2001:db8::1", "fe80::1")
+    assert not any(is_own(ip_address(other)) for other in others)
+
+
+async def _put(source: str, target: str, port: int) -> int:
+    """The status of a write that comes from one address of ours and goes to another one."""
+    async with asyncio.timeout(10):
+        reader, writer = await asyncio.open_connection(target, port, local_addr=(source, 0))
+        host = join_host_port(target, port)
+        writer.write(
+            f"PUT /v1/event/fire/x HTTP/1.1\r\nHost: {host}\r\nContent-Length: 0\r\n\r\n".encode()
+        )
+        status = (await reader.readline()).split()[1]
+        writer.close()
+        return int(status)

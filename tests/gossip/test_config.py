@@ -1,0 +1,156 @@
+"""The settings of a cluster: each mistake is told by the constructor, with the setting and its value."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from dataclasses import fields
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from gossip import Config, ConfigError, ConfigTypeError, settings
+from tests import ROOT
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ({"name": ""}, "name '' is not 1 to 255 bytes long"),
+        ({"name": None}, "name None is not text"),
+        ({"name": "\ud800"}, r"name '\ud800' cannot be encoded as UTF-8"),
+        ({"label": b"pool"}, "label b'pool' is not text"),
+        ({"label": "\ud800"}, r"label '\ud800' cannot be encoded as UTF-8"),
+        ({"bind": "localhost"}, "bind 'localhost' is not an IP address"),
+        ({"bind": None}, "bind None is not text"),
+        ({"advertise": ""}, "advertise '' is not an IP address"),
+        ({"port": "7946"}, "port '7946' is not a whole number"),
+        ({"port": None}, "port None is not a whole number"),
+        ({"port": True}, "port True is not a whole number"),
+        ({"indirect_checks": 1.5}, "indirect_checks 1.5 is not a whole number"),
+        ({"probe_interval": "1s"}, "probe_interval '1s' is not a number"),
+        ({"probe_interval": -1}, "probe_interval -1 is not between 0.01 and 3600"),
+        ({"reconnect_timeout": None}, "reconnect_timeout None is not a number"),
+        ({"tcp_ping": "no"}, "tcp_ping 'no' is not True or False"),
+        ({"tags": ["web"]}, "tags ['web'] are list, not a mapping"),
+        ({"tags": {"port": 80}}, "'port' of tags, 80 is int, not str"),
+        ({"tags": {80: "port"}}, "a name of tags, 80 is int, not str"),
+        ({"keys": b"0123456789abcdef"}, "keys are bytes, not a tuple of bytes"),
+        ({"keys": ("0123456789abcdef",)}, "an encryption key is str, not bytes"),
+        ({"keys": (b"0123",)}, "an encryption key has 4 bytes, not 16, 24 or 32"),
+    ],
+)
+def test_a_mistake_is_told_by_the_constructor_with_the_setting(
+    settings: dict[str, Any], message: str
+) -> None:
+    with pytest.raises(ConfigError) as caught:
+        Config(**({"name": "one"} | settings))
+
+    assert message in str(caught.value)
+
+
+def test_numbers_that_python_takes_for_one_another_are_taken() -> None:
+    config = Config.lan("one", probe_interval=2, advertise_port=None, advertise=None)
+
+    assert config.probe_interval == 2
+
+
+def test_a_name_that_is_no_utf8_but_came_from_the_system_is_taken() -> None:
+    assert Config.lan("host-\udc80").name == "host-\udc80"
+
+
+@pytest.mark.parametrize(
+    "mistake",
+    [
+        {"port": "7946"},
+        {"port": True},
+        {"name": None},
+        {"bind": 5},
+        {"tcp_ping": "no"},
+        {"tags": ["web"]},
+        {"tags": {"port": 80}},
+        {"keys": "0123456789abcdef"},
+        {"keys": ("0123456789abcdef",)},
+    ],
+)
+def test_a_wrong_type_is_a_type_error_and_still_a_config_error(mistake: dict[str, Any]) -> None:
+    with pytest.raises(TypeError) as caught:
+        Config(**({"name": "one"} | mistake))
+
+    assert isinstance(caught.value, ConfigTypeError | ConfigError)
+
+
+def test_a_wrong_value_is_no_type_error() -> None:
+    with pytest.raises(ConfigError) as caught:
+        Config.lan("one", port=70000)
+
+    assert not isinstance(caught.value, TypeError)
+
+
+def test_the_profiles_take_every_setting_with_its_type() -> None:
+    settings_of_config = {field.name: field.type for field in fields(Config)}
+    del settings_of_config["name"]
+
+    assert {
+        name: kind.__forward_arg__ for name, kind in settings.Settings.__annotations__.items()
+    } == settings_of_config
+    assert settings.Changes.__annotations__.keys() - settings.Settings.__annotations__ == {"name"}
+
+
+def test_help_describes_every_setting() -> None:
+    # In another process, because the loader that pytest uses for modules has no sources.
+    program = "import gossip, pydoc; print(pydoc.plain(pydoc.render_doc(gossip.Config)))"
+    shown = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=True
+    ).stdout
+
+    assert "port: Port for both; 0 lets the system choose one." in shown
+    for field in fields(Config):
+        assert re.search(rf"^ \|  +{field.name}: [A-Z]", shown, re.MULTILINE), field.name
+
+
+PROGRAM = """
+from typing import assert_type
+
+from gossip import Cluster, Config, Event, MemberFailed, MemberJoined, Subscription, UserEvent
+
+
+async def right(cluster: Cluster) -> None:
+    Config.lan("one", bind="127.0.0.1", port=0, tags={"role": "web"}).replace(name="two")
+    assert_type(cluster.subscribe(), Subscription[Event])
+    assert_type(cluster.subscribe(kinds=(UserEvent,)), Subscription[UserEvent])
+    async for event in cluster.subscribe(kinds=(MemberJoined, MemberFailed)):
+        if isinstance(event, MemberJoined | MemberFailed):
+            print(event.member.name)
+
+
+Config.lan("one", prot=7946)
+Config.wan("one", port="7946")
+Config.local("one", probe_interval=None)
+Config.lan("one").replace(nam="two")
+"""
+
+
+def test_a_type_checker_finds_the_mistakes_of_a_program(tmp_path: Path) -> None:
+    (tmp_path / "program.py").write_text(PROGRAM)
+    root = ROOT
+
+    done = subprocess.run(
+        [sys.executable, "-m", "mypy", "--strict", "--explicit-package-bases", "--config-file=",
+         f"--cache-dir={tmp_path}", "--follow-imports=silent", tmp_path / "program.py"],
+        env={"MYPYPATH": str(root)}, cwd=tmp_path, capture_output=True, text=True, timeout=110,
+        check=False,
+    )  # fmt: skip
+
+    found = re.findall(r"program.py:(\d+): error: .*\[(.+)\]", done.stdout)
+    lines = PROGRAM.splitlines()
+    assert [(lines[int(number) - 1], code) for number, code in found] == [
+        ('Config.lan("one", prot=7946)', "call-arg"),
+        ('Config.wan("one", port="7946")', "arg-type"),
+        ('Config.local("one", probe_interval=None)', "arg-type"),
+        ('Config.lan("one").replace(nam="two")', "call-arg"),
+    ], done.stdout + done.stderr

@@ -1,0 +1,81 @@
+"""What an installation says about itself."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import tomllib
+from typing import TYPE_CHECKING
+
+import pytest
+
+import gossip
+from agent.version import VERSION
+from tests import ROOT
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+def numbers(version: str) -> list[int]:
+    return [int(part) for part in re.findall(r"\d+", version)]
+
+
+def test_the_library_the_agent_and_the_package_have_one_version() -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+
+    assert gossip.__version__ == VERSION == project["version"]
+
+
+def test_the_versions_developed_with_are_within_the_bounds() -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    extras = project["optional-dependencies"].values()
+    pinned = dict(
+        line.split("==")
+        for line in (ROOT / "constraints.txt").read_text().splitlines()
+        if "==" in line
+    )
+
+    for requirement in [*project["dependencies"], *(one for extra in extras for one in extra)]:
+        if not requirement.startswith("gossip-agent["):
+            name, lowest = requirement.split(">=")
+            assert numbers(pinned[name]) >= numbers(lowest), requirement
+
+
+SERVICE = (ROOT / "docs" / "gossip-agent.service").read_text()
+PROGRAM, *ARGUMENTS = shlex.split(re.findall("^ExecStart=(.*)$", SERVICE, re.MULTILINE)[0])
+
+
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")
+def test_systemd_accepts_the_service(tmp_path: Path) -> None:
+    unit = tmp_path / "gossip-agent.service"
+    unit.write_text(SERVICE.replace(PROGRAM, sys.executable))
+
+    done = subprocess.run(
+        ["systemd-analyze", "verify", "--man=no", unit],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+
+    # It also complains about other units of the machine.
+    assert [line for line in done.stderr.splitlines() if "gossip" in line] == []
+    assert done.returncode == 0, done.stderr
+
+
+def test_the_service_starts_the_agent_with_flags_that_exist() -> None:
+    shown = subprocess.run(
+        [sys.executable, "-m", "agent", ARGUMENTS[0], "-help"],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=True,
+        cwd=ROOT,
+    ).stdout
+
+    for argument in ARGUMENTS[1:]:
+        assert f"  {argument.partition('=')[0]}" in shown

@@ -1,0 +1,134 @@
+"""Runs the commands of a how-to as they stand in the documentation, on hosts that exist only for them.
+
+A host is a network namespace with an address of the how-to, a loopback of its own and an empty /var/lib. A
+comment ``# on 10.0.0.2`` moves to another host, as the reader does. An agent is started in the background,
+and the next command waits until it answers and, if it was told whom to join, has joined.
+
+    python -m tests.support.howto SCRIPT      runs a bash script in a namespace that connects the hosts
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import sys
+
+from simulations.local.namespace import isolate
+
+FIRST_HOST = "10.0.0.1"
+_ON = re.compile(r"# on (10\.\d+\.\d+\.\d+)\b")
+_ADDRESS = re.compile(r"\b10\.\d+\.\d+\.\d+\b")
+
+PRELUDE = """
+set -eu -o pipefail
+cd "$TMPDIR"
+export NO_COLOR=1 HOME="$TMPDIR"
+last= host= hosts=0
+declare -A namespace
+trap 'kill $(jobs -p) 2>/dev/null || true' EXIT
+ip link add hosts type bridge
+ip link set hosts up
+# new_host ADDRESS: a host on the common network
+new_host() {
+  unshare --net --mount sleep 600 & local pid=$!
+  before_long 10 has_own_network $pid
+  hosts=$((hosts + 1)); namespace[$1]=$pid
+  ip link add host$hosts type veth peer name eth0 netns $pid
+  ip link set host$hosts master hosts up
+  nsenter -t $pid -n ip link set lo up
+  nsenter -t $pid -n ip addr add $1/8 dev eth0
+  nsenter -t $pid -n ip link set eth0 up
+  nsenter -t $pid -m mount -t tmpfs none /var/lib
+}
+has_own_network() { [ "$(readlink /proc/$1/ns/mnt)" != "$(readlink /proc/self/ns/mnt)" ]; }
+here() { nsenter -t ${namespace[$host]} -n -m --wd="$PWD" -- "$@"; }
+gossip() {
+  if [ "$1" = agent ]; then exec nsenter -t ${namespace[$host]} -n -m --wd="$PWD" -- "$PYTHON" -m agent "$@"; fi
+  here "$PYTHON" -m agent "$@"
+}
+curl() { here curl -sS --fail-with-body "$@"; }
+serf() { here serf "$@"; }
+consul() { here consul "$@"; }
+# before_long SECONDS COMMAND: until it succeeds
+before_long() {
+  local deadline=$((SECONDS + $1)); shift
+  until "$@"; do
+    if [ $SECONDS -gt $deadline ]; then echo "$last"; echo "!! never succeeded: $*"; exit 1; fi
+    sleep 0.05
+  done
+}
+# at_least N ADDRESS FLAG...: an agent sees so many members alive
+at_least() {
+  local count
+  count=$(CONSUL_HTTP_ADDR=$2 gossip members -status=alive "${@:3}" 2>/dev/null | tail -n +2 | wc -l) || true
+  [ "$count" -ge "$1" ]
+}
+# shows PATTERN COMMAND: a command line prints this
+shows() {
+  local output
+  if output=$(eval "$2" 2>&1); then status=0; else status=$?; fi
+  if [ $status = 0 ] && grep -qzP -- "$1" <<<"$output"; then echo "$output"; return 0; fi
+  last=$output
+  return 1
+}
+"""
+
+
+def script(commands: str, shows: dict[str, str]) -> str:
+    """A bash script that does what the commands of a how-to do.
+
+    Args:
+        commands: lines as they stand in the documentation.
+        shows: what the output of a command has to contain before long, a regular expression; by how
+            the line begins. Every expectation has to belong to a line.
+    """
+    addresses = dict.fromkeys([FIRST_HOST, *_ADDRESS.findall(commands)])
+    lines = [PRELUDE, *(f"new_host {address}" for address in addresses), f"host={FIRST_HOST}"]
+    unused = set(shows)
+    for text in commands.splitlines():
+        line = text.rstrip()
+        wanted = {start for start in unused if line.startswith(start)}
+        unused -= wanted
+        if moved := _ON.match(line):
+            lines.append(f"host={moved[1]}")
+        elif line.startswith("gossip agent"):
+            lines += _agent(line)
+        elif wanted:
+            (start,) = wanted
+            lines.append(f"before_long 60 shows {shlex.quote(shows[start])} {shlex.quote(line)}")
+        else:
+            lines.append(line)
+    if unused:
+        raise ValueError(f"no command begins with {sorted(unused)}")
+    return "\n".join([*lines, "echo '!! done'", ""])
+
+
+def _agent(line: str) -> list[str]:
+    """Start an agent in the background, with the flags that the documentation gives it and no others."""
+    command = line.partition("#")[0].strip().removesuffix("&").strip()
+    flags = dict(re.findall(r" -([a-z-]+)=(\S+)", command))
+    host = flags.get("client", "127.0.0.1")
+    address = f"{f'[{host}]' if ':' in host else host}:{flags.get('http-port', '8500')}"
+    others = [
+        flag for flag in ("join", "retry-join", "join-wan", "retry-join-wan") if flag in flags
+    ]
+    wan = ["-wan"] if any(flag.endswith("-wan") for flag in others) else []
+    return [
+        f'{command} >>"$TMPDIR"/log 2>&1 &',
+        shlex.join(["before_long", "60", "at_least", "2", address, *wan])
+        if others
+        else f"before_long 60 curl -g -o /dev/null http://{address}/v1/status/leader 2>/dev/null",
+    ]
+
+
+def main() -> None:
+    """Become bash, in a namespace."""
+    if not isolate():
+        sys.exit("this system allows no network namespaces")
+    os.environ["PYTHON"] = sys.executable
+    os.execvp("bash", ["bash", sys.argv[1]])  # noqa: S606 - it becomes the shell of the how-to
+
+
+if __name__ == "__main__":
+    main()

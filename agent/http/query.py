@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import unquote_to_bytes
 
 from agent.durations import parse_duration
+from agent.flags import parse_bool
 from agent.http.error_responses import HttpError
 
 if TYPE_CHECKING:
@@ -141,10 +142,8 @@ def parse_truth(text: str, *, empty: bool) -> bool:
     """
     if not text:
         return empty
-    if text in {"1", "t", "T", "TRUE", "true", "True"}:
-        return True
-    if text in {"0", "f", "F", "FALSE", "false", "False"}:
-        return False
+    if (value := parse_bool(text)) is not None:
+        return value
     raise ValueError(f"{text[:20]!r} is not true or false")
 
 

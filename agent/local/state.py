@@ -28,6 +28,7 @@ from agent.local.files import Folder, LocalFiles, check_data, service_data
 from agent.logs.lines import Value
 from gossip.errors import ConfigError, GossipError, LimitError
 from gossip.tasks import Tasks
+from gossip.waiters import Waiters
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -94,7 +95,7 @@ class LocalState:
         self._files = LocalFiles(data_dir)
         self._turn = asyncio.Lock()
         self._tasks = Tasks(log)
-        self._waiters: dict[str, set[asyncio.Future[None]]] = {}
+        self._waiters: Waiters[str] = Waiters()
 
     # Life
 
@@ -286,19 +287,7 @@ class LocalState:
 
     async def service_changed(self, service_id: str, deadline: float) -> bool:
         """Wait until a service is defined anew or removed; False at the deadline on the loop's clock."""
-        waiter = asyncio.get_running_loop().create_future()
-        waiters = self._waiters.setdefault(service_id, set())
-        waiters.add(waiter)
-        try:
-            async with asyncio.timeout_at(deadline):
-                await waiter
-        except TimeoutError:
-            return False
-        finally:
-            waiters.discard(waiter)
-            if not waiters:
-                del self._waiters[service_id]
-        return True
+        return await self._waiters.wait(service_id, deadline)
 
     def take_tags(self, service_id: str, tags: tuple[str, ...]) -> None:
         """Take over the tags that the catalog has, for a service that lets others change them."""
@@ -306,7 +295,7 @@ class LocalState:
         entry = replace(old.entry, tags=tags)
         self.services[service_id] = replace(old, entry=entry)
         self.checks.rebind(entry)
-        self._wake(service_id)
+        self._waiters.wake(service_id)
 
     # Checks
 
@@ -403,12 +392,7 @@ class LocalState:
 
     def _note(self, service_id: str) -> None:
         self.changes.note(Kind.SERVICE, service_id)
-        self._wake(service_id)
-
-    def _wake(self, service_id: str) -> None:
-        for waiter in self._waiters.get(service_id, ()):
-            if not waiter.done():
-                waiter.set_result(None)
+        self._waiters.wake(service_id)
 
     def _remove_check(self, check_id: str) -> dict[Key, None]:
         self.checks.remove(check_id)

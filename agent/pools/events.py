@@ -19,7 +19,6 @@ and has no order.
 
 from __future__ import annotations
 
-import asyncio
 import re
 import uuid
 from collections import deque
@@ -29,6 +28,7 @@ from typing import TYPE_CHECKING
 
 from agent.patterns import PatternError, compile_pattern, searches
 from gossip.errors import GossipError, LimitError, WireError
+from gossip.waiters import Waiters
 from gossip.wire import codec
 
 if TYPE_CHECKING:
@@ -246,7 +246,7 @@ class EventBuffer:
 
     def __init__(self, size: int = RING_SIZE) -> None:
         self._ring: deque[UserEvent] = deque(maxlen=size)
-        self._waiters: dict[str, set[asyncio.Future[None]]] = {}
+        self._waiters: Waiters[str] = Waiters()
 
     def __len__(self) -> int:
         return len(self._ring)
@@ -254,7 +254,7 @@ class EventBuffer:
     @property
     def waiting(self) -> int:
         """Queries that are blocked."""
-        return sum(len(waiters) for waiters in self._waiters.values())
+        return len(self._waiters)
 
     def append(self, event: UserEvent) -> None:
         """Add the newest event; the oldest goes when the ring is full."""
@@ -263,9 +263,7 @@ class EventBuffer:
             changed.add(self._ring[0].name)  # its list may be empty now
         self._ring.append(event)
         for name in changed:
-            for waiter in self._waiters.get(name, ()):
-                if not waiter.done():
-                    waiter.set_result(None)
+            self._waiters.wake(name)
 
     def recent(self, name: str = "") -> list[UserEvent]:
         """The events called exactly `name`, or all of them."""
@@ -284,29 +282,7 @@ class EventBuffer:
         Index 0 never waits. Otherwise it waits `wait` seconds at most, and gives the unchanged list
         then. Events of other names neither end nor extend the wait.
         """
-        deadline = asyncio.get_running_loop().time() + wait
-        while True:
-            waiter = self._register(name)  # before reading, or an event in between is slept on
-            try:
-                current = self.index(name)
-                if not index or current != index:
-                    break
-                async with asyncio.timeout_at(deadline):
-                    await waiter
-            except TimeoutError:
-                break
-            finally:
-                self._forget(name, waiter)
+        if index:
+            await self._waiters.until(name, lambda: self.index(name) != index, wait)
         events = self.recent(name)
         return events, event_index(events)
-
-    def _register(self, name: str) -> asyncio.Future[None]:
-        waiter = asyncio.get_running_loop().create_future()
-        self._waiters.setdefault(name, set()).add(waiter)
-        return waiter
-
-    def _forget(self, name: str, waiter: asyncio.Future[None]) -> None:
-        waiters = self._waiters[name]
-        waiters.discard(waiter)
-        if not waiters:
-            del self._waiters[name]

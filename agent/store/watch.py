@@ -9,9 +9,10 @@ answered once without need.
 
 from __future__ import annotations
 
-import asyncio
 from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
+
+from gossip.waiters import Waiters
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -52,13 +53,13 @@ class Watch:
         self.forgotten = 0
         self._floor = 1
         self._topics: dict[Topic, int] = {}
-        self._waiters: dict[Topic, set[asyncio.Future[None]]] = {}
+        self._waiters: Waiters[Topic] = Waiters()
         self._prefix_lengths: Counter[int] = Counter()  # of the prefixes that have waiters
 
     @property
     def waiting(self) -> int:
         """Queries that are blocked."""
-        return sum(len(waiters) for waiters in self._waiters.values())
+        return len(self._waiters)
 
     def start_at(self, index: int) -> None:
         """Let no index be below one from before a restart; what changed before is not known."""
@@ -80,9 +81,7 @@ class Watch:
 
     def wake(self, topic: Topic) -> None:
         """Wake the queries that wait for a topic, without recording an index for it."""
-        for waiter in self._waiters.get(topic, ()):
-            if not waiter.done():
-                waiter.set_result(None)
+        self._waiters.wake(topic)
 
     def wake_keys(self, keys: Sequence[str]) -> None:
         """Wake the queries that wait for one of these keys or for a prefix of one."""
@@ -96,10 +95,7 @@ class Watch:
 
     def interrupt(self, error: Callable[[], Exception]) -> None:
         """Have everybody who waits get an error of their own instead."""
-        for waiters in self._waiters.values():
-            for waiter in waiters:
-                if not waiter.done():
-                    waiter.set_exception(error())
+        self._waiters.fail_all(error)
 
     async def outlast(
         self, topic: Topic, index: int, wait: float, current: Callable[[Topic], int] | None = None
@@ -110,24 +106,13 @@ class Watch:
         """
         if not index:
             return
-        deadline = asyncio.get_running_loop().time() + wait
-        while (current or self.index)(topic) <= index:
-            waiter = asyncio.get_running_loop().create_future()
-            if topic.kind == "prefix" and topic not in self._waiters:
-                self._prefix_lengths[len(topic.name)] += 1
-            self._waiters.setdefault(topic, set()).add(waiter)
-            try:
-                async with asyncio.timeout_at(deadline):
-                    await waiter
-            except TimeoutError:
-                return
-            finally:
-                self._forget(topic, waiter)
-
-    def _forget(self, topic: Topic, waiter: asyncio.Future[None]) -> None:
-        waiters = self._waiters[topic]
-        waiters.discard(waiter)
-        if not waiters:
-            del self._waiters[topic]
+        index_of, length = current or self.index, len(topic.name)
+        if topic.kind == "prefix":
+            self._prefix_lengths[length] += 1
+        try:
+            await self._waiters.until(topic, lambda: index_of(topic) > index, wait)
+        finally:
             if topic.kind == "prefix":
-                self._prefix_lengths -= Counter([len(topic.name)])
+                self._prefix_lengths[length] -= 1
+                if not self._prefix_lengths[length]:
+                    del self._prefix_lengths[length]

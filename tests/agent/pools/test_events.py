@@ -197,7 +197,7 @@ def test_a_filter_that_does_not_compile_here_is_an_event_error() -> None:
 
 def test_re2_is_loaded_only_when_a_filter_is_used() -> None:
     code = (
-        "import sys\nfrom agent.events import *\n"
+        "import sys\nfrom agent.pools.events import *\n"
         "e = new_event('deploy')\nassert is_for_us(e, 'n')\n"
         "decode_event(encode_event(e), 1)\nassert 're2' not in sys.modules\n"
         "new_event('deploy', node='x')\nassert 're2' in sys.modules\n"
@@ -344,7 +344,7 @@ async def test_a_cancelled_query_leaves_no_waiter() -> None:
         query.cancel()
     await asyncio.gather(*queries, return_exceptions=True)
     assert buffer.waiting == 0
-    assert buffer._waiters == {}
+    assert not buffer._waiters
 
 
 async def test_l10_an_event_wakes_every_waiting_query_in_one_round() -> None:

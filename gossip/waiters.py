@@ -1,0 +1,80 @@
+"""Waiting until something changes. Every blocking query is built on this."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Hashable, Iterator
+from contextlib import contextmanager
+from typing import Generic, TypeVar
+
+__all__ = ["Waiters"]
+
+K = TypeVar("K", bound=Hashable)
+
+
+class Waiters(Generic[K]):
+    """Tasks that wait for a change, grouped by a key. A key takes no memory while nobody waits for it."""
+
+    def __init__(self) -> None:
+        self._waiting: dict[K, dict[asyncio.Future[bool], None]] = {}  # in order of arrival
+
+    def __len__(self) -> int:
+        return sum(map(len, self._waiting.values()))
+
+    def __bool__(self) -> bool:
+        return bool(self._waiting)
+
+    async def wait(self, key: K, deadline: float | None = None) -> bool:
+        """Wait for the next `wake` of a key. Return False at `deadline`, on the loop's clock."""
+        with self._registered(key, deadline) as woken:
+            return await woken
+
+    async def until(
+        self, key: K, condition: Callable[[], bool], seconds: float | None = None
+    ) -> bool:
+        """Wait until a condition holds, checking it at each `wake`. Return False after `seconds`."""
+        clock = asyncio.get_running_loop().time
+        deadline = None if seconds is None else clock() + seconds
+        while True:
+            with self._registered(key, deadline) as woken:  # first, so that no wake is missed
+                if condition():
+                    return True
+                in_time = await woken
+            if condition():
+                return True
+            if not in_time or (deadline is not None and clock() >= deadline):
+                return False
+
+    @contextmanager
+    def _registered(self, key: K, deadline: float | None) -> Iterator[asyncio.Future[bool]]:
+        loop = asyncio.get_running_loop()
+        woken: asyncio.Future[bool] = loop.create_future()
+        group = self._waiting.setdefault(key, {})
+        group[woken] = None
+        timer = None if deadline is None else loop.call_at(deadline, _time_out, woken)
+        try:
+            yield woken
+        finally:
+            if timer is not None:
+                timer.cancel()
+            del group[woken]
+            if not group:
+                del self._waiting[key]
+
+    def wake(self, key: K) -> None:
+        """Wake the tasks that wait for a key."""
+        for woken in self._waiting.get(key, ()):
+            if not woken.done():
+                woken.set_result(True)
+
+    def fail_all(self, error: Callable[[], Exception]) -> None:
+        """Raise a new exception in every waiting task."""
+        for group in self._waiting.values():
+            for woken in group:
+                if not woken.done():
+                    woken.set_exception(error())
+
+
+def _time_out(woken: asyncio.Future[bool]) -> None:
+    if not woken.done():
+        woken.set_result(False)

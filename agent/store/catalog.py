@@ -1,7 +1,6 @@
-"""The mirror of the catalog in memory: what readers look at, and which topics a change concerns.
+"""The in-memory mirror of the committed catalog, and the topics that each change affects.
 
-It has exactly what was committed. Every method runs on the event loop and awaits nothing, so what one call
-returns is of one moment.
+No method awaits, so each result is a consistent snapshot.
 """
 
 from __future__ import annotations
@@ -38,14 +37,14 @@ class Instance(NamedTuple):
 
 @dataclass(slots=True)
 class _Node:
-    """A node and what is on it, by ID."""
+    """A node with its services and checks, by ID."""
 
     entry: NodeEntry
     services: dict[str, ServiceEntry] = field(default_factory=dict)
     checks: dict[str, CheckEntry] = field(default_factory=dict)
 
     def checks_by_service(self) -> dict[str, list[CheckEntry]]:
-        """The checks by the service that they are about, "" for the node itself."""
+        """Group the checks by service ID; the node's own are under ""."""
         found: dict[str, list[CheckEntry]] = {}
         for _, check in sorted(self.checks.items()):
             found.setdefault(check.service_id, []).append(check)
@@ -62,7 +61,7 @@ class Catalog:
         self._nodes: dict[str, _Node] = {}
         self._instances: dict[str, dict[tuple[str, str], ServiceEntry]] = {}
         self._services = self._checks = 0
-        self._listed: dict[str, tuple[Instance, ...]] = {}  # until something in it changes
+        self._listed: dict[str, tuple[Instance, ...]] = {}  # cache of `instances`
 
     # Reading
 
@@ -96,7 +95,7 @@ class Catalog:
         return None if found is None else found.services.get(service_id)
 
     def services(self) -> dict[str, list[ServiceEntry]]:
-        """All instances by the name of their service, spelled as by the first of them."""
+        """Group all instances by service name, in the spelling of the first instance."""
         lists = (
             [entry for _, entry in sorted(instances.items())]
             for _, instances in sorted(self._instances.items())
@@ -116,7 +115,7 @@ class Catalog:
         of_node: tuple[str, dict[str, list[CheckEntry]]] = ("", {})
         for (key, _), entry in sorted(self._instances[name].items()):
             node = self._nodes[key]
-            if of_node[0] != key:  # those of one node stand together
+            if of_node[0] != key:  # the instances of a node are adjacent
                 of_node = (key, node.checks_by_service())
             checks = of_node[1]
             its = (*checks.get("", ()), *checks.get(entry.id, ()))
@@ -133,7 +132,7 @@ class Catalog:
         return None if found is None else found.checks.get(check_id)
 
     def service_checks(self, service: str) -> list[CheckEntry]:
-        """The checks of all instances of a service; those of their nodes are not among them."""
+        """The checks of all instances of a service, without node checks."""
         return [
             check for one in self.instances(service) for check in one.checks if check.service_id
         ]
@@ -147,10 +146,10 @@ class Catalog:
             if status in {"any", check.status}
         ]
 
-    # Following what is committed
+    # Applying changes
 
     def apply(self, changes: Iterable[Entry | Removed]) -> set[Topic]:
-        """Make the changes of a write; returns whose answers may be others now."""
+        """Apply changes and return the topics whose responses may have changed."""
         topics: set[Topic] = set()
         for change in changes:
             if isinstance(change, NodeEntry | ServiceEntry | CheckEntry):
@@ -200,7 +199,7 @@ class Catalog:
         return _topics_of_check(node, node.checks.pop(id_))
 
     def _drop_service(self, key: str, entry: ServiceEntry) -> set[Topic]:
-        """Take an instance from those of its name."""
+        """Remove an instance from the index by service name."""
         name = folded(entry.service)
         del self._instances[name][key, entry.id]
         if not self._instances[name]:
@@ -211,7 +210,7 @@ class Catalog:
         node = self._nodes[removed.node]
         if removed.kind is CheckEntry:
             return self._drop_check(node, removed.id)
-        gone = [removed.id] if removed.kind is ServiceEntry else [*node.services, ""]
+        gone = {removed.id} if removed.kind is ServiceEntry else {*node.services, ""}
         topics = set() if removed.kind is ServiceEntry else _topics_of_node(node)
         for check in [check for check in node.checks.values() if check.service_id in gone]:
             topics |= self._drop_check(node, check.check_id)
@@ -224,7 +223,7 @@ class Catalog:
 
 
 def _topics_of_node(node: _Node) -> set[Topic]:
-    """What shows the node itself: also the lists of the services on it."""
+    """Return the topics whose responses include the node, such as those of its services."""
     topics = {NODES, Topic("node", folded(node.entry.node))}
     for service in node.services.values():
         topics |= _topics_of_service(service)

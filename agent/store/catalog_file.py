@@ -1,11 +1,11 @@
-"""The files of a catalog: whose they are, whether they are whole, and how to go back to the copy.
+"""Verifies the files of a catalog, and explains how to restore the backup copy.
 
-    catalog.db         with -wal and -shm beside it while it is in use
-    catalog.copy.db    the last checked copy, made by `copies`
+    catalog.db         with -wal and -shm files while it is in use
+    catalog.copy.db    the last verified copy, made by `copies`
 
-A catalog that is damaged, missing or older than its copy stops the start. It is not replaced by the copy
-without being asked: the copy lacks the last writes, so a key could be lost and a revoked token be valid
-again without anybody knowing. The error has the command that goes back to the copy and keeps the old files.
+The agent refuses to start if the catalog is damaged, missing or older than its copy. It never
+restores the copy by itself: that could silently lose a key or revive a revoked token. The error
+contains a command that restores the copy and keeps the old files.
 """
 
 from __future__ import annotations
@@ -42,8 +42,7 @@ __all__ = [
 ]
 
 INDEX_GAP = 2**32
-"""How far the index in a copy is ahead of the catalog's. A catalog that goes back to its copy then gives
-no index a second time, and clients that wait with an index from before the damage miss nothing."""
+"""Added to the index of a copy, so that a restored store never reuses an index."""
 NO_COPY = (
     "Move the file and those beside it (-wal, -shm) away and start again; there is no usable copy, so:"
     " nodes return by gossip, agents register their services again, and what else was registered has to"
@@ -61,19 +60,15 @@ _OUTSIDE = frozenset(
         sqlite3.SQLITE_READONLY,
     }
 )
-"""Errors for which the file is not to blame."""
+"""Errors caused by the environment, not by a damaged file."""
 
 
 class CatalogFile:
-    """One catalog on the disk. Every method blocks.
-
-    Args:
-        path: of the catalog. SQLite follows a symbolic link and keeps its files beside the target, so
-            the copy is kept there, too.
+    """One catalog on disk. Every method blocks.
 
     Attributes:
-        path: without symbolic links.
-        copy: of the checked copy.
+        path: with symbolic links resolved, because SQLite keeps its files beside the target.
+        copy: path of the verified copy.
     """
 
     def __init__(self, path: Path) -> None:
@@ -83,16 +78,16 @@ class CatalogFile:
 
     @contextmanager
     def reading(self) -> Iterator[sqlite3.Connection]:
-        """Give the catalog, which proved whole, for reading; make an empty one at the first start.
+        """Verify the catalog and yield a read-only connection. The first start creates the file.
 
-        The connection cannot write: a catalog that is refused stays as it is, its write-ahead log
-        included. An error of the reader counts as damage.
+        A rejected catalog and its write-ahead log stay untouched. An error in the caller's block
+        counts as damage.
 
         Raises:
-            ConfigError: the catalog cannot be used; the text says why and what to do.
+            ConfigError: the catalog is unusable; the text gives the cause and the remedy.
         """
         try:
-            self._judge()
+            self._verify()
             if not self.path.exists():
                 self._create()
             elif not self.path.stat().st_size:  # SQLite would delete the write-ahead log
@@ -119,7 +114,7 @@ class CatalogFile:
         return _connect(self.path, "mode=rw")
 
     def copied_index(self) -> int | None:
-        """The index of the catalog when the copy was made; None without a copy that is whole."""
+        """Return the index at which the copy was made, or None without an intact copy."""
         try:
             with closing(_connect(self.copy, "mode=ro&immutable=1")) as db:
                 return check(db) - INDEX_GAP
@@ -145,22 +140,22 @@ class CatalogFile:
             db.execute("PRAGMA journal_mode = WAL")
             upgrade(db)
 
-    # Judging
+    # Verification
 
-    def _judge(self) -> None:
-        """Refuse a file that is no catalog, then files that other users can read or write.
+    def _verify(self) -> None:
+        """Reject a foreign file, then files that other users can access.
 
-        In this order, because no advice is given to change the mode of another program's file.
+        This order avoids advising a chmod of another program's file.
         """
-        with suppress(PermissionError):  # which is explained best by the owner
-            self._judge_header()
-        judged = (
+        with suppress(PermissionError):  # the ownership check below explains it
+            self._verify_header()
+        found = (
             problem_with(file, "the catalog's file", private=True) for file in self._existing()
         )
-        if problems := list(filter(None, judged)):
+        if problems := list(filter(None, found)):
             raise ConfigError("; ".join(problems))
 
-    def _judge_header(self) -> None:
+    def _verify_header(self) -> None:
         try:
             with self.path.open("rb") as file:
                 header = file.read(100)
@@ -189,7 +184,7 @@ class CatalogFile:
         return index
 
     def _doubtful(self, reason: str) -> ConfigError:
-        """For marks in the header that are not ours; beside a copy that is, they may be damaged."""
+        """Report a foreign header. Next to a valid copy, it may be a sign of damage."""
         if self.copied_index() is None:
             return self._unusable(reason)
         return self._unusable(f"{reason}. If that is not so, it is damaged. {self._remedy()}")
@@ -215,13 +210,13 @@ class CatalogFile:
     def _beside(self, ending: str) -> Path:
         return self.path.with_name(self.path.name + ending)
 
-    # What to do
+    # Error messages
 
     def _unusable(self, reason: str) -> ConfigError:
         return ConfigError(f"the catalog {self.path} {reason}")
 
     def _lost(self, how: str) -> ConfigError:
-        """For a catalog that had contents and has none now."""
+        """Report a catalog that existed and is now missing or empty."""
         remedy = "There is no usable copy." if self.copied_index() is None else self._remedy()
         return self._unusable(
             f"{how}, although it existed before. {remedy}\n"
@@ -246,7 +241,7 @@ class CatalogFile:
         return f"Move the file and those beside it away and go {copy}{commands}"
 
     def _commands(self, *commands: Words) -> str:
-        """Commands for a shell, on a line of their own; files are named relative to their folder."""
+        """Format a shell command line that runs in the catalog's folder."""
         named = (
             [word.name if isinstance(word, Path) else word for word in command]
             for command in commands
@@ -286,10 +281,10 @@ def last_index(db: sqlite3.Connection) -> int:
 
 @contextmanager
 def replacing(path: Path) -> Iterator[Path]:
-    """Give a new private file, which takes the place of `path` once it is written and synced.
+    """Yield a new private file, then sync it and rename it to `path`.
 
     Raises:
-        OSError: `path` is as it was, and the new file is gone.
+        OSError: `path` is unchanged and the new file is removed.
     """
     remove_leftovers(path)
     file, name = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)  # mode 0600

@@ -1,9 +1,9 @@
-"""Copies: a checked copy of the catalog, kept beside it while the agent runs.
+"""Keeps a verified backup copy beside the catalog.
 
-    due? --VACUUM INTO--> new file --check, sync--> takes the place of the last copy
+    due? --VACUUM INTO--> new file --verify, sync--> replaces the previous copy
 
-A copy is made on a thread of its own from one moment of the catalog, while writes go on. The last copy
-stays until the new one proved whole, so a catalog that gets damaged does not take its copy along.
+A separate thread copies a snapshot while writes continue. The previous copy stays until the new one
+is verified, so damage to the catalog cannot spread to its backup.
 """
 
 from __future__ import annotations
@@ -30,24 +30,22 @@ __all__ = ["Copies", "copy_catalog"]
 log = logging.getLogger(__name__)
 
 INTERVAL = 60.0
-"""Seconds between two copies: as much as a damaged disk can take away. Without writes, none is made."""
+"""Seconds between copies, and so the most that a restore loses. An idle catalog is not copied."""
 SHARE = 0.01
-"""Of the time that goes into copying: a catalog that takes a second is copied every 100 seconds."""
+"""Largest share of time spent copying: a copy that takes 1 s is made every 100 s."""
 CLOSE_TIMEOUT = 5.0
 """Seconds that the last copy may take."""
 
 
 def copy_catalog(file: CatalogFile, index: int) -> int:
-    """Replace the copy of a catalog; returns the index that the new one is of. It blocks.
+    """Replace the copy and return its index, which is at least `index`. Blocks.
 
-    Args:
-        file: may be in use.
-        index: of a write that the copy has to include.
+    After any error the previous copy is unchanged.
 
     Raises:
-        OSError: the disk failed; the last copy is as it was, as with any error.
-        sqlite3.Error: likewise, or the catalog is damaged.
-        ConfigError: the file is not our catalog any more.
+        OSError: the disk failed.
+        sqlite3.Error: the disk failed or the catalog is damaged.
+        ConfigError: the file has been replaced by a foreign one.
     """
     with replacing(file.copy) as new:
         with closing(file.connect()) as db:
@@ -63,16 +61,16 @@ def copy_catalog(file: CatalogFile, index: int) -> int:
 
 
 class Copies:
-    """Keeps the copy of one catalog up to date. Made on the running loop, which never waits for the disk.
+    """Keeps the copy of one catalog up to date without blocking the event loop.
 
     Args:
-        file: of a catalog that was checked.
-        index: gives the index of the last write.
-        checkpoint: has the engine empty the write-ahead log, see `SqliteEngine.checkpoint`.
+        file: a verified catalog.
+        index: returns the index of the last write.
+        checkpoint: empties the write-ahead log.
 
     Attributes:
-        failed: copies that could not be made.
-        copied: index of the catalog in the last copy; None until there is one.
+        failed: number of failed attempts.
+        copied: index of the latest copy; None until one exists.
     """
 
     def __init__(
@@ -92,15 +90,11 @@ class Copies:
         self._task = asyncio.create_task(self._run())
 
     def stop(self) -> None:
-        """Begin no other copy until `close`."""
+        """Stop the periodic copies."""
         self._task.cancel()
 
     async def close(self, *, is_whole: bool) -> None:
-        """End, after a last copy if one is due.
-
-        Args:
-            is_whole: the engine closed the catalog; otherwise its disk hangs and no copy is tried.
-        """
+        """Make a final copy if one is due, unless `is_whole` is false because the disk hangs."""
         self.stop()
         await asyncio.wait([self._task])
         try:
@@ -117,7 +111,7 @@ class Copies:
         while True:
             began = time.monotonic()
             if self._index() != self.copied:
-                with suppress(sqlite3.Error):  # the copy will fail likewise, and say so
+                with suppress(sqlite3.Error):  # the copy will fail too, and log the error
                     await self._checkpoint()
             await self._copy()
             await asyncio.sleep(max(INTERVAL, (time.monotonic() - began) / SHARE))
@@ -132,14 +126,14 @@ class Copies:
     # On the thread
 
     def _look(self) -> None:
-        """Clean up after a process that was killed, and see which copy there is."""
+        """Remove the leftovers of a killed process, and read the index of the existing copy."""
         remove_leftovers(self._file.copy)
         self.copied = self._file.copied_index()
 
     def _keep(self, index: int) -> None:
         if index == self.copied:
             with suppress(FileNotFoundError):  # somebody deleted it: make another
-                os.utime(self._file.copy)  # its time says until when it has all writes
+                os.utime(self._file.copy)  # the mtime records when the copy was last current
                 return
         try:
             copied = copy_catalog(self._file, index)

@@ -1,7 +1,7 @@
-"""What the store holds: nodes, services, checks, keys, sessions and tokens; and registrations.
+"""The entries of the store, and the registrations that change the catalog.
 
-Entries are values: once made they do not change, so they are handed out as they are. What a reader made
-of one (its JSON) may be kept in `memo`, and goes when the entry does.
+Entries are immutable, so readers share them. A reader may cache an entry's JSON in `memo`. Both
+indexes of an entry are 0 until it is stored.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ __all__ = [
 ]
 
 SERF_CHECK = "serfHealth"
-"""ID of the check by which gossip tells whether a node is alive."""
+"""ID of the check that reflects a node's gossip status."""
 MAX_KEY_BYTES = 4096
 """Longest key, in UTF-8."""
 PREFIX_END = "\U0010ffff"
@@ -48,11 +48,11 @@ PREFIX_END = "\U0010ffff"
 
 
 class StoreError(GossipError):
-    """The catalog cannot do what it is asked to; nothing was changed. The text is Consul's where it has one."""
+    """A write was rejected and changed nothing. The text is Consul's where Consul has one."""
 
 
 class DiskError(StoreError):
-    """The disk did not take the write; nothing was changed."""
+    """The storage failed or is full; nothing was changed."""
 
 
 class NameTakenError(StoreError):
@@ -60,21 +60,21 @@ class NameTakenError(StoreError):
 
 
 class SuspendedError(GossipError):
-    """Another server keeps the catalog now. A write that was in progress may have been done in ours alone."""
+    """Another server leads now. A write in progress may have reached only this server's file."""
 
 
 class Status(StrEnum):
-    """What a check says."""
+    """The status of a check."""
 
     UNKNOWN = "unknown"
-    """It has not run yet; only registered that way, checks of agents start as critical."""
+    """Only catalog registrations use this; an agent's checks start as critical."""
     PASSING = "passing"
     WARNING = "warning"
     CRITICAL = "critical"
 
 
 def folded(name: str) -> str:
-    """The name of a node or a service as it is looked up: they are the same in any case."""
+    """Return the lookup form of a node or service name, which is case-insensitive."""
     return name.lower()
 
 
@@ -88,13 +88,9 @@ class NodeEntry:
     """One node.
 
     Attributes:
-        node: its name.
-        address: IP address, or whatever was registered.
-        id: UUID; empty when none is known.
-        tagged_addresses: further addresses by purpose, such as ``wan``.
-        meta: free text by key.
-        create_index: of the write that made it; 0 before it is stored.
-        modify_index: of the write that changed it last.
+        address: usually an IP address, but any text is accepted.
+        id: a UUID; empty if unknown.
+        tagged_addresses: additional addresses by purpose, such as ``wan``.
     """
 
     node: str
@@ -112,18 +108,12 @@ class ServiceEntry:
     """One instance of a service.
 
     Attributes:
-        node: name of its node.
         id: unique on the node.
-        service: its name.
-        tags: in the order in which they were given.
-        port: 0 when it has none.
-        address: empty when it is the node's.
-        meta: free text by key.
-        tagged_addresses: further addresses by purpose, each an address and a port.
-        weights: for those who balance load, while it is passing and while it is warning.
-        enable_tag_override: others may change the tags, and the agent takes theirs over.
-        create_index: see `NodeEntry`.
-        modify_index: likewise.
+        service: the service name.
+        address: empty means the node's address.
+        tagged_addresses: additional (address, port) pairs by purpose.
+        weights: load balancing weights for the statuses passing and warning.
+        enable_tag_override: the agent adopts tags that were changed in the catalog.
     """
 
     node: str
@@ -143,22 +133,14 @@ class ServiceEntry:
 
 @dataclass(slots=True, frozen=True, kw_only=True)
 class CheckEntry:
-    """One check, of a node or of one of its services.
+    """One check of a node or a service.
 
     Attributes:
-        node: name of its node.
         check_id: unique on the node.
-        name: for people.
-        status: what it says.
-        notes: for people.
-        output: what it printed last.
-        service_id: of the service that it is about; empty when it is about the node.
-        service_name: of that service; the store fills it in.
-        service_tags: likewise.
-        type: how it is made, such as ``http``; empty when nobody told.
-        definition: how it is made, in the words of the API; the store only keeps it.
-        create_index: see `NodeEntry`.
-        modify_index: likewise.
+        service_id: empty for a node check.
+        service_name: the store copies this and `service_tags` from the service.
+        type: for example ``http``; empty if unknown.
+        definition: the API's ``Definition`` object, stored without interpretation.
     """
 
     node: str
@@ -256,16 +238,13 @@ class TokenEntry:
 
 @dataclass(slots=True, frozen=True, kw_only=True)
 class Registration:
-    """A node, and perhaps a service and checks of it, to be there as described, all or nothing.
+    """Creates or replaces a node, an optional service and checks, atomically.
 
     Attributes:
-        node: replaces what is known of it.
-        service: likewise.
-        checks: likewise.
-        keep_node: an existing node is left as it is. Refused if it has another ID and an agent runs on it.
-        keep_details: its tagged addresses and metadata are; who writes does not know these.
-        owns_name: the node is the only member of the pool with exactly this name. An agent's node that the
-            catalog has under it with another ID is the member's predecessor, and no longer exists.
+        keep_node: leave an existing node unchanged. Rejected if it is an agent with another ID.
+        keep_details: keep the node's tagged addresses and metadata, which gossip does not carry.
+        owns_name: no other pool member has exactly this name. A stored agent with this name and
+            another ID is therefore a predecessor, and is replaced.
     """
 
     node: NodeEntry
@@ -278,13 +257,11 @@ class Registration:
 
 @dataclass(slots=True, frozen=True, kw_only=True)
 class Deregistration:
-    """A service with its checks, else a check, else a node with everything on it, to be gone.
+    """Removes a service with its checks, a single check, or a whole node.
 
     Attributes:
-        node: name.
-        service_id: wins over a check.
-        check_id: used when there is no service.
-        node_id: nothing is removed if the node has another ID; empty removes whichever node has the name.
+        service_id: takes precedence over `check_id`. Without either, the node is removed.
+        node_id: if set, a node with another ID is left alone.
     """
 
     node: str

@@ -1,8 +1,7 @@
-"""The tables of the catalog and what stands in their rows.
+"""The SQLite schema, its migrations, and the encoding of rows.
 
-A row has the columns that it is looked up by, its two indexes, and the rest of the entry as a JSON object:
-entries may gain fields without the tables changing. The engine keeps the tables consistent: what is on a
-node goes with the node, and the checks of a service with the service.
+A row has lookup columns, two indexes, and the rest of the entry as JSON, so a new field needs no
+migration. Foreign keys delete the services and checks of a removed node or service.
 """
 
 from __future__ import annotations
@@ -139,7 +138,7 @@ def _version(db: sqlite3.Connection) -> int:
 
 
 def body_of(entry: Entry | SessionEntry | TokenEntry) -> str:
-    """The JSON of an entry, without what its row has columns for."""
+    """Encode an entry as JSON, without its indexes."""
     body = {f.name: getattr(entry, f.name) for f in fields(entry) if f.name not in _COLUMNS}
     return json.dumps(body, ensure_ascii=False, separators=(",", ":"))
 

@@ -1,8 +1,7 @@
-"""The engine: SQLite in a file or in memory, used by one thread.
+"""The SQLite database, in a file or in memory, used by one thread.
 
-The journal is a write-ahead log that is synced at every commit, so what was committed survives a killed
-process and a lost power supply alike. Writes that wait together are committed together and share one
-sync; one that fails is undone alone.
+The write-ahead log is synced at every commit, so commits survive a crash or a power cut. Queued
+writes share one sync. A rejected write is rolled back without affecting the others.
 """
 
 from __future__ import annotations
@@ -107,7 +106,7 @@ class SqliteEngine:
             self._db = None
 
     def checkpoint(self) -> None:
-        """Move the write-ahead log into the catalog and empty it: it still has what was deleted since."""
+        """Merge and truncate the write-ahead log, which may still contain deleted secrets."""
         if self._db is not None:
             self._db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 
@@ -127,7 +126,7 @@ class SqliteEngine:
             with contextlib.suppress(sqlite3.Error):
                 if db.in_transaction:
                     db.execute("ROLLBACK")
-            if len(writes) > 1:  # those that can be done are done
+            if len(writes) > 1:  # retry one by one: some may still fit
                 return [outcome for write in writes for outcome in self.commit([write])]
             log.error("the catalog could not be written error=%s", error)
             return [DiskError(f"the catalog could not be written: {error}")]

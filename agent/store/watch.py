@@ -1,10 +1,8 @@
-"""Who is woken by what: one index for each thing that a query can be about.
+"""Blocking queries: one index per topic, and the queries that wait for it to grow.
 
-A write has one index, and gives it to every topic whose answer it may have changed; whoever waits for one
-of these is woken, nobody else. Topics are remembered in the order of their last change, `MAX_TOPICS` of
-them. Of one that is not among them it is only known that it has not changed since the last one that was
-forgotten, so that one's index stands in: indexes never go backwards, and the worst is a query that is
-answered once without need.
+A write assigns its index to every topic that it may have changed, and wakes only their waiters. The
+`MAX_TOPICS` most recently changed topics are remembered. All others report the index of the last
+evicted topic, so indexes never decrease. At worst, one query returns without news.
 """
 
 from __future__ import annotations
@@ -62,7 +60,7 @@ class Watch:
         return len(self._waiters)
 
     def start_at(self, index: int) -> None:
-        """Let no index be below one from before a restart; what changed before is not known."""
+        """Raise the index of every topic to at least this one, as after a restart."""
         self._floor = max(self._floor, index)
 
     def index(self, topic: Topic) -> int:
@@ -70,7 +68,7 @@ class Watch:
         return max(self._topics.get(topic, 0), self._floor)
 
     def changed(self, topics: Iterable[Topic], index: int) -> None:
-        """Note that these changed with a write, and wake who waits for them."""
+        """Record a write to these topics and wake their waiters."""
         for topic in topics:
             self._topics.pop(topic, None)  # to the end of the order
             self._topics[topic] = index
@@ -94,7 +92,7 @@ class Watch:
                 self.wake(Topic("prefix", prefix))
 
     def interrupt(self, error: Callable[[], Exception]) -> None:
-        """Have everybody who waits get an error of their own instead."""
+        """Fail every waiting query with a new exception."""
         self._waiters.fail_all(error)
 
     async def outlast(

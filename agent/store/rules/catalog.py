@@ -1,7 +1,7 @@
 """Rules for registering and deregistering nodes, services and checks.
 
-A write that says what the tables say already changes nothing, not even an index: servers repeat what they
-know every minute, and each index that moved would wake whoever waits for it.
+An identical registration changes no index. Agents repeat theirs every minute, and each new index
+would wake blocking queries.
 
 Node names are case-insensitive, and the node ID tells whether two registrations are about the same node. As in
 Consul, a node with another ID gets a name only if the serfHealth check of its holder is critical, or if the
@@ -90,7 +90,7 @@ class CatalogRules:
         """Make the changes.
 
         Raises:
-            StoreError: the write makes no sense here; the caller undoes what was done.
+            StoreError: the write is invalid; the caller rolls back.
         """
         match write:
             case Registration():

@@ -9,9 +9,10 @@ pending, as it has a later version.
 
 from __future__ import annotations
 
-import asyncio
 import enum
 from dataclasses import dataclass
+
+from gossip.waiters import Waiters
 
 __all__ = ["Change", "Changes", "Kind"]
 
@@ -56,7 +57,7 @@ class Changes:
         self.version = 0
         self.dropped = 0
         self._pending: dict[tuple[Kind, str], Change] = {}
-        self._changed = asyncio.Event()
+        self._waiters: Waiters[None] = Waiters()
 
     def __len__(self) -> int:
         return len(self._pending)
@@ -71,7 +72,7 @@ class Changes:
         if len(self._pending) > MAX_PENDING:
             del self._pending[next(iter(self._pending))]
             self.dropped += 1
-        self._changed.set()
+        self._waiters.wake(None)
 
     def pending(self) -> list[Change]:
         """Everything that is still to be told, the oldest first."""
@@ -84,7 +85,5 @@ class Changes:
 
     async def wait(self, version: int) -> int:
         """Wait until there is a change after this version, and give the version of the last one."""
-        while self.version <= version:
-            self._changed.clear()
-            await self._changed.wait()
+        await self._waiters.until(None, lambda: self.version > version)
         return self.version

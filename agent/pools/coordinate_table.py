@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from agent.pools.coordinates import node_coordinates
 from agent.store.entries import folded
 from agent.store.watch import NODES
+from gossip.waiters import Waiters
 
 if TYPE_CHECKING:
     from agent.pools.coordinates import NodeCoordinate
@@ -40,7 +41,7 @@ class CoordinateTable:
         self._sent: dict[str, _Sent] = {}
         self._version = 0
         self._pruned_at = (0, 0)
-        self._updated = asyncio.Event()
+        self._waiters: Waiters[None] = Waiters()
 
     def update(self, entry: NodeCoordinate) -> None:
         """Store a coordinate. One for an unknown node is ignored, as in Consul."""
@@ -55,8 +56,7 @@ class CoordinateTable:
             self._lan.cluster.coordinate_of(name),
         )
         self._version += 1
-        self._updated.set()
-        self._updated = asyncio.Event()
+        self._waiters.wake(None)
 
     def entries(self) -> list[NodeCoordinate]:
         """All coordinates, sorted by node."""
@@ -88,7 +88,9 @@ class CoordinateTable:
         cluster, watch = self._lan.cluster, self._store.watch
         nodes = asyncio.create_task(watch.outlast(NODES, watch.index(NODES), wait))
         gossip = asyncio.create_task(cluster.coordinates_changed(cluster.coordinates_version))
-        tasks = (nodes, gossip, asyncio.create_task(self._updated.wait()))
+        version = self._version
+        sent = asyncio.create_task(self._waiters.until(None, lambda: self._version != version))
+        tasks = (nodes, gossip, sent)
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:

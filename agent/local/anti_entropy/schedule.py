@@ -29,6 +29,7 @@ from agent.logs.lines import Value
 from agent.pools.names import NAME_ADVICE
 from agent.store.entries import Deregistration, Registration, are_two_nodes
 from gossip.errors import GossipError
+from gossip.waiters import Waiters
 
 if TYPE_CHECKING:
     import random
@@ -108,7 +109,7 @@ class Syncer:
         self._node_told = False
         self._told = 0  # version of the changes
         self._deferred: dict[str, float] = {}
-        self._round = asyncio.Event()
+        self._waiters: Waiters[None] = Waiters()
 
     async def run(self) -> None:
         """Until it is cancelled."""
@@ -122,11 +123,11 @@ class Syncer:
                         await self._tell()
                 except GossipError as error:
                     self._fail(error)
-                self._round.set()
+                self._waiters.wake(None)
                 await self._sleep()
         finally:
             self._failing = True
-            self._round.set()  # nobody waits for what is told no more
+            self._waiters.wake(None)  # nobody waits for what is told no more
 
     @property
     def in_step(self) -> bool:
@@ -147,12 +148,9 @@ class Syncer:
         Not at all while it cannot be reached, and not for output that has to wait.
         """
         version = self._changes.version
-        try:
-            async with asyncio.timeout(PATIENCE):
-                while self._told < version and not self._failing:
-                    self._round.clear()
-                    await self._round.wait()
-        except TimeoutError:
+        if not await self._waiters.until(
+            None, lambda: self._told >= version or self._failing, PATIENCE
+        ):
             log.debug("the catalog is slow to take what changed seconds=%g", PATIENCE)
 
     # When

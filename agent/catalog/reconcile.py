@@ -93,17 +93,21 @@ def _alive(member: Member, catalog: Catalog) -> CatalogWrite | None:
     service = _consul_service(member)
     node = NodeEntry(node=member.name, address=member.addr, id=member.tags.get("id", ""))
     if known is not None:
-        held = known.services.get(CONSUL_SERVICE)
+        stored = known.services.get(CONSUL_SERVICE)
         is_right = (
             _is_of(known.node, member)
             and (known.node.id or not node.id)
             and known.node.address == member.addr
             and (
                 service is None
-                or (held is not None and held.meta == service.meta and held.port == service.port)
+                or (
+                    stored is not None
+                    and stored.meta == service.meta
+                    and stored.port == service.port
+                )
             )
         )
-        if is_right and _says(catalog, member.name, Status.PASSING):
+        if is_right and _has_status(catalog, member.name, Status.PASSING):
             return None
     check = _serf_check(member.name, Status.PASSING, ALIVE)
     # The rest of the node is told by its own agent, perhaps at this moment.
@@ -116,7 +120,7 @@ def _failed(member: Member, catalog: Catalog) -> CatalogWrite | None:
     known = catalog.node(member.name)
     if known is None or not _is_of(known.node, member):
         return None
-    if _says(catalog, member.name, Status.CRITICAL):
+    if _has_status(catalog, member.name, Status.CRITICAL):
         return None
     check = _serf_check(member.name, Status.CRITICAL, FAILED)
     return Registration(node=known.node, checks=(check,), keep_node=True)
@@ -146,7 +150,7 @@ def _serf_check(node: str, status: Status, output: str) -> CheckEntry:
     )
 
 
-def _says(catalog: Catalog, node: str, status: Status) -> bool:
+def _has_status(catalog: Catalog, node: str, status: Status) -> bool:
     """Whether the node's serfHealth check has this status."""
     check = catalog.check(node, SERF_CHECK)
     return check is not None and check.status is status
@@ -208,7 +212,7 @@ class Reconciler:
         events = self._cluster.subscribe(kinds=_FOLLOWED)
         loop = asyncio.get_running_loop()
         try:
-            await self._tell_of_the_leader()
+            await self._announce_leader()
             while True:
                 await self.full_pass()
                 next_pass = loop.time() + self._interval
@@ -219,7 +223,7 @@ class Reconciler:
         finally:
             events.close()
 
-    async def _tell_of_the_leader(self) -> None:
+    async def _announce_leader(self) -> None:
         """Have the agents of the pool know that somebody takes their registrations (again)."""
         try:
             await self._cluster.fire(

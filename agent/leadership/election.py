@@ -79,7 +79,7 @@ class Election:
             now: in seconds, on a clock that never jumps.
         """
         rivals = [one for one in members if self._is_rival(one)]
-        leaders = [one for one in rivals if not follows(one) and self._heeds(one)]
+        leaders = [one for one in rivals if not follows(one) and self._would_follow(one)]
         first = min(leaders, key=rank_of, default=None)
         if first is not None and (not self.record.leads or rank_of(first) < self._own_rank):
             self.turn_at = None
@@ -113,7 +113,7 @@ class Election:
     def successor(self, members: Iterable[Member]) -> str:
         """Name of the server that leads next when we stop; empty if there is none."""
         claims = [(one, Claim.of(one.tags)) for one in members if self._is_rival(one)]
-        waiting = [one for one, told in claims if told and not told[1] and not told[0].doubtful]
+        waiting = [one for one, claim in claims if claim and not claim[1] and not claim[0].doubtful]
         return min(waiting, key=rank_of).name if waiting else ""
 
     @property
@@ -130,7 +130,7 @@ class Election:
             and (tag_port(member, "port") > 0 or Claim.of(member.tags) is not None)
         )
 
-    def _heeds(self, leader: Member) -> bool:
+    def _would_follow(self, leader: Member) -> bool:
         """Whether we would follow a leader: not one in development mode while we wait for another one."""
         claimed = Claim.of(leader.tags)
         return (

@@ -103,7 +103,7 @@ class Leader:
         self._is_isolated: Callable[[], bool] = lambda: False
         self._reconciling: asyncio.Task[None] | None = None
         self._tasks = Tasks(log)
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._resigned = False
 
     @property
@@ -164,7 +164,7 @@ class Leader:
                 self._reconcile(cluster)
             while True:
                 await self.judge()
-                await self._news(events)
+                await self._wait_for_change(events)
                 if self.leads:
                     self.store.mark_all_changed()  # a rival that stops sends its clients here
         except StopAsyncIteration:
@@ -181,14 +181,14 @@ class Leader:
     async def resign(self) -> None:
         """Hand over to the next in line, if there is one, because this server leaves."""
         self._resigned = True
-        async with self._turn:
+        async with self._lock:
             if self._cluster is None or not self.leads:
                 return
             if successor := self._election.successor(self._cluster.members()):
                 log.info("handing over the lead next=%s", Value(successor))
                 record = Record(self.claim, successor)
                 await self._follow(record)
-                await self._note(record)
+                await self._confirm(record)
 
     def give_up(self, name: str) -> bool:
         """Take a server for gone that the pool does not know; False if we do not wait for it."""
@@ -199,7 +199,7 @@ class Leader:
 
     # Who leads
 
-    async def _news(self, events: AsyncIterator[object]) -> None:
+    async def _wait_for_change(self, events: AsyncIterator[object]) -> None:
         """Wait until something happened to a server that concerns us, or it is our turn."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(self._election.turn_at):
@@ -220,7 +220,7 @@ class Leader:
 
     async def judge(self) -> None:
         """Look at the members, and do what follows from it."""
-        async with self._turn:
+        async with self._lock:
             while self._has_rivals and self._cluster is not None and not self._resigned:
                 cluster, now = self._cluster, asyncio.get_running_loop().time()
                 record = self._election.judge(cluster.member, cluster.members(), now)
@@ -256,7 +256,7 @@ class Leader:
         )
         self.store.resume()
         self._reconcile(cluster)
-        await self._tell()
+        await self._announce()
 
     async def _follow(self, record: Record) -> None:
         old, self._election.record = self._election.record, record
@@ -279,7 +279,7 @@ class Leader:
             )
         elif old.leader != record.leader:
             log.info("another server leads leader=%s", Value(record.leader))
-        await self._tell()
+        await self._announce()
 
     async def _contact(self, cluster: Cluster, record: Record) -> None:
         """Wait for a sign of life of the server that we follow now, and note it then."""
@@ -287,15 +287,15 @@ class Leader:
             try:
                 async with cluster.query(CONTACT, nodes=[record.leader], request_ack=True) as acks:
                     async for _ in acks:
-                        async with self._turn:
+                        async with self._lock:
                             if self._election.record == record:
-                                await self._note(record)
+                                await self._confirm(record)
                         return
             except GossipError as error:
                 log.warning("cannot ask the leader for a sign of life error=%s", Value(error))
                 await asyncio.sleep(CONTACT_INTERVAL)
 
-    async def _note(self, record: Record) -> None:
+    async def _confirm(self, record: Record) -> None:
         """Have a restart find the server that we follow."""
         self._election.certain = record
         await self._save(record)
@@ -306,7 +306,7 @@ class Leader:
         )
         self._reconciling = self._tasks.spawn(reconciler.run())
 
-    async def _tell(self) -> None:
+    async def _announce(self) -> None:
         try:
             await self._changed()
         except GossipError as error:  # the pool is closed

@@ -165,7 +165,7 @@ class Checks:
                 check.entry, service_name=service.service, service_tags=service.tags
             )
 
-    def tell(self, check_id: str, status: Status, output: str) -> tuple[State, float]:
+    def update_ttl(self, check_id: str, status: Status, output: str) -> tuple[State, float]:
         """Take what a client says about a check with a TTL, whose time begins anew.
 
         Returns:

@@ -93,7 +93,7 @@ class LocalState:
         self._runners = Runners()
         self.checks = Checks(config.node_name, self.changes, self._runners)
         self._files = LocalFiles(data_dir)
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._tasks = Tasks(log)
         self._waiters: Waiters[str] = Waiters()
 
@@ -120,8 +120,8 @@ class LocalState:
                 gone[Folder.CHECKS, check_id] = None
             else:
                 self._add_check(check, Source.CLIENT, stored.states.get(check_id))
-        of_nobody = [key for key in stored.states if not self.checks.get(key)]
-        gone |= {(Folder.STATES, key): None for key in (*of_nobody, *stored.expired)}
+        orphaned = [key for key in stored.states if not self.checks.get(key)]
+        gone |= {(Folder.STATES, key): None for key in (*orphaned, *stored.expired)}
         self._files.save_soon(gone)
         self._tasks.spawn(self._reap())
         self._tasks.spawn(self._follow_aliases())
@@ -244,7 +244,7 @@ class LocalState:
             GossipError: it could not be kept on the disk, or a check of it is a script and these are off.
         """
         service = definition.service
-        async with self._turn:
+        async with self._lock:
             self._check_room(service.id, definition.checks)
             for check in definition.checks:
                 self._check_usable(replace(check, service_id=""))
@@ -277,7 +277,7 @@ class LocalState:
         """
         if not service_id:
             raise GossipError("ServiceID missing")
-        async with self._turn:
+        async with self._lock:
             if service_id not in self.services:
                 log.warning("deregistration of an unknown service id=%s", Value(service_id))
                 return
@@ -307,7 +307,7 @@ class LocalState:
             GossipError: it is of a service that is not there, it could not be kept on the disk, or it is a
                 script and these are off.
         """
-        async with self._turn:
+        async with self._lock:
             self._check_room(None, [definition])
             self._check_usable(definition)
             await self._files.save({(Folder.CHECKS, definition.id): check_data(definition)})
@@ -322,7 +322,7 @@ class LocalState:
         """
         if not check_id:
             raise GossipError("CheckID missing")
-        async with self._turn:
+        async with self._lock:
             if self.checks.get(check_id) is None:
                 log.warning("deregistration of an unknown check id=%s", Value(check_id))
                 return
@@ -330,13 +330,13 @@ class LocalState:
             if self.checks.get(check_id) is not None:  # a reload may have been faster
                 self.checks.remove(check_id)
 
-    def tell(self, check_id: str, status: Status, output: str) -> None:
+    def update_ttl(self, check_id: str, status: Status, output: str) -> None:
         """Take what a client says about a check with a TTL, whose time begins anew.
 
         Raises:
             GossipError: there is none with that ID.
         """
-        state, seconds = self.checks.tell(check_id, status, output)
+        state, seconds = self.checks.update_ttl(check_id, status, output)
         self._files.save_state(check_id, state, seconds)
 
     # What all of them use

@@ -34,7 +34,7 @@ LEVELS = {
 }
 HIDDEN = "<hidden>"
 MIN_SECRET = 4  # characters; anything shorter would blank out half of the log
-HELD_MAX = 512
+MAX_BUFFERED = 512
 
 
 def level_of(name: str) -> int:
@@ -116,7 +116,7 @@ class LogHandler(logging.Handler):
         super().__init__()
         self._stream = stream if stream is not None else sys.stdout
         self.hide(secrets)
-        self._held: list[str] | None = []
+        self._buffered: list[str] | None = []
         self.watched = LogStream()
         self.as_json = False
         self.file: LogFile | None = None
@@ -145,15 +145,15 @@ class LogHandler(logging.Handler):
         line = entry.json_line() if self.as_json else entry.line()
         if self.file is not None:
             self.file.write(line)
-        if self._held is None:
+        if self._buffered is None:
             self._write(line)
-        elif len(self._held) < HELD_MAX:
-            self._held.append(line)
+        elif len(self._buffered) < MAX_BUFFERED:
+            self._buffered.append(line)
 
     def open(self, banner: Iterable[str] = ()) -> None:
         """Write the banner, what was held back, and from now on everything at once."""
-        held, self._held = self._held or [], None
-        for line in (*banner, *held):
+        buffered, self._buffered = self._buffered or [], None
+        for line in (*banner, *buffered):
             self._write(line)
 
     def _write(self, line: str) -> None:

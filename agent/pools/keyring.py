@@ -169,7 +169,7 @@ async def operate(
     """
     if not agent.config.server:
         raise GossipError("keyring operations must run against a server node")
-    asked = _Asked(operation, key, relay_factor, token)
+    asked = _KeyRequest(operation, key, relay_factor, token)
     own, *others = agent.datacenters()
     if local_only:
         return [await _ask_pool(agent.lan, own, asked)]
@@ -185,7 +185,7 @@ async def operate(
 
 
 @dataclass(slots=True, frozen=True)
-class _Asked:
+class _KeyRequest:
     """What is asked of every pool."""
 
     operation: KeyOperation
@@ -194,7 +194,9 @@ class _Asked:
     token: str = field(repr=False)
 
 
-async def _ask_pool(pool: Pool, datacenter: str, asked: _Asked, *, wan: bool = False) -> PoolKeys:
+async def _ask_pool(
+    pool: Pool, datacenter: str, asked: _KeyRequest, *, wan: bool = False
+) -> PoolKeys:
     """Have the members of a pool that we are in do it."""
     result = await pool.cluster.keys.operate(
         asked.operation, asked.key, relay_factor=asked.relay_factor
@@ -203,7 +205,7 @@ async def _ask_pool(pool: Pool, datacenter: str, asked: _Asked, *, wan: bool = F
     return PoolKeys.of(result, datacenter, wan=wan, failed=sorted(failed))
 
 
-async def _ask_across(agent: Agent, datacenter: str, asked: _Asked) -> PoolKeys:
+async def _ask_across(agent: Agent, datacenter: str, asked: _KeyRequest) -> PoolKeys:
     """Have a server of another datacenter do it there; whatever is wrong is the `error`."""
     servers = agent.servers.of(datacenter)
     try:

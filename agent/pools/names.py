@@ -126,10 +126,10 @@ class Identities:
 
     def _is_in(self, member: Member) -> bool:
         """Tell whether a member is in the pool, or was admitted a moment ago and is about to appear there."""
-        held = self._find(member.name)
-        if held is None:
+        known = self._find(member.name)
+        if known is None:
             return member.name in self._names.names(_name_of(member))
-        return held.status in {MemberStatus.ALIVE, MemberStatus.LEAVING}
+        return known.status in {MemberStatus.ALIVE, MemberStatus.LEAVING}
 
     def _keeps_name(self, holder: Member, newcomer: Member) -> bool:
         """Tell whether a name is still reserved for its holder."""

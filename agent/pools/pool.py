@@ -97,7 +97,7 @@ class Pool:
             count = await self.cluster.join(addresses)
             self.log.info("joined at start nodes=%d", count)
         if self.seeds.addresses:
-            self._look(self._find_and_stay())
+            self._restart_join(self._find_and_stay())
 
     def follow(self, settings: SeedSettings, reconnect_timeout: float) -> None:
         """Look for other seeds from now on, and forget failed members after another time.
@@ -116,10 +116,10 @@ class Pool:
             return
         tried = old.addresses
         if self._searching:
-            self._look(self._find_and_stay())
+            self._restart_join(self._find_and_stay())
             tried += settings.retry_join
         elif self._joining is None and settings.addresses:
-            self._look(self.seeds.stay_joined())
+            self._restart_join(self.seeds.stay_joined())
         if new := [address for address in settings.addresses if address not in tried]:
             self._tasks.spawn(self._join_new(new))
 
@@ -135,7 +135,7 @@ class Pool:
         await self._tasks.cancel()
         await self.cluster.close()
 
-    def _look(self, work: Coroutine[object, object, None]) -> None:
+    def _restart_join(self, work: Coroutine[object, object, None]) -> None:
         """Look for the pool in another way than before."""
         if self._joining is not None:
             self._joining.cancel()
@@ -181,7 +181,7 @@ class Pool:
         Index 0 never waits. Otherwise it waits `wait` seconds at most and gives the index unchanged.
         """
         cluster = self.cluster
-        await self._outlast(index, wait, lambda: cluster.members_version, cluster.members_changed)
+        await self._wait_past(index, wait, lambda: cluster.members_version, cluster.members_changed)
         return self.members_index
 
     @property
@@ -195,12 +195,12 @@ class Pool:
         """The coordinates of its members and their index; waits as `members_changed` does."""
         cluster = self.cluster
         index = min(index, self.coordinates_index)  # a higher one comes from a former leader
-        await self._outlast(
+        await self._wait_past(
             index, wait, lambda: cluster.coordinates_version, cluster.coordinates_changed
         )
         return node_coordinates(cluster), self.coordinates_index
 
-    async def _outlast(
+    async def _wait_past(
         self,
         index: int,
         wait: float,

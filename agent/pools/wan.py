@@ -140,8 +140,8 @@ class WanPool(Pool):
         """Where a server of the LAN pool is to be found; None when it is here or is no such server."""
         if member.status is not MemberStatus.ALIVE or member.tags.get("dc") != self._datacenter:
             return None
-        held = self.cluster.member(f"{member.name}.{self._datacenter}")
+        known = self.cluster.member(f"{member.name}.{self._datacenter}")
         # Who failed may be back at another port. Who left does so in the LAN pool next.
-        if held is not None and held.status is not MemberStatus.FAILED:
+        if known is not None and known.status is not MemberStatus.FAILED:
             return None
         return wan_address(member)

@@ -126,7 +126,7 @@ async def _start(
 
     threading.Thread(target=host, name=f"program {args[0]}", daemon=True).start()
     try:
-        return await _uncut(started, _kill)
+        return await _finish_or_undo(started, _kill)
     finally:
         # The program alone has these ends now: ours notice when it has closed them.
         output.close()
@@ -142,7 +142,7 @@ async def _kill(program: _Program) -> None:
         await asyncio.wait_for(asyncio.shield(program.ended), KILL_WAIT)
 
 
-async def _uncut(work: Awaitable[T], undo: Callable[[T], Awaitable[None]]) -> T:
+async def _finish_or_undo(work: Awaitable[T], undo: Callable[[T], Awaitable[None]]) -> T:
     """Await what takes a moment and must not be left half done: cancelled, it is finished and undone."""
     task = asyncio.ensure_future(work)
     try:
@@ -166,7 +166,7 @@ async def _input(data: bytes) -> AsyncIterator[IO[bytes] | None]:
     with theirs:
         connecting = asyncio.get_running_loop().connect_write_pipe(_Writer, ours)
         try:
-            transport, writer = await _uncut(connecting, _abort)
+            transport, writer = await _finish_or_undo(connecting, _abort)
         except OSError:
             ours.close()
             raise
@@ -186,7 +186,7 @@ async def _output(tail: Tail) -> AsyncIterator[tuple[IO[bytes], asyncio.Future[N
     with theirs:
         connecting = asyncio.get_running_loop().connect_read_pipe(lambda: _Reader(tail), ours)
         try:
-            transport, reader = await _uncut(connecting, _close)
+            transport, reader = await _finish_or_undo(connecting, _close)
         except OSError:
             ours.close()
             raise

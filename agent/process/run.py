@@ -78,7 +78,7 @@ def run(config: AgentConfig, *, reload: Callable[[], AgentConfig] | None = None)
                 code = runner.run(_run(config, node_id, handler, reload))
     finally:
         handler.open()
-    _end_of_stuck_threads(code)
+    _exit_if_threads_hang(code)
     return code
 
 
@@ -151,7 +151,7 @@ class _Process:
             ports = self._at_start.ports
             pools = {"-serf-lan-port": ports.serf_lan, "-serf-wan-port": ports.serf_wan}
             taken = [flag for flag, port in pools.items() if f":{port}:" in str(error)]
-            raise _unbound("the gossip address", error, taken or list(pools)) from error
+            raise _bind_error("the gossip address", error, taken or list(pools)) from error
         for warning in self._at_start.warnings(encrypted=self._agent.encrypted):
             log.warning("%s", warning)
         if self._at_start.server and self._at_start.ports.server >= 0:
@@ -159,12 +159,12 @@ class _Process:
         try:
             await self._http.start()
         except OSError as error:
-            raise _unbound("the HTTP address (ports.http)", error, ["-http-port"]) from error
+            raise _bind_error("the HTTP address (ports.http)", error, ["-http-port"]) from error
         if self._rpc is not None:
             try:
                 await self._rpc.start()
             except OSError as error:
-                raise _unbound("rpc_addr", error, ["-rpc-addr"]) from error
+                raise _bind_error("rpc_addr", error, ["-rpc-addr"]) from error
             log.info("serf's RPC listens address=%s", self._rpc.address)
         self._watches.follow(self._agent.config.all_watches)
         try:
@@ -181,7 +181,9 @@ class _Process:
         try:
             await self._forward.start()
         except OSError as error:
-            raise _unbound("the server address (ports.server)", error, ["-server-port"]) from error
+            raise _bind_error(
+                "the server address (ports.server)", error, ["-server-port"]
+            ) from error
 
     async def _wait(self) -> int:
         """Until a signal or the agent itself ends the run."""
@@ -255,7 +257,7 @@ class _Process:
             self._forward.follow_config()
 
 
-def _unbound(what: str, error: OSError, flags: Sequence[str]) -> ConfigError:
+def _bind_error(what: str, error: OSError, flags: Sequence[str]) -> ConfigError:
     """The error of an address that cannot be bound, with the flags that choose another."""
     step = ""
     if error.errno == errno.EADDRINUSE:
@@ -318,7 +320,7 @@ class _Threads(ThreadPoolExecutor):
         super().shutdown(wait=False, cancel_futures=cancel_futures)
 
 
-def _end_of_stuck_threads(code: int) -> None:
+def _exit_if_threads_hang(code: int) -> None:
     """End the process here if threads are left: name servers and disks may keep them for minutes.
 
     Everything is closed by now, and Python would wait for them.

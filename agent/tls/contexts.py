@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 
 SOON = dt.timedelta(days=30)
 """A certificate that expires within this time is warned about."""
-LOOKED_AT_EVERY = 24 * 3600.0
+EXPIRY_CHECK_INTERVAL = 24 * 3600.0
 """Seconds between two looks at the dates of certificates in use."""
 MAX_FILE = 1024 * 1024
 """Bytes; the certificates of all public CAs together have a quarter of this."""
@@ -90,7 +90,7 @@ class Tls:
         while True:
             for level, text in self.remarks(dt.datetime.now(dt.UTC)):
                 log.log(level, "tls: %s", text)
-            await asyncio.sleep(LOOKED_AT_EVERY)
+            await asyncio.sleep(EXPIRY_CHECK_INTERVAL)
 
 
 def load_tls(config: AgentConfig) -> Tls:

@@ -69,8 +69,8 @@ class PoolEvents:
             async for event in events:
                 if isinstance(event, Gap):
                     log.warning("event handler is too slow missed=%d", event.missed)
-                elif (told := self._invocation(event)) and _wants(plan, told):
-                    await self._count(self._run(plan, told, Tail()))
+                elif (call := self._invocation(event)) and _wants(plan, call):
+                    await self._count(self._run(plan, call, Tail()))
 
     def _events(self) -> MergedEvents:
         if self._merged is None:
@@ -106,18 +106,18 @@ class PoolEvents:
                 if isinstance(asked, Gap):
                     log.warning("query handler is too slow missed=%d", asked.missed)
                 elif isinstance(asked, QueryReceived):
-                    told = query(asked.name, asked.ltime, asked.payload)
-                    if _wants(plan, told):
+                    call = query(asked.name, asked.ltime, asked.payload)
+                    if _wants(plan, call):
                         await places.acquire()
-                        task = answering.create_task(self._answer(plan, told, asked))
+                        task = answering.create_task(self._answer(plan, call, asked))
                         task.add_done_callback(lambda _: places.release())
 
-    async def _answer(self, plan: Plan, told: Invocation, asked: QueryReceived) -> None:
-        await self._count(self._run_and_respond(plan, told, asked))
+    async def _answer(self, plan: Plan, call: Invocation, asked: QueryReceived) -> None:
+        await self._count(self._run_and_respond(plan, call, asked))
 
-    async def _run_and_respond(self, plan: Plan, told: Invocation, asked: QueryReceived) -> bool:
+    async def _run_and_respond(self, plan: Plan, call: Invocation, asked: QueryReceived) -> bool:
         output = _Answer()
-        if not await self._run(plan, told, output):
+        if not await self._run(plan, call, output):
             return False
         if not output.total:
             return True
@@ -130,14 +130,14 @@ class PoolEvents:
             return False
         return True
 
-    async def _run(self, plan: Plan, told: Invocation, output: Tail) -> bool:
+    async def _run(self, plan: Plan, call: Invocation, output: Tail) -> bool:
         """Run the program of a plan; tells whether it succeeded. What it prints goes to the log too."""
         assert isinstance(plan.handler, ScriptHandler)  # noqa: S101 - see `agent.watches.plan`
         args = plan.handler.args
-        what = Value(f"{told.kind}:{told.name}" if told.name else told.kind)
-        env = told.environment(self._agent.cluster.local_member())
+        what = Value(f"{call.kind}:{call.name}" if call.name else call.kind)
+        env = call.environment(self._agent.cluster.local_member())
         try:
-            code = await run_program(args, output, stdin=told.stdin, env=env)
+            code = await run_program(args, output, stdin=call.stdin, env=env)
         except (OSError, RuntimeError, ValueError) as error:  # no thread; a NUL character in a name
             reason = error.strerror if isinstance(error, OSError) else error
             log.error("event handler cannot run event=%s error=%s", what, Value(reason))
@@ -148,8 +148,8 @@ class PoolEvents:
         return code == 0
 
 
-def _wants(plan: Plan, told: Invocation) -> bool:
-    return any(one.takes(told.kind, told.name) for one in plan.filters)
+def _wants(plan: Plan, call: Invocation) -> bool:
+    return any(one.takes(call.kind, call.name) for one in plan.filters)
 
 
 class _Answer(Tail):

@@ -72,7 +72,7 @@ class Progress:
         self._wait = wait
         self._index = 0
         self._failures = 0
-        self._told = b""
+        self._digest = b""
         self._last_event = ""
         self.pause = 0.0
 
@@ -100,7 +100,7 @@ class Progress:
             value = json.loads(body)
         except (ValueError, RecursionError):
             raise AnswerError("the answer is not JSON") from None
-        first = not self._told
+        first = not self._digest
         if self._plan.kind == EVENT:
             value = self._new_events(value)
         elif self._plan.kind in KV_TYPES and value:
@@ -108,9 +108,9 @@ class Progress:
             value = entries[0] if self._plan.kind == "key" else entries
         text = json.dumps(value, ensure_ascii=False, separators=(",", ":")) + "\n"
         data = text.encode("utf-8", "replace")  # halves of surrogate pairs are no text
-        told = blake2b(data, digest_size=16).digest()
-        same = not value if self._plan.kind == EVENT else told == self._told
-        self._told = told
+        digest = blake2b(data, digest_size=16).digest()
+        same = not value if self._plan.kind == EVENT else digest == self._digest
+        self._digest = digest
         self._failures = 0
         self._follow(index, elapsed)
         return News(index, value, data) if first or not same else None

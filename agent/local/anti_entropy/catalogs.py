@@ -30,9 +30,9 @@ if TYPE_CHECKING:
 __all__ = [
     "CatalogOfNode",
     "ForwardedCatalog",
-    "Held",
     "LeadersCatalog",
     "NobodyError",
+    "NodeState",
     "RefusedError",
     "StoredCatalog",
 ]
@@ -62,7 +62,7 @@ class RefusedError(GossipError):
 
 
 @dataclass(slots=True, frozen=True)
-class Held:
+class NodeState:
     """What the catalog has of one node; services and checks by ID."""
 
     node: NodeEntry | None = None
@@ -73,7 +73,7 @@ class Held:
 class CatalogOfNode(Protocol):
     """The catalog, as far as one node is concerned."""
 
-    async def held(self) -> Held:
+    async def read(self) -> NodeState:
         """What it has of the node.
 
         Raises:
@@ -106,13 +106,13 @@ class StoredCatalog:
         self._store = store
         self._node = node
 
-    async def held(self) -> Held:
+    async def read(self) -> NodeState:
         """See `CatalogOfNode`."""
         found = self._store.catalog.node(self._node)
         if found is None:
-            return Held()
+            return NodeState()
         checks = {check.check_id: check for check in self._store.catalog.node_checks(self._node)}
-        return Held(found.node, found.services, checks)
+        return NodeState(found.node, found.services, checks)
 
     async def write(self, write: CatalogWrite, token: str = "") -> None:  # noqa: ARG002 - nobody to show it to
         """See `CatalogOfNode`."""
@@ -140,7 +140,7 @@ class ForwardedCatalog:
         self._forwarder = forwarder
         self._config = config
 
-    async def held(self) -> Held:
+    async def read(self) -> NodeState:
         """See `CatalogOfNode`."""
         servers = self._forwarder.servers
         found = servers.of(servers.datacenter)
@@ -153,7 +153,7 @@ class ForwardedCatalog:
         known = await self._get(f"/v1/catalog/node/{path}")
         checks = await self._get(f"/v1/health/node/{path}")
         # Thousands of checks are read in a thread, or the loop would stand still meanwhile.
-        return await asyncio.to_thread(_read, name, known, checks)
+        return await asyncio.to_thread(_parse_state, name, known, checks)
 
     async def write(self, write: CatalogWrite, token: str = "") -> None:
         """See `CatalogOfNode`."""
@@ -211,24 +211,24 @@ class LeadersCatalog:
         self._others = others
         self._leads = leads
 
-    async def held(self) -> Held:
+    async def read(self) -> NodeState:
         """See `CatalogOfNode`."""
-        return await (self._own if self._leads() else self._others).held()
+        return await (self._own if self._leads() else self._others).read()
 
     async def write(self, write: CatalogWrite, token: str = "") -> None:
         """See `CatalogOfNode`."""
         await (self._own if self._leads() else self._others).write(write, token)
 
 
-def _read(name: str, known: bytes, checks: bytes) -> Held:
+def _parse_state(name: str, known: bytes, checks: bytes) -> NodeState:
     """What a server said about the node with this name."""
     body = Body.parse(known)
     node = body.object("Node")
     if node is None:
-        return Held()
+        return NodeState()
     services = body.by_name("Services")
     listed = Body.parse(b'{"Checks":%b}' % checks).objects("Checks")  # a body is an object
-    return Held(
+    return NodeState(
         replace(node_of(node), meta=node.mapping("Meta")),
         {key: service_entry(service, name, "Service") for key, service in services.items()},
         {check.check_id: check for check in (check_of(one, name) for one in listed)},

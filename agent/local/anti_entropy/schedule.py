@@ -23,7 +23,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from agent.local.anti_entropy.catalogs import NobodyError, RefusedError
-from agent.local.anti_entropy.differences import differences, is_told
+from agent.local.anti_entropy.differences import differences, node_matches
 from agent.local.changes import Kind
 from agent.logs.lines import Value
 from agent.pools.names import NAME_ADVICE
@@ -106,8 +106,8 @@ class Syncer:
         self._failing = True  # nothing was compared yet
         self._in_step_at = self._clock()
         self._trouble: tuple[int, str] | None = None
-        self._node_told = False
-        self._told = 0  # version of the changes
+        self._node_synced = False
+        self._synced_version = 0  # version of the changes
         self._deferred: dict[str, float] = {}
         self._waiters: Waiters[None] = Waiters()
 
@@ -118,9 +118,9 @@ class Syncer:
                 try:
                     # While failing only an alarm wakes us, and it may ring a moment early.
                     if self._failing or self._clock() >= self._full_at:
-                        await self._compare()
+                        await self._sync_all()
                     else:
-                        await self._tell()
+                        await self._sync_changes()
                 except GossipError as error:
                     self._fail(error)
                 self._waiters.wake(None)
@@ -142,14 +142,14 @@ class Syncer:
             when = alarm.when()
             alarm.reschedule(self._full_at if when is None else min(when, self._full_at))
 
-    async def told(self) -> None:
+    async def wait_synced(self) -> None:
         """Wait until the catalog was told what changed so far, `PATIENCE` seconds at most.
 
         Not at all while it cannot be reached, and not for output that has to wait.
         """
         version = self._changes.version
         if not await self._waiters.until(
-            None, lambda: self._told >= version or self._failing, PATIENCE
+            None, lambda: self._synced_version >= version or self._failing, PATIENCE
         ):
             log.debug("the catalog is slow to take what changed seconds=%g", PATIENCE)
 
@@ -168,7 +168,7 @@ class Syncer:
             async with asyncio.timeout_at(wake_at) as self._alarm:
                 if self._failing:
                     await asyncio.Event().wait()
-                await self._changes.wait(self._told)
+                await self._changes.wait(self._synced_version)
         except TimeoutError:
             pass
         finally:
@@ -194,21 +194,21 @@ class Syncer:
 
     # What
 
-    async def _compare(self) -> None:
+    async def _sync_all(self) -> None:
         """Find all that the catalog has otherwise, and tell it."""
         # A server that appears while this goes on brings the next one nearer.
         self._full_at = self._clock() + FULL_INTERVAL + self._spread(FULL_INTERVAL)
         self.stats["full"] += 1
-        held = await self._catalog.held()
-        if held.node is not None and are_two_nodes(held.node.id, self._node().id):
-            await self._claim_name(held.node)
-            held = await self._catalog.held()
-        self._node_told = is_told(self._node(), held.node)
-        for service_id, theirs in held.services.items():
+        stored = await self._catalog.read()
+        if stored.node is not None and are_two_nodes(stored.node.id, self._node().id):
+            await self._claim_name(stored.node)
+            stored = await self._catalog.read()
+        self._node_synced = node_matches(self._node(), stored.node)
+        for service_id, theirs in stored.services.items():
             ours = self._local.services.get(service_id)
             if ours and ours.entry.enable_tag_override and ours.entry.tags != theirs.tags:
                 self._local.take_tags(service_id, theirs.tags)
-        found = {(one.kind, one.id): one for one in differences(self._local, held)}
+        found = {(one.kind, one.id): one for one in differences(self._local, stored)}
         pending = {(change.kind, change.id): change for change in self._changes.pending()}
         for key, change in pending.items():
             if key not in found:
@@ -218,7 +218,7 @@ class Syncer:
             waits = noted is not None and (noted.urgent or difference.output_only)
             if not waits:
                 self._changes.note(*key)
-        await self._tell()
+        await self._sync_changes()
         if self._failing:
             log.info("the catalog knows this node, its services and checks")
         self._failing, self._trouble = False, None
@@ -248,12 +248,12 @@ class Syncer:
                 passing=True,
             ) from None
 
-    async def _tell(self) -> None:
+    async def _sync_changes(self) -> None:
         """Tell the catalog what changed; it is looked up only then, and what is not there is to be gone."""
         version, due = self._changes.version, self._due()
-        if not self._node_told:
+        if not self._node_synced:
             await self._write(Registration(node=self._node()), "node", "")
-            self._node_told = True
+            self._node_synced = True
         checks = {change.id: change for change in due if change.kind is Kind.CHECK}
         by_service: dict[str, list[Change]] = {}
         for change in checks.values():
@@ -261,12 +261,12 @@ class Syncer:
                 by_service.setdefault(check.entry.service_id, []).append(change)
         for change in due:
             if change.kind is Kind.SERVICE:
-                told = await self._tell_service(change, by_service.get(change.id, ()))
-                for one in told:
+                written = await self._sync_service(change, by_service.get(change.id, ()))
+                for one in written:
                     del checks[one.id]
         for change in checks.values():
-            await self._tell_check(change)
-        self._told = version
+            await self._sync_check(change)
+        self._synced_version = version
 
     def _due(self) -> list[Change]:
         """The changes that are told now."""
@@ -285,7 +285,7 @@ class Syncer:
         self._deferred = deferred
         return due
 
-    async def _tell_service(self, change: Change, checks: Iterable[Change]) -> list[Change]:
+    async def _sync_service(self, change: Change, checks: Iterable[Change]) -> list[Change]:
         """Tell of a service with those of its checks that fit; returns the checks that did."""
         service = self._local.services.get(change.id)
         if service is None:
@@ -313,7 +313,7 @@ class Syncer:
             self._changes.settle(one)
         return together
 
-    async def _tell_check(self, change: Change) -> None:
+    async def _sync_check(self, change: Change) -> None:
         check = self._local.checks.get(change.id)
         if check is None:
             node = self._node()

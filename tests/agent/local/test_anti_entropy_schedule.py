@@ -14,7 +14,7 @@ import pytest
 
 from agent.catalog.definitions import check_definition, service_definition
 from agent.decode import Body
-from agent.local.anti_entropy.catalogs import Held, NobodyError, RefusedError
+from agent.local.anti_entropy.catalogs import NobodyError, NodeState, RefusedError
 from agent.local.anti_entropy.schedule import GRACE, PATIENCE, RETRY_INTERVAL, Syncer, scale
 from agent.local.changes import Kind
 from agent.local.state import LocalState
@@ -53,10 +53,10 @@ class FakeCatalog:
         self.refuses: dict[str, RefusedError] = {}
         self.seconds = 0.0  # that a write takes
 
-    async def held(self) -> Held:
+    async def read(self) -> NodeState:
         self.reads.append(now())
         self._reach()
-        return Held(self.node, dict(self.services), dict(self.checks))
+        return NodeState(self.node, dict(self.services), dict(self.checks))
 
     async def write(self, write: CatalogWrite, token: str = "") -> None:
         await asyncio.sleep(self.seconds)
@@ -89,7 +89,7 @@ class FakeCatalog:
             raise self.broken
 
     @property
-    def told(self) -> list[str]:
+    def written_ids(self) -> list[str]:
         """What the writes so far were about."""
         return [about(write) for _, write, _ in self.writes]
 
@@ -131,7 +131,7 @@ class Rig:
         await self.local.register_check(definition)
 
     def says(self, output: str, status: Status = Status.CRITICAL, name: str = "mem") -> None:
-        self.local.tell(name, status, output)
+        self.local.update_ttl(name, status, output)
 
 
 @asynccontextmanager
@@ -220,7 +220,7 @@ async def test_after_a_failure_all_is_compared_again_within_15_to_30_seconds() -
         catalog.broken = None
         await asyncio.sleep(30.1)
 
-        assert catalog.told == ["node", "web"]
+        assert catalog.written_ids == ["node", "web"]
 
 
 @virtual
@@ -237,7 +237,7 @@ async def test_a_server_that_appears_ends_the_waiting_within_three_seconds() -> 
             assert len(catalog.reads) == before + 1
             assert catalog.reads[-1] - at <= 3
             await asyncio.sleep(20)
-        assert catalog.told == ["node", "web"]
+        assert catalog.written_ids == ["node", "web"]
 
 
 @virtual
@@ -268,12 +268,12 @@ async def test_a_change_is_told_at_once_and_alone() -> None:
         await rig.service("web")
         await rig.check("mem")
         await moment()
-        assert catalog.told == ["node", "web", "mem"]
+        assert catalog.written_ids == ["node", "web", "mem"]
 
         rig.says("fine", Status.PASSING)
         await moment()
 
-        assert catalog.told[3:] == ["mem"]
+        assert catalog.written_ids[3:] == ["mem"]
         assert (catalog.checks["mem"].status, catalog.checks["mem"].output) == ("passing", "fine")
         assert len(catalog.reads) == 1
 
@@ -283,7 +283,7 @@ async def test_a_service_and_its_checks_are_one_registration() -> None:
     async with running(rig := Rig()) as catalog:
         await rig.service("web", Checks=[{"TTL": "1h"}, {"TTL": "1h"}])
         await moment()
-        assert catalog.told == ["node", "web"]
+        assert catalog.written_ids == ["node", "web"]
         assert catalog.checks.keys() == {"service:web:1", "service:web:2"}
 
 
@@ -293,7 +293,7 @@ async def test_checks_that_do_not_fit_with_their_service_follow_it() -> None:
         notes = "n" * 40_000
         await rig.service("web", Checks=[{"TTL": "1h", "Notes": notes} for _ in range(3)])
         await moment()
-        assert catalog.told == ["node", "web", "service:web:2", "service:web:3"]
+        assert catalog.written_ids == ["node", "web", "service:web:2", "service:web:3"]
         assert len(catalog.checks) == 3
 
 
@@ -309,8 +309,8 @@ async def test_what_is_removed_is_told_to_be_gone() -> None:
         await moment()
 
         assert (catalog.services, catalog.checks) == ({}, {})
-        assert "-web" in catalog.told
-        assert "-mem" in catalog.told
+        assert "-web" in catalog.written_ids
+        assert "-mem" in catalog.written_ids
 
 
 @virtual
@@ -351,7 +351,7 @@ async def test_a_comparison_repairs_what_others_did() -> None:
 
         await asyncio.sleep(121)
 
-        assert sorted(catalog.told) == ["-lone", "-stray", "db", "mem", "node", "web"]
+        assert sorted(catalog.written_ids) == ["-lone", "-stray", "db", "mem", "node", "web"]
         assert catalog.services["web"].port == 0
         assert (catalog.services["consul"], catalog.checks["serfHealth"]) == (consul, serf)
         assert catalog.checks.keys() == {"serfHealth", "service:web", "mem"}
@@ -482,13 +482,13 @@ async def test_what_is_refused_holds_up_nothing_and_is_tried_by_each_comparison(
         await rig.service("bad")
         await rig.service("good")
         await moment()
-        assert catalog.told == ["node", "bad", "good"]
+        assert catalog.written_ids == ["node", "bad", "good"]
         assert "good" in catalog.services
 
         await asyncio.sleep(59)
-        assert catalog.told.count("bad") == 1
+        assert catalog.written_ids.count("bad") == 1
         await asyncio.sleep(62)
-        assert catalog.told.count("bad") == 2
+        assert catalog.written_ids.count("bad") == 2
         assert rig.sync.stats["refused"] == 2
 
         del catalog.refuses["bad"]
@@ -504,7 +504,7 @@ async def test_what_is_refused_for_the_moment_is_tried_again_sooner() -> None:
         await rig.service("web")
         await moment()
         await asyncio.sleep(30.1)
-        assert catalog.told.count("web") == 2
+        assert catalog.written_ids.count("web") == 2
 
 
 @virtual
@@ -522,7 +522,7 @@ async def test_what_another_node_of_our_name_has_in_the_catalog_is_left_alone() 
         await rig.service("more")
         await rig.local.deregister_service("more")
         await moment()
-        assert set(catalog.told) == {"node"}, "only the name is asked for, again and again"
+        assert set(catalog.written_ids) == {"node"}, "only the name is asked for, again and again"
         assert (catalog.node, catalog.services) == (other, {"db": theirs})
         assert not rig.sync.in_step
         assert max(gaps_of(catalog.reads)) <= 30
@@ -659,12 +659,12 @@ async def test_told_waits_until_the_change_is_in_the_catalog() -> None:
     rig.catalog.seconds = 0.5
     async with running(rig) as catalog:
         await asyncio.sleep(1)
-        await asyncio.gather(*(tell(rig, catalog, name) for name in "abc"))
+        await asyncio.gather(*(update_ttl(rig, catalog, name) for name in "abc"))
 
 
-async def tell(rig: Rig, catalog: FakeCatalog, name: str) -> None:
+async def update_ttl(rig: Rig, catalog: FakeCatalog, name: str) -> None:
     await rig.service(name)
-    await rig.sync.told()
+    await rig.sync.wait_synced()
     assert name in catalog.services
 
 
@@ -672,16 +672,16 @@ async def tell(rig: Rig, catalog: FakeCatalog, name: str) -> None:
 async def test_told_waits_for_no_catalog_that_is_out_of_reach_and_for_no_output() -> None:
     async with running(rig := Rig()) as catalog:
         await rig.check("mem")
-        await rig.sync.told()
+        await rig.sync.wait_synced()
         begin = now()
         rig.says("later")
-        await rig.sync.told()
+        await rig.sync.wait_synced()
         assert catalog.checks["mem"].output == ""
         catalog.broken = GossipError("no answer")
         await rig.service("web")
-        await rig.sync.told()
+        await rig.sync.wait_synced()
         await rig.service("db")
-        await rig.sync.told()
+        await rig.sync.wait_synced()
         assert now() == begin
 
 
@@ -691,7 +691,7 @@ async def test_told_gives_up_on_a_slow_catalog() -> None:
         catalog.seconds = 60.0
         begin = now()
         await rig.service("web")
-        await rig.sync.told()
+        await rig.sync.wait_synced()
         assert now() - begin == pytest.approx(PATIENCE)
 
 
@@ -702,5 +702,5 @@ async def test_told_does_not_wait_when_nobody_tells_any_more() -> None:
         pass
     begin = now()
     rig.local.changes.note(Kind.SERVICE, "web")
-    await rig.sync.told()
+    await rig.sync.wait_synced()
     assert now() == begin

@@ -61,10 +61,10 @@ def test_a_ttl_check_is_critical_until_it_is_told_of_and_when_it_is_not_any_more
         rig = Rig()
         rig.add()
         assert rig.says() == ("critical", "")
-        rig.checks.tell("x", Status.PASSING, "hello")
+        rig.checks.update_ttl("x", Status.PASSING, "hello")
         assert rig.says() == ("passing", "hello")
         await asyncio.sleep(9.9)
-        rig.checks.tell("x", Status.WARNING, "hm")
+        rig.checks.update_ttl("x", Status.WARNING, "hm")
         await asyncio.sleep(9.9)
         assert rig.says() == ("warning", "hm")
         await asyncio.sleep(0.2)
@@ -72,7 +72,7 @@ def test_a_ttl_check_is_critical_until_it_is_told_of_and_when_it_is_not_any_more
             "critical",
             "TTL expired (last output before timeout follows): hm",
         )
-        rig.checks.tell("x", Status.PASSING, "")
+        rig.checks.update_ttl("x", Status.PASSING, "")
         assert rig.says() == ("passing", "")
         await asyncio.sleep(10.1)
         assert rig.says() == ("critical", "TTL expired")
@@ -109,7 +109,7 @@ def test_a_check_that_is_defined_anew_keeps_what_it_says_and_its_last_output() -
     async def work() -> None:
         rig = Rig()
         rig.add()
-        rig.checks.tell("x", Status.PASSING, "hello")
+        rig.checks.update_ttl("x", Status.PASSING, "hello")
         await asyncio.sleep(9)
         rig.add(TTL="20s", Notes="new", Status="critical")
         assert rig.says() == ("passing", "hello")
@@ -141,7 +141,7 @@ def test_long_notes_are_cut_as_consul_cuts_them() -> None:
     async def work() -> None:
         rig = Rig()
         rig.add()
-        rig.checks.tell("x", Status.PASSING, "y" * 5000)
+        rig.checks.update_ttl("x", Status.PASSING, "y" * 5000)
         assert rig.says()[1] == "y" * 4096 + " ... (captured 4096 of 5000 bytes)"
 
     in_virtual_time(work())
@@ -153,7 +153,7 @@ def test_only_checks_with_a_ttl_are_told_of(check_id: str) -> None:
         rig = Rig()
         rig.add(TTL="", TCP="127.0.0.1:1", Interval="1h")
         with pytest.raises(GossipError) as caught:
-            rig.checks.tell(check_id, Status.PASSING, "")
+            rig.checks.update_ttl(check_id, Status.PASSING, "")
         assert str(caught.value) == f'CheckID "{check_id}" does not have associated TTL'
         rig.checks.stop()
 
@@ -181,11 +181,11 @@ def test_a_new_status_is_urgent_a_new_output_is_not_and_the_same_is_no_change() 
         rig = Rig()
         rig.add()
         assert rig.urgent() == [True]
-        rig.checks.tell("x", Status.PASSING, "a")
+        rig.checks.update_ttl("x", Status.PASSING, "a")
         assert rig.urgent() == [True]
-        rig.checks.tell("x", Status.PASSING, "b")
+        rig.checks.update_ttl("x", Status.PASSING, "b")
         assert rig.urgent() == [False]
-        rig.checks.tell("x", Status.PASSING, "b")
+        rig.checks.update_ttl("x", Status.PASSING, "b")
         assert rig.urgent() == []
         rig.add()
         assert rig.urgent() == []
@@ -207,9 +207,9 @@ def test_a_service_is_overdue_when_it_is_critical_for_longer_than_its_check_tole
         rig.add(**values)  # which is no sign of health
         await asyncio.sleep(2)
         assert rig.checks.overdue() == {"web1"}
-        rig.checks.tell("x", Status.WARNING, "")
+        rig.checks.update_ttl("x", Status.WARNING, "")
         assert rig.checks.overdue() == set()
-        rig.checks.tell("x", Status.CRITICAL, "")
+        rig.checks.update_ttl("x", Status.CRITICAL, "")
         assert rig.checks.overdue() == set()
         await asyncio.sleep(121)
         assert rig.checks.overdue() == {"web1"}

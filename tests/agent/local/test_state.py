@@ -97,7 +97,7 @@ async def test_checks_missing_from_a_new_definition_stay_unless_they_are_to_be_r
         await maintain_service(state, "web", enable=True)
         await state.register_service(service(Check=TTL))
         assert len(state.checks) == 5
-        state.tell("service:web", Status.PASSING, "kept")
+        state.update_ttl("service:web", Status.PASSING, "kept")
         await state.register_service(service(Check=TTL), replace_checks=True)
         assert ids(state)[1] == ["_service_maintenance:web", "service:web"]
         assert says(state, "service:web") == ("passing", "kept")
@@ -196,8 +196,8 @@ async def test_clients_registrations_are_there_after_a_restart_with_what_ttl_che
         await state.register_service(service(Tags=["a"], Check=TTL))
         await state.register_check(check())
         await state.register_check(check("gone"))
-        state.tell("service:web", Status.PASSING, "hello")
-        state.tell("gone", Status.PASSING, "")
+        state.update_ttl("service:web", Status.PASSING, "hello")
+        state.update_ttl("gone", Status.PASSING, "")
         await state.deregister_check("gone")
         await maintain_node(state, enable=True, reason="why")
     async with started(folder=tmp_path) as state:
@@ -216,7 +216,7 @@ async def test_the_configuration_wins_over_what_clients_registered_before_the_re
 ) -> None:
     async with started(folder=tmp_path) as state:
         await state.register_service(service(Port=1, Check=TTL))
-        state.tell("service:web", Status.WARNING, "hm")
+        state.update_ttl("service:web", Status.WARNING, "hm")
     defined = config([service(Port=2, Check=TTL)])
     async with started(defined, tmp_path) as state:
         assert state.services["web"].entry.port == 2
@@ -271,8 +271,8 @@ async def test_a_reload_adds_changes_and_removes_and_leaves_the_rest_alone() -> 
     async with started(before) as state:
         await state.register_service(service("mine"))
         await state.register_check(check("note", ServiceID="old"))
-        state.tell("service:kept", Status.PASSING, "k")
-        state.tell("service:web", Status.PASSING, "w")
+        state.update_ttl("service:kept", Status.PASSING, "k")
+        state.update_ttl("service:web", Status.PASSING, "w")
         runner = state.checks.get("service:kept")
         state.follow(config([kept, service("web", Port=1, Check=TTL), service("new")], [check()]))
         assert ids(state) == (
@@ -360,7 +360,7 @@ def test_a_service_that_is_critical_for_too_long_is_deregistered() -> None:
             await state.register_service(service("api", Check=limit))
             await state.register_check(check("node", TTL="1m"))
             for _ in range(22):
-                state.tell("service:api", Status.WARNING, "")
+                state.update_ttl("service:api", Status.WARNING, "")
                 assert "web" in state.services
                 await asyncio.sleep(29)
             assert ids(state) == (["api"], ["node", "service:api"])

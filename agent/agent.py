@@ -489,7 +489,7 @@ class Agent:
                 case QueryReceived():
                     pass  # whoever registered a handler for it answers
                 case NameConflictLost():
-                    log.error("another node has our name, this agent ends name=%s", event.name)
+                    log.error("another node has our name, shutting down name=%s", event.name)
                     self._finish(1)
                 case _:
                     self.lan.log_change(event)

@@ -230,7 +230,7 @@ class Reconciler:
                 NEW_LEADER, self._own_name.encode("utf-8", "surrogateescape"), coalesce=False
             )
         except GossipError as error:  # a name that is too long for an event
-            log.warning("the new leader is not told of error=%s", Value(error))
+            log.warning("cannot announce the new leader error=%s", Value(error))
 
     async def _follow(self, events: AsyncIterator[object], until: float) -> bool:
         """Act on one event; True when it is time for a pass over all members."""
@@ -316,7 +316,7 @@ class Reconciler:
                 if str(error) in self._refused:
                     continue  # the next pass tries again, and so on for as long as both are alive
                 self._refused.append(str(error))
-            log.warning("the catalog does not follow gossip error=%s", Value(error))
+            log.warning("cannot reconcile a member error=%s", Value(error))
 
     async def _write_one(self, write: CatalogWrite) -> None:
         match write:

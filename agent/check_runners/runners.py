@@ -109,8 +109,8 @@ class Runners:
         try:
             return await self._run(check, within)
         except Exception:  # a mistake of ours must not leave the check as it was for ever
-            log.exception("check not made id=%s", Value(check.id))
-            return Result(Status.CRITICAL, "internal error, told in the log of the agent")
+            log.exception("check crashed id=%s", Value(check.id))
+            return Result(Status.CRITICAL, "internal error, see the agent's log")
 
     def _run(self, check: CheckDefinition, within: float) -> Awaitable[Result]:
         if check.kind == "script":

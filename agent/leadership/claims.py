@@ -151,9 +151,9 @@ def load_record(path: Path) -> Record | None:
         data: Any = json.loads(path.read_bytes())
         since, term, leader = data["since"], data["term"], data["leader"]
         if not (_is_number(since, MAX_SINCE) and _is_number(term, MAX_TERM)):
-            raise ValueError("since or term is no number in its range")
+            raise ValueError("since or term is not an integer in range")
         if not isinstance(leader, str):
-            raise TypeError("leader is not a text")
+            raise TypeError("leader is not a string")
     except FileNotFoundError:
         return None
     except OSError as error:

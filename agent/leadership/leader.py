@@ -249,7 +249,7 @@ class Leader:
         old, self._election.record = self._election.record, record
         self._election.certain = record
         log.warning(
-            "this server leads the datacenter now, with its own catalog of before; agents register"
+            "this server leads the datacenter now, using its own earlier catalog; agents register"
             " their services again term=%d instead_of=%s",
             record.claim.term,
             Value(old.leader),
@@ -292,7 +292,7 @@ class Leader:
                                 await self._confirm(record)
                         return
             except GossipError as error:
-                log.warning("cannot ask the leader for a sign of life error=%s", Value(error))
+                log.warning("cannot contact the leader error=%s", Value(error))
                 await asyncio.sleep(CONTACT_INTERVAL)
 
     async def _confirm(self, record: Record) -> None:
@@ -310,7 +310,7 @@ class Leader:
         try:
             await self._changed()
         except GossipError as error:  # the pool is closed
-            log.warning("the pool is not told who leads error=%s", Value(error))
+            log.warning("cannot announce the leadership change error=%s", Value(error))
 
     async def _save(self, record: Record) -> bool:
         if self._file is None:
@@ -318,7 +318,11 @@ class Leader:
         try:
             await asyncio.to_thread(save_record, self._file, record)
         except OSError as error:
-            log.error("cannot write who leads file=%s error=%s", Value(self._file), Value(error))
+            log.error(
+                "cannot save the leadership record file=%s error=%s",
+                Value(self._file),
+                Value(error),
+            )
             return False
         return True
 

@@ -230,7 +230,7 @@ class LocalFiles:
                 if problem is None:
                     written.set_result(None)
                 else:
-                    written.set_exception(GossipError(f"cannot keep it on the disk: {problem}"))
+                    written.set_exception(GossipError(f"cannot save the change to disk: {problem}"))
 
     def _write_in_thread(self, batch: Mapping[Key, bytes | None]) -> asyncio.Future[str | None]:
         """What `_write` gives."""
@@ -322,7 +322,7 @@ def _read_check(body: Body) -> tuple[str, CheckDefinition]:
 
 
 def _read_state(body: Body) -> tuple[str, tuple[State, int]]:
-    status = status_of(body.text("Status"), "it has no status of a check")
+    status = status_of(body.text("Status"), "invalid check status")
     return body.text("CheckID"), (State(status, body.text("Output")), body.number("Expires"))
 
 

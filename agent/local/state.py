@@ -349,7 +349,7 @@ class LocalState:
         new = sum(self.checks.get(check.id) is None for check in checks)
         if new and len(self.checks) + new > MAX_CHECKS:
             self.refused += 1
-            raise LimitError(f"this agent may have {MAX_CHECKS} checks, and this would be more")
+            raise LimitError(f"this agent would exceed its limit of {MAX_CHECKS} checks")
 
     def _check_usable(self, check: CheckDefinition) -> None:
         if problem := self._unusable(check):

@@ -127,7 +127,7 @@ class PoolKeys:
                 isinstance(messages, dict) and all(isinstance(m, str) for m in messages.values())
             )
         ):
-            raise WireError("the answer is no keyring", layer="forward")
+            raise WireError("the response is not a keyring", layer="forward")
         keys, primary_keys = (key_counts(shown[name]) for name in ("Keys", "PrimaryKeys"))
         return cls(
             datacenter,
@@ -225,7 +225,7 @@ async def _ask_across(agent: Agent, datacenter: str, asked: _KeyRequest) -> Pool
         try:
             (shown,) = json.loads(answer.body)
         except (ValueError, TypeError, RecursionError):
-            raise WireError("the answer is no list of one", layer="forward") from None
+            raise WireError("the response is not a list of one pool", layer="forward") from None
         return PoolKeys.from_json(datacenter, shown)
     except GossipError as error:
         return PoolKeys(datacenter, error=str(error))

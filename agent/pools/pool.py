@@ -240,8 +240,7 @@ class Pool:
         """Write down what happened to a member."""
         if isinstance(event, Gap):
             self.log.warning(
-                "more members changed at once than are logged one by one; the list of members has them all"
-                " left_out=%d",
+                "too many member changes to log; the member list is complete left_out=%d",
                 event.missed,
             )
         else:

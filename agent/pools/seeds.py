@@ -112,7 +112,7 @@ class Seeds:
                 self._log.info("joined nodes=%d attempt=%d", count, attempt)
                 return True
             if settings.retry_max and attempt >= settings.retry_max:
-                self._log.error("giving up to join attempts=%d", attempt)
+                self._log.error("giving up joining attempts=%d", attempt)
                 return False
             await asyncio.sleep(settings.retry_interval)
 

@@ -122,7 +122,9 @@ class UserEvents:
         if event is None:
             return
         if event.version > VERSION:
-            log.warning("event of a newer version, which may mean more version=%d", event.version)
+            log.warning(
+                "event has a newer version; some fields may be ignored version=%d", event.version
+            )
         log.debug("event name=%s id=%s", Value(event.name), event.id)
         self._kept.append(event)
 

@@ -42,10 +42,10 @@ def raise_file_limit() -> None:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
         except (OSError, ValueError) as error:  # some systems have a lower bound of their own
-            log.warning("the limit of open files stays files=%d error=%s", soft, error)
+            log.warning("cannot raise the open file limit files=%d error=%s", soft, error)
     if _file_limit() < LOW:
         log.warning(
-            "few open files are allowed, and so few connections files=%d recommended=%d",
+            "a low open file limit restricts connections files=%d recommended=%d",
             _file_limit(),
             ENOUGH,
         )

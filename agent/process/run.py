@@ -222,10 +222,10 @@ class _Process:
                 while not self._agent.finished.done():
                     number = await self._signal_or_end()
                     if number is not None and number is not signal.SIGHUP:
-                        log.warning("second signal, stopping before the leave is told")
+                        log.warning("second signal, stopping before the leave completes")
                         return 1
         except TimeoutError:
-            log.warning("the leave took longer than seconds=%g", LEAVE_TIMEOUT)
+            log.warning("the leave timed out seconds=%g", LEAVE_TIMEOUT)
             return 1
         finally:
             leaving.cancel()

@@ -203,10 +203,10 @@ class _Connection:
             await self._converse()
         except TimeoutError:
             self._stats["rpc_timed_out"] += 1
-            log.debug("client cut, it is too slow from=%s", self._peer)
+            log.debug("client timed out from=%s", self._peer)
         except WireError as error:
             self._stats["rpc_requests_refused"] += 1
-            log.warning("client cut from=%s error=%s", self._peer, Value(error))
+            log.warning("client dropped from=%s error=%s", self._peer, Value(error))
         except OSError:
             pass  # it has gone
         finally:

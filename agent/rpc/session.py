@@ -122,7 +122,7 @@ class Session:
             if request.command == "auth":
                 return await self._authenticate(request)
             if self._stage is _Stage.GREETED:
-                log.warning("a client has not shown the key from=%s", self._peer)
+                log.warning("a client has not authenticated from=%s", self._peer)
                 await self.send(request.seq, error=AUTH_REQUIRED)
                 return True
             return await self._command(request)
@@ -217,7 +217,7 @@ class Session:
             self._stage = _Stage.ADMITTED
         else:
             self.stats["rpc_auth_failed"] += 1
-            log.warning("a client does not know the key from=%s", self._peer)
+            log.warning("a client sent a wrong key from=%s", self._peer)
         await self.send(request.seq, error="" if right else AUTH_INVALID)
         return True
 

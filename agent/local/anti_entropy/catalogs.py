@@ -165,7 +165,7 @@ class ForwardedCatalog:
         if len(body) > MAX_BODY:
             raise RefusedError(f"{len(body)} bytes exceed the limit of {MAX_BODY}", passing=False)
         if not can_be_sent(token):  # everything else would wait behind it
-            raise RefusedError("the token is none that can be sent", passing=False)
+            raise RefusedError("the token is too long or has invalid characters", passing=False)
         if not token and isinstance(write, Registration) and (write.service or write.checks):
             token = self._config().acl_token
         answer = await self._request("PUT", path, body, token)

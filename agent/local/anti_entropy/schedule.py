@@ -151,7 +151,7 @@ class Syncer:
         if not await self._waiters.until(
             None, lambda: self._synced_version >= version or self._failing, PATIENCE
         ):
-            log.debug("the catalog is slow to take what changed seconds=%g", PATIENCE)
+            log.debug("timed out waiting for the catalog sync seconds=%g", PATIENCE)
 
     # When
 

@@ -39,7 +39,7 @@ def test_a_mistake_of_ours_is_critical_and_the_check_goes_on(
         await runners.close()
         assert len(found) > 2
         assert {one.status for one in found} == {Status.CRITICAL}
-        assert "check not made id=x" in caplog.text
+        assert "check crashed id=x" in caplog.text
 
     in_virtual_time(work())
 

@@ -238,7 +238,7 @@ async def test_a_token_that_cannot_be_sent_holds_up_nothing_else(
         assert not lead.store.catalog.instances("odd")
         assert web.agent.sync.stats["failures"] == failures
         assert web.agent.sync.stats["refused"] == 1
-        assert "the token is none that can be sent" in caplog.text
+        assert "the token is too long or has invalid characters" in caplog.text
         assert token not in caplog.text
 
 

@@ -183,7 +183,7 @@ async def test_what_a_crash_left_of_a_write_is_not_read(tmp_path: Path) -> None:
 async def test_a_disk_that_takes_nothing_is_told_to_who_registers(tmp_path: Path) -> None:
     (tmp_path / "services").write_text("in the way")
     files = LocalFiles(tmp_path)
-    with pytest.raises(GossipError, match="cannot keep it on the disk: "):
+    with pytest.raises(GossipError, match="cannot save the change to disk: "):
         await files.save(ALL)
     assert files.failed == 1
     assert (await LocalFiles(tmp_path).load()).checks == {"mem": CHECK}

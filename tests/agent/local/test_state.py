@@ -257,7 +257,7 @@ async def test_what_cannot_be_restored_is_named_and_dropped(
 async def test_a_registration_that_the_disk_does_not_take_is_none(tmp_path: Path) -> None:
     (tmp_path / "services").write_text("in the way")
     async with started(folder=tmp_path) as state:
-        with pytest.raises(GossipError, match="cannot keep it on the disk"):
+        with pytest.raises(GossipError, match="cannot save the change to disk"):
             await state.register_service(service())
         assert ids(state) == ([], [])
 
@@ -388,7 +388,7 @@ def test_a_service_that_the_disk_does_not_let_go_of_is_tried_again_and_counted_o
             assert caplog.text.count("deregistered") == 1
 
     async def refuse(_changes: object) -> None:
-        raise GossipError("cannot keep it on the disk: it is full")
+        raise GossipError("cannot save the change to disk: it is full")
 
     in_virtual_time(work())
 

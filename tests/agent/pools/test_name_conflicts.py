@@ -223,7 +223,7 @@ async def test_two_members_of_one_name_in_one_pool_do_not_take_turns_in_the_cata
                 caplog.text.count("the name of this agent belongs to the node 'web1' at 127.0.0.1")
                 == 1
             )
-            assert caplog.text.count("the catalog does not follow gossip") == 1
+            assert caplog.text.count("cannot reconcile a member") == 1
             await second.agent.leave()
         await eventually(lambda: names(lead) == {"lead", "web1"})
         web1.agent.sync.compare_soon()

@@ -106,7 +106,7 @@ async def test_a_wrong_key_is_refused_in_serfs_words(
         answer(2, "Authentication required"),
     ]
     assert one.rpc.stats["rpc_auth_failed"] == 1
-    for text in ("does not know the key", "has not shown the key"):
+    for text in ("sent a wrong key", "has not authenticated"):
         assert f"a client {text} from=127.0.0.1:" in caplog.text  # who is trying keys
 
 

@@ -174,9 +174,9 @@ class Body:
                 raise wrong
             return seconds
         try:
-            return parse_duration(value) if value else 0.0
-        except ValueError:
-            raise wrong from None
+            return parse_duration(_clean(value)) if value else 0.0
+        except ValueError as error:
+            raise _failed(f"{wrong}: {error}") from None
 
     def mapping(self, key: str) -> dict[str, str]:
         """An object whose values are strings, in order of its keys, as Go shows it."""

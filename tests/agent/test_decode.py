@@ -92,12 +92,19 @@ def test_values_come_in_their_types() -> None:
         (True, "number", "Key is not a whole number"),
         (2**63, "number", "Key is not a whole number"),
         (1, "truth", "Key is not true or false"),
-        ("soon", "duration", 'Key is not a duration such as "10s"'),
+        ("soon", "duration", 'Key is not a duration such as "10s": invalid duration "soon"'),
         (1e300, "duration", 'Key is not a duration such as "10s"'),
         (float("nan"), "duration", 'Key is not a duration such as "10s"'),
         (2**63 - 1, "duration", 'Key is not a duration such as "10s"'),
         (-(2**63), "duration", 'Key is not a duration such as "10s"'),
-        ("2562047h47m16.854775807s", "duration", 'Key is not a duration such as "10s"'),
+        (
+            "2562047h47m16.854775807s",
+            "duration",
+            (
+                'Key is not a duration such as "10s": duration "2562047h47m16.854775807s"'
+                " exceeds the limit of about 292 years"
+            ),
+        ),
         ({"a": 1}, "mapping", "Key is not an object of strings"),
         ({"a": "b"}, "lists", "Key is not an object of lists of strings"),
         ([], "object", "Key is not an object"),

@@ -312,6 +312,11 @@ def refuse_unsupported(body: Body, what: str) -> None:
     for key in _UNSUPPORTED_SERVICE if what == "service" else _UNSUPPORTED_CHECK:
         if body.is_set(key):
             raise DefinitionError(f"Invalid {what}: {key} is not supported")
+    # An empty SidecarService is not a zero value: it asks for a sidecar with default settings.
+    if what == "service" and (connect := body.object("Connect")) is not None:
+        connect.known_all()
+        if "SidecarService" in connect:
+            raise DefinitionError("Invalid service: Connect is not supported")
 
 
 def _definition(

@@ -241,6 +241,11 @@ def test_a_check_that_says_nothing_is_none(values: dict[str, Any]) -> None:
         ({"ID": "consul"}, 'Service ID "consul" is reserved for servers'),
         ({"Kind": "connect-proxy"}, "Invalid service: Kind is not supported"),
         ({"Connect": {"Native": True}}, "Invalid service: Connect is not supported"),
+        ({"Connect": {"SidecarService": {}}}, "Invalid service: Connect is not supported"),
+        (
+            {"connect": {"sidecar_service": {"port": 0}}},
+            "Invalid service: Connect is not supported",
+        ),
         ({"Proxy": {"Config": {"a": 1}}}, "Invalid service: Proxy is not supported"),
         ({"Weights": {"Passing": 0}}, "Invalid Weights: Passing must be greater than 0"),
         (

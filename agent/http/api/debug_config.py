@@ -89,6 +89,7 @@ def debug_config(description: Description) -> dict[str, Any]:
         "RetryJoinWAN": list(config.retry_join_wan),
         "Revision": REVISION,
         "SegmentName": "",
+        "SerfAdvertiseAddrLAN": _listener(member.addr, member.port),
         "SerfPortLAN": member.port,
         "SerfPortWAN": description.wan_port,
         "ServerMode": config.server,

@@ -512,4 +512,5 @@ async def test_the_configuration_in_force_has_consuls_own_names(one: TestAgent) 
     for key in ("Datacenter", "NodeID", "NodeName", "Version", "Revision", "DataDir"):
         assert debug[key] == config[key]
     assert debug["HTTPAddrs"] == [f"tcp://127.0.0.1:{debug['HTTPPort']}"]
+    assert debug["SerfAdvertiseAddrLAN"] == f"tcp://{one.gossip}"
     assert (debug["EncryptKey"], debug["GossipLANProbeInterval"]) == ("hidden", "1s")

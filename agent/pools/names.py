@@ -67,10 +67,6 @@ class Identities:
         self._ids = _Index(find, _id_of)
         self._names = _Index(find, _name_of)
 
-    def __len__(self) -> int:
-        """The number of stored names or IDs, whichever is larger."""
-        return max(len(self._ids), len(self._names))
-
     def admit(self, members: Sequence[Member]) -> str | None:
         """Return why these members may not join together, or None after storing their names and IDs."""
         ids: dict[str, list[str]] = {}
@@ -154,9 +150,6 @@ class _Index:
         self._key_of = key_of
         self._names: dict[str, list[str]] = {}
         self._purge_at = MIN_PURGE
-
-    def __len__(self) -> int:
-        return len(self._names)
 
     def names(self, key: str) -> Sequence[str]:
         """The members last admitted with a key. They may not be in the pool yet, or no longer."""

@@ -33,9 +33,6 @@ class PendingQueries:
         self._queries: dict[int, QueryReceived] = {}
         self._last = 0
 
-    def __len__(self) -> int:
-        return len(self._queries)
-
     def add(self, query: QueryReceived) -> int:
         """Keep a query; returns its id for this client."""
         if len(self._queries) >= MAX_PENDING:

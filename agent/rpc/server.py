@@ -78,9 +78,6 @@ class RpcServer:
         self.address = ""
         self.stats: Counter[str] = Counter()
 
-    def __len__(self) -> int:
-        return len(self._connections)
-
     async def start(self) -> None:
         """Listen, for an agent that has been started.
 

@@ -147,7 +147,8 @@ def test_s13_the_index_does_not_outgrow_the_pool() -> None:
         index.add("changes", f"id-{number}")
         index.add(f"gone-{number}", f"gone-{number}")
         del index.pool[f"gone-{number}"]
-    assert len(index.ids) <= max(MIN_PURGE, 2 * len(index.pool)) + 1
+    for stored in (index.ids._ids, index.ids._names):
+        assert len(stored._names) <= max(MIN_PURGE, 2 * len(index.pool)) + 1
     for number in range(40):
         assert index.add("another", f"id-{number}") is not None
 

@@ -161,7 +161,7 @@ async def test_the_ping_of_serfs_reachability_is_let_through(one: RpcAgent) -> N
 async def test_a_query_ends_with_its_client(one: RpcAgent) -> None:
     async with one.client() as client:
         await client.subscribe("query", query(timeout=60), lambda _: None)
-    await eventually(lambda: len(one.rpc) == 0)
+    await eventually(lambda: len(one.rpc._connections) == 0)
 
     async with one.client() as client:
         number = await client.subscribe("query", query(timeout=60), lambda _: None)
@@ -174,7 +174,7 @@ def test_pending_queries_have_a_bound_and_the_oldest_goes_first() -> None:
     queries = PendingQueries()
     ids = [queries.add(pending(number)) for number in range(MAX_PENDING + 1)]
 
-    assert len(queries) == MAX_PENDING
+    assert len(queries._queries) == MAX_PENDING
     with pytest.raises(Refused, match="No pending queries"):
         queries.take(ids[0])
     assert queries.take(ids[1]) == pending(1)

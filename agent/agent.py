@@ -1,7 +1,7 @@
-"""Agent: a member of the LAN pool, a server also of the WAN pool, and what the HTTP interface asks.
+"""The agent: owns the gossip pools, the local services and checks, and recent user events.
 
-It owns the pools and the buffer of recent user events. Nothing here knows HTTP; `agent.process.run` puts
-the two together and lives as long as the process.
+Every agent is in the LAN pool; servers are also in the WAN pool. This module knows nothing about
+HTTP. `agent.process.run` connects the agent to its HTTP server.
 """
 
 from __future__ import annotations
@@ -62,41 +62,38 @@ __all__ = ["Agent"]
 log = logging.getLogger(__name__)
 
 MAX_ASKING = 64
-"""Queries of clients that wait for replies at the same time; a pool can have 256 open."""
+"""Limit on open client queries. A pool allows 256 open queries in total."""
 
 
 class Agent:
     """One agent. Everything runs on the loop that called `start`.
 
     Args:
-        config: its settings.
-        node_id: its UUID, see `agent.config.node_id.ensure_node_id`.
-        pool: settings of the LAN pool; None takes those that `config` gives.
-        wan_pool: the same for the WAN pool of a server.
-        logs: what watchers of the log see; None shows them nothing.
+        config: the agent's settings.
+        node_id: a UUID, see `agent.config.node_id.ensure_node_id`.
+        pool: settings of the LAN pool; derived from `config` by default.
+        wan_pool: settings of a server's WAN pool; derived from `config` by default.
+        logs: the stream that log monitors read; empty by default.
 
     Attributes:
-        lan: the LAN pool.
-        wan: the WAN pool; None on clients and where it is turned off.
-        cluster: the member of the LAN pool that we are.
-        seeds: of the LAN pool.
-        logs: the recent lines of the log, and those to come.
-        events: the recent user events.
-        answering: each tells whether something outside of the pool may answer queries of a name.
-        local: the services and checks of this agent.
-        leading: our part in leading the datacenter; None on agents that never do.
-        store: the catalog that we keep while we lead; likewise.
-        coordinate_table: the coordinates that we list while we lead; likewise.
-        servers: who can be asked on behalf of a datacenter.
-        forwarder: asks them.
-        acl: finds the rights of tokens.
-        tls: the certificates for connections among agents; None without any.
-        sync: tells the catalog of `local`.
-        http_port: of the HTTP interface, which sets it when the system chose one.
-        reloader: reads the configuration again; set by whoever read it first.
-        watches: those of the configuration; set by whoever serves what they ask for.
-        hide_secrets: hides those of `config` in the log; set by whoever writes the log.
-        finished: the exit code, once there is a reason to end: a leave over HTTP, or joining in vain.
+        wan: the WAN pool; None on clients and when it is disabled.
+        cluster: this agent's member of the LAN pool.
+        seeds: the seeds of the LAN pool.
+        answering: predicates on a query name, true if an external handler may answer the query.
+        local: this agent's services and checks.
+        leading: runs the election; None if this agent cannot lead.
+        store: the catalog, served while leading; None if this agent cannot lead.
+        coordinate_table: the coordinates served while leading; None if this agent cannot lead.
+        servers: the known servers of each datacenter.
+        forwarder: sends requests to those servers.
+        acl: resolves tokens to permissions.
+        tls: certificates for connections between agents, if configured.
+        sync: keeps the catalog in step with `local`.
+        http_port: updated by the HTTP server if the system chose the port.
+        reloader: reloads the configuration; set by `agent.process.run`.
+        watches: the configured watches; set by `agent.process.run`.
+        hide_secrets: redacts the secrets of `config` in the log; set by `agent.process.run`.
+        finished: resolves to the exit code when the agent has left or cannot continue.
     """
 
     def __init__(
@@ -121,7 +118,7 @@ class Agent:
         self.finished: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self.leading: Leader | None = None
         if config.leads:
-            from agent.leadership.leader import Leader  # noqa: PLC0415 - SQLite is for those who have a catalog
+            from agent.leadership.leader import Leader  # noqa: PLC0415 - clients need no SQLite
 
             self.leading = Leader(config, node_id, changed=self._follow_leader)
         self.store: Store | None = self.leading.store if self.leading else None
@@ -177,10 +174,10 @@ class Agent:
         self._leaving: asyncio.Task[None] | None = None
         self._tasks = Tasks(log)
 
-    # Life
+    # Lifecycle
 
     async def start(self) -> None:
-        """Become a pool of one, or two, and look for those that we belonged to when we ran last.
+        """Start the pools and rejoin the members known from the last run.
 
         Raises:
             OSError: a gossip address cannot be bound.
@@ -192,48 +189,40 @@ class Agent:
         await self.local.start()
         for pool in self._pools:
             await pool.start()
-        if self.wan and not self.config.ports.serf_wan:  # only now the port is known
+        if self.wan and not self.config.ports.serf_wan:  # the port is known only after binding
             await self.announce(self.config)
         self._syncing = self._tasks.spawn(self.sync.run())
-        # From now on, not from when the task has its first turn: nothing that is fired meanwhile is lost.
+        # Subscribe before the task first runs, so that no event is missed.
         self._tasks.spawn(self._follow_events(self.cluster.subscribe()))
         if self.leading is not None:
             work = self.leading.run(self.cluster, is_isolated=lambda: self.seeds.isolated)
             self._tasks.spawn(work)
 
     async def read_certificates(self, config: AgentConfig) -> Tls | None:
-        """The certificates that a configuration names, if any.
-
-        Raises:
-            ConfigError: one of them cannot be used.
-        """
+        """Load the configured certificates, if any. Raise `ConfigError` if one is unusable."""
         if not config.tls.has_files:
             return None
-        from agent.tls.contexts import load_tls  # noqa: PLC0415 - few agents have some
+        from agent.tls.contexts import load_tls  # noqa: PLC0415 - rarely needed
 
         return await asyncio.to_thread(load_tls, config)
 
     def use_certificates(self, tls: Tls | None) -> None:
-        """Use these for new connections, and log their expiry once a day."""
+        """Use these certificates for new connections, and check their expiry once a day."""
         if self._watching_dates is not None:
             self._watching_dates.cancel()
         self.tls = tls
         self._watching_dates = None if tls is None else self._tasks.spawn(tls.watch())
 
     async def join_configured(self) -> None:
-        """Join what the configuration names; see `Pool.join_configured`.
-
-        Raises:
-            JoinError: none of the addresses to join at start answers.
-        """
+        """Join the configured seeds. Raise `JoinError` if no `start_join` address answers."""
         for pool in self._pools:
             await pool.join_configured()
 
     async def reload(self) -> list[str]:
-        """Read the configuration again; see `Reloader.reload`.
+        """Reload the configuration; see `Reloader.reload`.
 
         Raises:
-            GossipError: it has mistakes, and nothing was changed; or there is none to read.
+            GossipError: the configuration is invalid or has no source. Nothing was changed.
         """
         if self.reloader is None:
             raise GossipError("there is no configuration to read again")
@@ -245,9 +234,10 @@ class Agent:
         return self._leaving is not None
 
     async def leave(self) -> None:
-        """Leave gracefully, then finish with exit code 0. Goes on when the caller is cancelled.
+        """Leave gracefully, then finish with exit code 0. Continues if the caller is cancelled.
 
-        The WAN pool comes first, so that nobody there sends us requests when the LAN does without us.
+        The agent leaves the WAN pool first, so that other datacenters stop sending it requests
+        before it leaves the LAN pool.
         """
         if self._leaving is None:
             self._leaving = self._tasks.spawn(self._leave())
@@ -255,7 +245,7 @@ class Agent:
 
     async def _leave(self) -> None:
         if self._syncing is not None:
-            self._syncing.cancel()  # or we might be in the catalog again after the leader removed us
+            self._syncing.cancel()  # a sync could register us again after the leader removed us
         if self.leading is not None:
             await self.leading.resign()
         for pool in reversed(self._pools):
@@ -263,7 +253,7 @@ class Agent:
         self._finish(0)
 
     async def stop(self) -> None:
-        """End everything at once; without `leave` before, the others see a failure. Idempotent."""
+        """Stop immediately. Without a prior `leave`, other members see a failure. Idempotent."""
         await self._tasks.cancel()
         await self.local.stop()
         await self.acl.close()
@@ -289,10 +279,11 @@ class Agent:
         )
 
     async def announce(self, config: AgentConfig) -> None:
-        """Tell the pools the tags of a configuration, with the ports that are open.
+        """Publish the configured tags and the bound ports in both pools.
 
         Raises:
-            ConfigError: they do not fit; nothing was told, as the LAN pool is first and gets the most.
+            ConfigError: the tags are too long. Nothing was published, because the LAN pool comes
+                first and has the longest tags.
         """
         for pool in self._pools:
             wan_port = max(self.wan_port, 0) if pool is self.lan else 0
@@ -303,29 +294,29 @@ class Agent:
 
     @property
     def wan_port(self) -> int:
-        """Of our WAN pool; -1 without one."""
+        """The port of the WAN pool, or -1 without one."""
         return self.wan.cluster.local_address[1] if self.wan else -1
 
     async def join(self, address: str, *, wan: bool = False) -> int:
-        """Join the pool of a node; returns how many of its addresses answered.
+        """Join a node's pool and return how many of its addresses answered.
 
         Raises:
-            JoinError: none did.
-            GossipError: we have no WAN pool to join with.
+            JoinError: no address answered.
+            GossipError: `wan` is set and this agent has no WAN pool.
         """
         pool = self._wan_pool("join WAN cluster") if wan else self.lan
         return await pool.cluster.join([address])
 
     async def force_leave(self, name: str, *, prune: bool = False, wan: bool = False) -> bool:
-        """Declare that a failed member left, or forget it; False if nobody has that name.
+        """Mark a failed member as left. Return False if the name is unknown.
 
         Args:
-            name: in the LAN pool; a server leaves the WAN pool too.
-            prune: forget it.
+            name: the name in the LAN pool. A server is also removed from the WAN pool.
+            prune: also remove the member from the member list.
             wan: act on the WAN pool only, where the name is ``<node>.<datacenter>``.
 
         Raises:
-            GossipError: the news could not be told in time, or we have no WAN pool.
+            GossipError: the broadcast timed out, or `wan` is set and there is no WAN pool.
         """
         if wan:
             pool = self._wan_pool("force-leave a node from the WAN cluster")
@@ -357,10 +348,9 @@ class Agent:
 
     @contextmanager
     def asking(self) -> Iterator[None]:
-        """Take one of the places for queries of clients, so that those for keys always have one.
+        """Reserve a slot for a client query, or raise `BusyError`.
 
-        Raises:
-            BusyError: there is none.
+        The limit ensures that key operations can always open a query.
         """
         if self._asking >= MAX_ASKING:
             raise BusyError("too many queries wait for replies")
@@ -371,33 +361,33 @@ class Agent:
             self._asking -= 1
 
     def may_answer(self, name: str) -> bool:
-        """Whether this node has somebody who may answer queries of that name."""
+        """Whether a handler on this node may answer queries with this name."""
         return self.cluster.handles_query(name) or any(one(name) for one in self.answering)
 
     def datacenters(self) -> list[str]:
-        """The datacenters that we know: our own first, then those of the WAN pool by name."""
+        """Return the known datacenters: ours first, then the others sorted by name."""
         own = self.config.datacenter
         others = self.wan.datacenters() - {own} if self.wan else set()
         return [own, *sorted(others)]
 
-    # Servers, as far as gossip tells
+    # Servers
 
     @property
     def leads(self) -> bool:
-        """Whether this agent leads its datacenter now: it alone answers for the catalog then."""
+        """Whether this agent currently leads its datacenter, and so serves the catalog."""
         return self.leading is not None and self.leading.leads
 
     def _claiming(self, pool: Config) -> Config:
-        """The settings of a pool that knows from the first packet whether we lead."""
+        """Add the leadership tag to a pool's settings, so that the first packet carries it."""
         return pool.replace(tags={**pool.tags, **self.leading.tags}) if self.leading else pool
 
     async def _follow_leader(self) -> None:
-        """Have the pools know whether we lead, and the leader our services and checks."""
+        """Publish our leadership tag and schedule a full sync with the new leader."""
         self.sync.compare_soon()
         await self.announce(self.config)
 
     def leader(self) -> str:
-        """``ip:port`` of the server that leads our datacenter, ourselves or another; empty if none does."""
+        """Return ``ip:port`` of our datacenter's leader, or "" if there is none."""
         return self.servers.leader(ourselves=self.leads)
 
     def peers(self) -> list[str]:
@@ -405,11 +395,7 @@ class Agent:
         return self.servers.peers(ourselves=self.leads)
 
     async def announce_server_port(self, port: int) -> None:
-        """Tell the pools on which port this server takes what is forwarded to it.
-
-        Raises:
-            ConfigError: the tags are too long with it.
-        """
+        """Publish the port for forwarded requests. Raise `ConfigError` if the tags get too long."""
         self._server_port = port
         await self.announce(self.config)
 
@@ -418,7 +404,7 @@ class Agent:
         return node_entry(self.config, self.node_id, self.cluster.local_address[0], wan)
 
     def datacenter_coordinates(self) -> list[DatacenterCoordinates]:
-        """The coordinates of the servers of each datacenter that is known."""
+        """Return the coordinates of the servers of each known datacenter."""
         wan = self.wan.cluster if self.wan else None
         return datacenter_coordinates(self.cluster, self.config.datacenter, wan)
 
@@ -427,19 +413,11 @@ class Agent:
     async def fire_serf(
         self, name: str, payload: bytes = b"", *, coalesce: bool = True
     ) -> UserEvent:
-        """Fire a plain Serf event; see `UserEvents.fire_serf`.
-
-        Raises:
-            GossipError: nothing was sent.
-        """
+        """Fire a plain Serf event; see `UserEvents.fire_serf`."""
         return await self._user_events.fire_serf(name, payload, coalesce=coalesce)
 
     def read_event(self, received: SerfEvent) -> UserEvent | None:
-        """What a user event of the pool says; None if it is not meant for us. See `UserEvents.read`.
-
-        Raises:
-            GossipError: it cannot be read.
-        """
+        """Decode a user event if it is meant for this agent; see `UserEvents.read`."""
         return self._user_events.read(received)
 
     async def fire(
@@ -451,24 +429,17 @@ class Agent:
         service: str = "",
         tag: str = "",
     ) -> UserEvent:
-        """Fire a user event in our datacenter; the result has no Lamport time yet.
+        """Fire a user event in our datacenter. The result has no Lamport time yet.
 
-        Args:
-            name: without any prefix.
-            payload: opaque bytes.
-            node: filter on node names.
-            service: filter on services.
-            tag: filter on the tags of the same services.
-
-        Raises:
-            GossipError: nothing was sent; see `UserEvents.fire`.
+        `name` has no prefix. `node`, `service` and `tag` are regular expressions that select the
+        recipients. See `UserEvents.fire` for the errors.
         """
         event = new_event(name, payload, node=node, service=service, tag=tag)
         await self._user_events.fire(event)
         return event
 
     def _follow_server(self, server: Server | None) -> None:
-        """A server appeared, or changed what it tells."""
+        """Handle a server that joined or changed its tags."""
         if server is None:
             return
         self.sync.compare_soon()
@@ -487,7 +458,7 @@ class Agent:
                     if event.name == NEW_LEADER:
                         self.sync.compare_soon()
                 case QueryReceived():
-                    pass  # whoever registered a handler for it answers
+                    pass  # answered by its registered handler
                 case NameConflictLost():
                     log.error("another node has our name, shutting down name=%s", event.name)
                     self._finish(1)

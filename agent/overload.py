@@ -1,4 +1,4 @@
-"""Errors that several parts of the agent raise, beside those of `gossip.errors`."""
+"""The error raised when the agent is overloaded."""
 
 from __future__ import annotations
 
@@ -8,4 +8,4 @@ __all__ = ["BusyError"]
 
 
 class BusyError(GossipError):
-    """More is asked for than can be taken; nothing was done, try again in a moment."""
+    """The agent is at capacity. Nothing was done; retry shortly."""

@@ -1,4 +1,4 @@
-"""Regular expressions that come from others, with RE2, whose matching takes linear time."""
+"""Untrusted regular expressions, compiled with RE2 so that matching takes linear time."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from gossip.errors import GossipError
 __all__ = ["Pattern", "PatternError", "compile_pattern", "searches"]
 
 MAX_PATTERN = 512
-"""Bytes of an expression: matching costs what it is long."""
+"""Maximum size of an expression in bytes. The cost of matching grows with the size."""
 _MEMORY = 1 << 20  # bytes that RE2 may spend on one expression
 
 
 class PatternError(GossipError, ValueError):
-    """An expression cannot be used; the text is Go's where RE2 gives it."""
+    """An expression is invalid. RE2's messages match Go's."""
 
 
 class Pattern(Protocol):
@@ -25,11 +25,7 @@ class Pattern(Protocol):
 
 
 def compile_pattern(pattern: str) -> Pattern:
-    """Compile an expression.
-
-    Raises:
-        PatternError: it does not compile, or is too long.
-    """
+    """Compile an expression. Raise `PatternError` if it is invalid or too long."""
     import re2  # noqa: PLC0415 - 3 MiB that most agents never need
 
     data = pattern.encode("utf-8", "surrogateescape")
@@ -40,7 +36,7 @@ def compile_pattern(pattern: str) -> Pattern:
     options.log_errors = False  # RE2 would write to stderr
     try:
         compiled: Pattern = re2.compile(data, options=options)
-        re2.purge()  # its cache would keep 128 of them, with all the memory they may take
+        re2.purge()  # RE2 would cache 128 expressions and their memory
     except re2.error as error:
         reason = error.args[0] if error.args else b"unusable"
         text = reason.decode("utf-8", "replace") if isinstance(reason, bytes) else str(reason)

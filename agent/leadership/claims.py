@@ -1,13 +1,13 @@
-"""Leadership: what a server that may lead its datacenter claims, on the disk and in its gossip tag.
+"""Leadership claims, as stored on disk and published in a gossip tag.
 
-A leadership is named by two numbers together. `since` is when its line of leaders began, and `term` counts
-the leaders of that line: a successor keeps `since` and raises `term`. So a server that led long ago and
-returns ranks behind its successor, and a server that was started by mistake ranks behind both.
+A claim has two numbers. `since` is when its line of leaders began, and `term` counts the leaders of
+that line. A successor keeps `since` and raises `term`. A returning leader therefore ranks behind
+its successor, and a server started by mistake ranks behind both.
 
     <data_dir>/leadership.json   {"since": 1766166424000, "term": 1, "leader": ""}
-    tag `glead`                  1766166424000.1.1      since, term, and 1 while the server leads, else 0
+    tag `glead`                  1766166424000.1.1      since, term, 1 if leading or else 0
 
-No clock is read to compare two claims, only to make the first one. A clock that jumps later changes nothing.
+The clock is read only to create the first claim, so later clock jumps have no effect.
 """
 
 from __future__ import annotations
@@ -40,30 +40,30 @@ __all__ = [
 ]
 
 Rank: TypeAlias = "tuple[int, int, str, str]"
-"""Of two servers that lead, the one with the smaller rank goes on."""
+"""If two servers lead, the one with the smaller rank wins."""
 
 LEAD_TAG = "glead"
 """Short, because all tags of a member share 512 bytes."""
 MAX_SINCE = 10**14 - 1
 DOUBTFUL = 5 * 10**13
-"""Added to `Claim.since` where it should outrank nobody: any line that began at a known time is longer."""
+"""Added to `Claim.since` to rank a claim behind every line that began at a known time."""
 FIRST_RELEASE = 1_700_000_000_000
-"""Nobody led before this time. A clock that says so was not set yet when the server started."""
+"""An earlier time means that the clock was not yet set when the server started."""
 MAX_TERM = 10**9 - 1
 LONGEST_TAG = f"{MAX_SINCE}.{MAX_TERM}.1"
-"""The longest value of the tag, to see in advance whether all tags fit."""
+"""The longest possible value, used to check in advance that all tags fit."""
 
 _TAG = re.compile(r"(\d{1,14})\.(\d{1,9})\.([01])", re.ASCII)
 
 
 @dataclass(slots=True, frozen=True)
 class Claim:
-    """One leadership.
+    """A claim to leadership.
 
     Attributes:
-        since: when its line of leaders began, in milliseconds since 1970; more by `DOUBTFUL` for a
-            server in development mode, and for one whose clock was not set.
-        term: number of this leader in the line.
+        since: when the line of leaders began, in milliseconds since 1970. `DOUBTFUL` is added if
+            the server is in development mode or its clock was not set.
+        term: the number of this leader in the line.
     """
 
     since: int
@@ -71,26 +71,26 @@ class Claim:
 
     @classmethod
     def first(cls, now: float, *, in_memory: bool = False) -> Self:
-        """The claim of a server that never led and follows nobody.
+        """Create the claim of a server that has never led or followed.
 
         Args:
             now: the wall clock, in seconds.
-            in_memory: its catalog ends with the process, so one that is on a disk goes first.
+            in_memory: the catalog is not persistent, so servers with one on disk rank first.
         """
         since = min(max(int(now * 1000), 0), DOUBTFUL - 1)
         return cls(since + DOUBTFUL * (in_memory or since < FIRST_RELEASE), 1)
 
     def rank(self, node_id: str, name: str) -> Rank:
-        """The longer line goes first, in one line the newer leader, and the node ID decides a tie."""
+        """Order by oldest line, then by newest term, then by node ID and name."""
         return self.since, -self.term, node_id, name
 
     @property
     def doubtful(self) -> bool:
-        """Whether it should outrank nobody, see `DOUBTFUL`."""
+        """Whether this claim ranks behind all ordinary ones; see `DOUBTFUL`."""
         return self.since >= DOUBTFUL
 
     def succeeded(self) -> Claim:
-        """That of the next leader in the line."""
+        """Return the claim of the next leader in the line."""
         return Claim(self.since, min(self.term + 1, MAX_TERM))
 
     def tag(self, *, leads: bool) -> str:
@@ -99,37 +99,37 @@ class Claim:
 
     @classmethod
     def of(cls, tags: Mapping[str, str]) -> tuple[Self, bool] | None:
-        """The claim in a member's tags and whether the member leads; None when they have none."""
+        """Parse a member's tags into its claim and whether it leads; None without a claim."""
         found = _TAG.fullmatch(tags.get(LEAD_TAG, ""))
         return found and (cls(int(found[1]), int(found[2])), found[3] == "1")
 
 
 def may_lead(member: Member) -> bool:
-    """Whether a member's tags say that it leads, or would."""
+    """Whether a member is a candidate for leadership."""
     tags = member.tags
     return tags.get("role") == "consul" and ("bootstrap" in tags or Claim.of(tags) is not None)
 
 
 def follows(member: Member) -> bool:
-    """Whether a server that may lead says that another one does."""
+    """Whether a candidate announces that it follows another server."""
     claimed = Claim.of(member.tags)
     return claimed is not None and not claimed[1]
 
 
 def rank_of(member: Member) -> Rank:
-    """The rank of a server that may lead. One without a claim cannot stop leading, so it goes first."""
+    """Return a candidate's rank. One without a claim cannot step down, so it ranks first."""
     claim, _ = Claim.of(member.tags) or (Claim(-1, 0), True)
     return claim.rank(member.tags.get("id", ""), member.name)
 
 
 @dataclass(slots=True, frozen=True)
 class Record:
-    """What a server that may lead remembers across restarts.
+    """The election state that a candidate keeps across restarts.
 
     Attributes:
-        claim: its own while it leads, else the last one known of the leader, whose line it may continue.
-            A server in development mode continues nobody's and always has its own.
-        leader: name of the server that it follows; empty while it leads.
+        claim: our own claim while we lead, otherwise the leader's last known claim, whose line we
+            may continue. A server in development mode always keeps its own.
+        leader: the name of the server we follow; empty while we lead.
     """
 
     claim: Claim
@@ -142,10 +142,10 @@ class Record:
 
 
 def load_record(path: Path) -> Record | None:
-    """Read the file; None when there is none. It blocks.
+    """Read the record, or return None if the file is missing. Blocks.
 
     Raises:
-        ConfigError: it cannot be used; the text says why and what to do.
+        ConfigError: the file is unreadable or damaged.
     """
     try:
         data: Any = json.loads(path.read_bytes())
@@ -171,11 +171,7 @@ def _is_number(value: object, largest: int) -> bool:
 
 
 def save_record(path: Path, record: Record) -> None:
-    """Replace the file; it is on the disk when this returns. It blocks.
-
-    Raises:
-        OSError: the file is as it was.
-    """
+    """Replace the file atomically and sync it to disk. Blocks, and may raise `OSError`."""
     data = {
         "since": record.claim.since,
         "term": record.claim.term,

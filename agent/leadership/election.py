@@ -1,18 +1,18 @@
-"""Election: which of the servers that may lead a datacenter does. Each of them decides alone, and alike.
+"""Leader election. Every candidate applies the same rules on its own.
 
     leads ----- another server leads and ranks before us ------> follows that server
       ^                                                            |       ^
-      |                                                            |       '--- it failed: nobody leads
+      |                                                            |       '-- failed: nobody leads
       '---- it left, was reaped, or runs and leads no more --------'
 
-A leader that failed is not replaced: it may only be cut off, and would go on writing on its side. Somebody
-who knows that it is gone for good says so with ``force-leave``, as for the single bootstrap server of Consul.
+A failed leader is not replaced, because it may only be partitioned and still accept writes. An
+operator declares it gone with ``force-leave``, as for Consul's single bootstrap server.
 
-News of a server that is gone already can reach a new one through others. So a leader counts only once it
-answered: if it fails before that, all is as if nobody had told of it.
+Gossip can report a leader that is already gone, so a leader is confirmed only once it has answered.
+If it fails before that, the previous state is restored.
 
-Some servers in bootstrap mode tell no claim: those of earlier versions, and genuine Consul servers.
-They cannot stop leading, so they rank before all others.
+Genuine Consul servers and earlier versions of this agent publish no claim. In bootstrap mode they
+cannot step down, so they rank before all others.
 """
 
 from __future__ import annotations
@@ -32,23 +32,23 @@ if TYPE_CHECKING:
 __all__ = ["TURN", "Election"]
 
 TURN = 2.0
-"""Seconds that the next in line waits for the one before it. Tags cross a pool in less."""
+"""Seconds that a candidate waits for each one ahead of it. Tags spread faster than this."""
 
 
 class Election:
-    """The view of one server that may lead.
+    """One candidate's view of the election.
 
     Args:
-        name: of our node.
-        node_id: likewise.
-        datacenter: whose servers count.
-        record: what was so before.
-        in_memory: our catalog ends with our process, so we continue nobody's line and are no successor.
+        name: our node name.
+        node_id: our node ID.
+        datacenter: servers of other datacenters are ignored.
+        record: the initial state.
+        in_memory: our catalog is not persistent, so we never continue another server's line.
 
     Attributes:
-        record: what is so now; whoever acts on the result of `judge` sets it.
-        certain: the last of these records whose leader answered, or in which we lead.
-        turn_at: when to judge again if nothing happens before; None if that is not needed.
+        record: the current state. The caller sets it when acting on the result of `judge`.
+        certain: the last record in which we led or whose leader answered us.
+        turn_at: when to call `judge` again even if no member changes, or None.
     """
 
     def __init__(
@@ -71,12 +71,9 @@ class Election:
     def judge(
         self, find: Callable[[str], Member | None], members: Iterable[Member], now: float
     ) -> Record:
-        """What should be so, given all members of the pool; the present record if nothing changes.
+        """Return the record that should apply now, which may be the current one.
 
-        Args:
-            find: the member of a name.
-            members: all of them.
-            now: in seconds, on a clock that never jumps.
+        `find` looks up one of the pool's `members` by name. `now` is monotonic, in seconds.
         """
         rivals = [one for one in members if self._is_rival(one)]
         leaders = [one for one in rivals if not follows(one) and self._would_follow(one)]
@@ -104,14 +101,14 @@ class Election:
         return Record(self.record.claim.succeeded())
 
     def give_up(self, name: str) -> bool:
-        """Take the leader for gone though the pool never told of it; False if we do not wait for this one."""
+        """Treat a leader never seen in the pool as gone. Return False for any other name."""
         if name != self.record.leader or self._seen == name:
             return False
         self._seen = name
         return True
 
     def successor(self, members: Iterable[Member]) -> str:
-        """Name of the server that leads next when we stop; empty if there is none."""
+        """Return the name of the next server in line, or "" if there is none."""
         claims = [(one, Claim.of(one.tags)) for one in members if self._is_rival(one)]
         waiting = [one for one, claim in claims if claim and not claim[1] and not claim[0].doubtful]
         return min(waiting, key=rank_of).name if waiting else ""
@@ -121,7 +118,7 @@ class Election:
         return self.record.claim.rank(self._node_id, self._name)
 
     def _is_rival(self, member: Member) -> bool:
-        """Whether a member leads our datacenter, or would. Nobody can ask a server without a port."""
+        """Whether a member is another live candidate. One without a server port is unreachable."""
         return (
             member.name != self._name
             and member.status is MemberStatus.ALIVE
@@ -131,7 +128,7 @@ class Election:
         )
 
     def _would_follow(self, leader: Member) -> bool:
-        """Whether we would follow a leader: not one in development mode while we wait for another one."""
+        """Whether we would follow a leader. A doubtful claim never replaces an ordinary one."""
         claimed = Claim.of(leader.tags)
         return (
             claimed is None
@@ -141,10 +138,10 @@ class Election:
         )
 
     def _turns(self, leader: Member | None, rivals: list[Member]) -> int | None:
-        """After how many turns we lead instead of the leader; None while it may come back."""
+        """Return how many turns to wait before taking over; None while the leader may return."""
         before = sum(rank_of(one) < self._own_rank for one in rivals)
         if leader is None:
-            # After a restart of ours it is unknown until the pool tells of it.
+            # After we restart, the leader is unknown until gossip reports it.
             return before if self._seen == self.record.leader else None
         self._seen = leader.name
         match leader.status:
@@ -153,6 +150,6 @@ class Election:
             case MemberStatus.ALIVE if not may_lead(leader):
                 return before
             case MemberStatus.ALIVE if follows(leader):
-                return before + 1  # it follows a server that we may not know yet, or it is leaving
+                return before + 1  # it is leaving, or follows a server we may not know yet
             case _:
                 return None

@@ -1,15 +1,11 @@
-"""Leader: a server that may lead its datacenter, and keeps the catalog while it does.
+"""Acts on the election (`agent.leadership.election`) and serves the catalog while leading.
 
-`agent.leadership.election` decides who leads; this module acts on it, as soon as the pool tells of a server that
-concerns it.
+    take over   save the claim --> resume the store --> reconcile the catalog with gossip
+    step down   suspend the store --> publish the tag --> contact the new leader --> save its name
 
-    begins    the number of the leadership is on the disk --> the store answers --> the catalog follows gossip
-    ends      the store refuses everything --> the pool is told --> the other server answers, and the disk
-              remembers whom we follow
-
-So a number is never used before it is on the disk, and a server that stopped leading does not begin again by
-itself. One that crashed before it noted whom it follows stops once more when it meets that server. While
-another one leads, requests for the catalog are forwarded to it as by any agent.
+This order ensures that a claim is on disk before it is used, and that a server that stepped down
+does not resume on its own. If it crashes before saving, it steps down again when it meets the
+leader. A follower forwards catalog requests like any other agent.
 """
 
 from __future__ import annotations
@@ -52,27 +48,22 @@ log = logging.getLogger(__name__)
 
 FILE = "leadership.json"
 CONTACT = "glead:contact"
-"""Name of the query by which a server asks the leader that it was told of for a sign of life."""
+"""The query that checks whether a newly reported leader is alive."""
 CONTACT_INTERVAL = 1.0
-"""Seconds until it asks again if it could not."""
+"""Seconds between attempts to contact the leader."""
 DISK_INTERVAL = 15.0
-"""Seconds until a server whose disk failed tries again to lead."""
+"""Seconds before a server retries taking the lead after a disk error."""
 _FOLLOWED = (MemberJoined, MemberUpdated, MemberFailed, MemberLeft, MemberReaped)
 
 
 class Leader:
-    """One server that may lead.
+    """A server that is a candidate for leadership.
 
-    Args:
-        config: of its agent.
-        node_id: likewise.
-        changed: has the pools told of our tags, and our agent of the catalog that it has to use.
-
-    Attributes:
-        store: the catalog, which answers while we lead.
+    `changed` is called when the leadership changes. It publishes our tags and schedules a sync with
+    the new leader. `store` holds the catalog and is suspended while we follow.
 
     Raises:
-        ConfigError: the file that says who led is damaged.
+        ConfigError: the leadership file is damaged.
     """
 
     def __init__(
@@ -80,7 +71,7 @@ class Leader:
     ) -> None:
         self.store = Store(config.catalog_path)
         self._catalog = str(config.catalog_path or "")
-        # Without a port nobody can ask this server, so its catalog is its own, and nobody is its rival.
+        # A server without a server port is unreachable, so it takes no part in elections.
         self._has_rivals = config.ports.server >= 0
         self._file = None
         if config.catalog_path and self._has_rivals:
@@ -113,28 +104,24 @@ class Leader:
 
     @property
     def claim(self) -> Claim:
-        """Our leadership, or that of the server that we follow."""
+        """Our claim, or the claim of the server we follow."""
         return self._election.record.claim
 
     @property
     def tags(self) -> dict[str, str]:
-        """What the pools have to know of it."""
+        """The gossip tags that publish the claim."""
         return {LEAD_TAG: self.claim.tag(leads=self.leads)} if self._has_rivals else {}
 
     def catalog_of_node(self, others: CatalogOfNode) -> CatalogOfNode:
-        """The catalog that our own services are told to: ours, or that of `others` while one of them leads."""
+        """Return the catalog to sync with: our store while we lead, otherwise `others`."""
         return LeadersCatalog(
             StoredCatalog(self.store, self._name), others, leads=lambda: self.leads
         )
 
-    # Life
+    # Lifecycle
 
     async def open(self) -> None:
-        """Open the catalog.
-
-        Raises:
-            ConfigError: the catalog, or the file that says who leads, cannot be used.
-        """
+        """Open the catalog. Raise `ConfigError` if it or the leadership file is unusable."""
         await self.store.start()
         if self._master_token and self.store.tokens.get(self._master_token) is None:
             token = TokenEntry(id=self._master_token, name="Master Token", management=True)
@@ -151,11 +138,11 @@ class Leader:
             raise ConfigError(f"cannot write {self._file}")
 
     async def run(self, cluster: Cluster, *, is_isolated: Callable[[], bool]) -> None:
-        """Lead or follow, as the members have it, until the pool is closed.
+        """Take part in the election until the pool is closed.
 
         Args:
-            cluster: the LAN pool, started.
-            is_isolated: tells whether we are alone in it and should not be.
+            cluster: the started LAN pool.
+            is_isolated: returns True if this agent is cut off from the pool.
         """
         self._cluster, self._is_isolated = cluster, is_isolated
         events = cluster.subscribe(kinds=_FOLLOWED)
@@ -166,7 +153,7 @@ class Leader:
                 await self.judge()
                 await self._wait_for_change(events)
                 if self.leads:
-                    self.store.mark_all_changed()  # a rival that stops sends its clients here
+                    self.store.mark_all_changed()  # a rival that steps down sends its clients here
         except StopAsyncIteration:
             pass
         finally:
@@ -174,12 +161,12 @@ class Leader:
             await self._tasks.cancel()
 
     async def close(self) -> None:
-        """Stop without a word to anybody. Idempotent."""
+        """Stop without handing over. Idempotent."""
         await self._tasks.cancel()
         await self.store.close()
 
     async def resign(self) -> None:
-        """Hand over to the next in line, if there is one, because this server leaves."""
+        """Hand over to the next server in line, if any, before leaving."""
         self._resigned = True
         async with self._lock:
             if self._cluster is None or not self.leads:
@@ -191,16 +178,16 @@ class Leader:
                 await self._confirm(record)
 
     def give_up(self, name: str) -> bool:
-        """Take a server for gone that the pool does not know; False if we do not wait for it."""
+        """Stop waiting for a leader unknown to the pool. Return False for any other name."""
         if not self._election.give_up(name):
             return False
         self._tasks.spawn(self.judge())
         return True
 
-    # Who leads
+    # Election
 
     async def _wait_for_change(self, events: AsyncIterator[object]) -> None:
-        """Wait until something happened to a server that concerns us, or it is our turn."""
+        """Wait until the leader or a candidate changes, or our turn comes."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(self._election.turn_at):
                 while not self._concerns_us(await anext(events)):
@@ -219,7 +206,7 @@ class Leader:
                 return False
 
     async def judge(self) -> None:
-        """Look at the members, and do what follows from it."""
+        """Evaluate the election and act on the result."""
         async with self._lock:
             while self._has_rivals and self._cluster is not None and not self._resigned:
                 cluster, now = self._cluster, asyncio.get_running_loop().time()
@@ -237,7 +224,7 @@ class Leader:
                     return
 
     async def _end_sessions(self) -> bool:
-        """End the sessions from our last term: the other leader may have given their locks away."""
+        """End the sessions of our last term, whose locks another leader may have reassigned."""
         try:
             await self.store.end_all_sessions()
         except GossipError as error:
@@ -282,7 +269,7 @@ class Leader:
         await self._announce()
 
     async def _contact(self, cluster: Cluster, record: Record) -> None:
-        """Wait for a sign of life of the server that we follow now, and note it then."""
+        """Query the new leader until it acknowledges, then save the record."""
         while self._election.record == record:
             try:
                 async with cluster.query(CONTACT, nodes=[record.leader], request_ack=True) as acks:
@@ -296,7 +283,7 @@ class Leader:
                 await asyncio.sleep(CONTACT_INTERVAL)
 
     async def _confirm(self, record: Record) -> None:
-        """Have a restart find the server that we follow."""
+        """Mark the record as confirmed and save it for the next start."""
         self._election.certain = record
         await self._save(record)
 

@@ -1,4 +1,4 @@
-"""What a server that may lead claims: in its tag, and in its file."""
+"""Leadership claims in tags and files."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 @pytest.mark.parametrize("claim", [Claim(0, 1), Claim(MAX_SINCE, MAX_TERM)])
 @pytest.mark.parametrize("leads", [True, False])
-def test_a_claim_comes_out_of_the_tag_as_it_went_in(claim: Claim, *, leads: bool) -> None:
+def test_a_claim_round_trips_through_its_tag(claim: Claim, *, leads: bool) -> None:
     text = claim.tag(leads=leads)
     assert Claim.of({LEAD_TAG: text}) == (claim, leads)
     assert len(text) <= len(LONGEST_TAG)
@@ -34,7 +34,7 @@ def test_a_claim_comes_out_of_the_tag_as_it_went_in(claim: Claim, *, leads: bool
 @pytest.mark.parametrize(
     "text", ["", "1", "1.2", "1.2.2", "-1.2.1", "1.2.1 ", "٣.1.1", "1.2.1.1", "9" * 5000 + ".1.1"]
 )
-def test_a_tag_of_another_form_is_no_claim(text: str) -> None:
+def test_a_malformed_tag_is_ignored(text: str) -> None:
     assert Claim.of({LEAD_TAG: text}) is None
 
 
@@ -49,7 +49,7 @@ def test_the_longer_line_ranks_first_then_the_newer_leader_then_the_node_id() ->
 
 
 @pytest.mark.parametrize("now", [-5.0, 0.0, 1e30])
-def test_an_absurd_clock_gives_a_claim_that_can_be_told(now: float) -> None:
+def test_an_absurd_clock_still_gives_a_valid_tag(now: float) -> None:
     claim = Claim.first(now)
     assert Claim.of({LEAD_TAG: claim.tag(leads=True)}) == (claim, True)
 
@@ -65,7 +65,7 @@ def test_a_server_in_memory_or_with_a_clock_that_was_not_set_outranks_nobody() -
         assert led_long.rank("b", "b") < Claim.first(now).rank("b", "b") < doubtful.rank("a", "a")
 
 
-def test_terms_end_at_the_largest_that_can_be_told() -> None:
+def test_the_term_is_capped_at_its_maximum() -> None:
     assert Claim(1, MAX_TERM).succeeded() == Claim(1, MAX_TERM)
 
 
@@ -96,7 +96,7 @@ GOOD = {"since": 1, "term": 1, "leader": ""}
         b'{"since": 1, "term": 1}',
     ],
 )
-def test_a_damaged_record_is_refused_with_the_next_step(tmp_path: Path, data: bytes) -> None:
+def test_a_damaged_record_is_rejected_with_advice(tmp_path: Path, data: bytes) -> None:
     path = tmp_path / "leadership.json"
     path.write_bytes(data)
     with pytest.raises(ConfigError, match=r"leadership\.json is damaged: .*Remove it and start"):

@@ -1,4 +1,4 @@
-"""Which of several servers that may lead does, as each of them decides it."""
+"""Each candidate's view of the election."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def member(
     status: MemberStatus = ALIVE,
     **changes: str,
 ) -> Member:
-    """A server in bootstrap mode; without a claim it is of an earlier version, or Consul's."""
+    """A bootstrap server. One without a claim is an earlier version or genuine Consul."""
     tags = {"role": "consul", "dc": "dc1", "id": f"id-{name}", "port": "8300", "bootstrap": "1"}
     if claim is not None:
         tags[LEAD_TAG] = claim.tag(leads=leads)
@@ -32,7 +32,7 @@ def member(
 
 
 class Server:
-    """One server that may lead, and the pool as it sees it."""
+    """A candidate and its view of the pool."""
 
     def __init__(self, name: str, record: Record, *, in_memory: bool = False) -> None:
         self.name = name
@@ -65,7 +65,7 @@ def follower(leader: str = "old", claim: Claim = OLD) -> Server:
         [Record(OLD), Record(OLD.succeeded()), Record(NEW)],
     ],
 )
-def test_servers_that_meet_agree_on_one_in_whatever_order_they_look(records: list[Record]) -> None:
+def test_servers_agree_on_a_leader_in_any_order_of_evaluation(records: list[Record]) -> None:
     names = ["a", "b", "c"]
     results = set()
     for order in permutations(range(3)):
@@ -80,7 +80,7 @@ def test_servers_that_meet_agree_on_one_in_whatever_order_they_look(records: lis
     assert len(results) == 1
 
 
-def test_the_one_that_leads_longer_goes_on_with_its_term() -> None:
+def test_the_longest_serving_leader_keeps_its_term() -> None:
     assert Server("old", Record(OLD)).sees(member("new", NEW)) == Record(OLD)
     assert Server("new", Record(NEW)).sees(member("old", OLD)) == Record(OLD, "old")
 
@@ -94,15 +94,15 @@ def test_the_one_that_leads_longer_goes_on_with_its_term() -> None:
         member("x", OLD, dc="dc2"),
         member("x", OLD, role="node"),
         member("x", None, bootstrap=""),
-        member("x", None, port=""),  # nobody can ask it
+        member("x", None, port=""),  # unreachable
     ],
 )
-def test_others_that_do_not_lead_here_change_nothing(other: Member) -> None:
+def test_members_that_do_not_lead_this_datacenter_are_ignored(other: Member) -> None:
     assert Server("new", Record(NEW)).sees(other) == Record(NEW)
 
 
 @pytest.mark.parametrize("gapi", ["1", ""])
-def test_a_server_that_tells_no_claim_leads_as_it_cannot_stop(gapi: str) -> None:
+def test_a_bootstrap_server_without_a_claim_wins(gapi: str) -> None:
     one = Server("old", Record(Claim(0, 9)))
     assert one.sees(member("x", None, gapi=gapi)) == Record(Claim(0, 9), "x")
     assert one.sees(member("x", None, gapi=gapi, status=LEFT)) == Record(Claim(0, 10))
@@ -126,7 +126,7 @@ def test_a_leader_that_may_come_back_is_not_replaced(status: MemberStatus) -> No
     assert one.sees(member("old", OLD)) == Record(OLD, "old")
 
 
-def test_who_waits_for_a_leader_follows_none_in_development_mode() -> None:
+def test_a_waiting_follower_ignores_a_leader_in_development_mode() -> None:
     dev = member("dev", Claim.first(1e9, in_memory=True))
     failed = member("old", OLD, status=FAILED)
     one = follower()
@@ -153,10 +153,10 @@ def test_a_leader_that_never_answered_and_failed_changes_nothing(before: Record)
         [member("old", None, role="node", bootstrap="")],
     ],
 )
-def test_one_that_is_gone_for_good_is_followed_by_the_next_term(gone: list[Member]) -> None:
+def test_a_departed_leader_is_succeeded_with_the_next_term(gone: list[Member]) -> None:
     one = follower()
     assert one.sees(*gone) == Record(Claim(OLD.since, OLD.term + 1))
-    # Whoever returns from before follows: its line is as long, and its number lower.
+    # A returning leader follows: it has the same line and a lower term.
     assert one.sees(member("old", OLD)).leads
     assert Server("old", Record(OLD)).sees(one.member).leader == "new"
 
@@ -170,7 +170,7 @@ def test_after_a_restart_an_unknown_leader_is_waited_for_until_it_is_given_up() 
     assert not one.election.give_up("old")
 
 
-def test_of_several_that_wait_one_leads_and_the_next_only_if_it_does_not() -> None:
+def test_followers_take_over_in_rank_order() -> None:
     first, second = Server("a", Record(OLD, "old")), Server("b", Record(OLD, "old"))
     gone = member("old", OLD, status=LEFT)
     assert not second.sees(gone, first.member, now=5.0).leads
@@ -185,7 +185,7 @@ def test_of_several_that_wait_one_leads_and_the_next_only_if_it_does_not() -> No
     assert second.sees(gone, waiting, now=5.0 + TURN).leads
 
 
-def test_two_that_follow_each_other_do_not_wait_for_ever() -> None:
+def test_mutual_followers_do_not_deadlock() -> None:
     servers = [Server("a", Record(OLD, "b")), Server("b", Record(OLD, "a"))]
     for now in (0.0, TURN, 2 * TURN, 3 * TURN):
         for at in (1, 0):
@@ -193,7 +193,7 @@ def test_two_that_follow_each_other_do_not_wait_for_ever() -> None:
     assert [one.election.record.leader for one in servers] == ["", "a"]
 
 
-def test_the_next_in_line_is_one_that_runs_and_waits() -> None:
+def test_the_successor_is_a_live_follower() -> None:
     one = Server("old", Record(OLD))
     others: list[Any] = [
         member("c", OLD, leads=False),

@@ -1,4 +1,4 @@
-"""The catalog asked for at other agents than its leader, and kept true to the pool."""
+"""Forwarding of catalog requests to the leader, and reconciliation with the pool."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ async def test_every_agent_answers_for_the_leader(key: bytes | None) -> None:
                 assert answer.headers["x-consul-knownleader"] == "true"
         names = [node["Node"] for node in (await web.get("/v1/catalog/nodes")).json]
         assert names == ["ext", "follow", "lead", "web"]
-        # Straight to the leader; nobody asks the other server on the way.
+        # Requests go directly to the leader, not through the other server.
         assert stats(follow).get("served", 0) == 0
 
 
@@ -91,7 +91,7 @@ async def test_a_client_reaches_the_leader_through_another_server() -> None:
         assert (stats(follow)["served"], stats(lead)["served"]) == (2, 2)
 
 
-async def test_near_the_agent_means_the_one_that_was_asked() -> None:
+async def test_near_agent_refers_to_the_agent_that_received_the_request() -> None:
     async with datacenter() as (lead, _, web):
         await eventually(lambda: len(lead.agent.cluster.coordinates()) == 3)
         for agent in (web, lead):
@@ -109,12 +109,12 @@ async def test_without_a_leader_servers_and_clients_say_so() -> None:
         await join(web, one)
         answer = await web.get("/v1/catalog/nodes")
         assert (answer.status, answer.text) == (500, "rpc error making call: No cluster leader")
-        # What is wrong by itself needs no leader to be refused, and some things no leader at all.
+        # Invalid requests are rejected without a leader, and some endpoints need none.
         assert (await web.get("/v1/catalog/service/")).status == 400
         assert (await web.get("/v1/catalog/datacenters")).json == ["dc1"]
 
 
-async def test_servers_that_take_one_another_for_the_leader_end_it_soon() -> None:
+async def test_a_forwarding_loop_between_servers_ends_quickly() -> None:
     async with server("one", "dc1") as one, server("two", "dc1") as two:
         await join(two, one)
         await eventually(lambda: len(one.agent.servers.of("dc1")) == 2)
@@ -127,7 +127,7 @@ async def test_servers_that_take_one_another_for_the_leader_end_it_soon() -> Non
         assert stats(one)["served"] + stats(two)["served"] == 3
 
 
-async def test_the_leader_is_asked_among_many_servers_though_it_failed_lately() -> None:
+async def test_the_leader_is_preferred_even_after_a_recent_failure() -> None:
     async with leading("lead", "dc1") as lead, server("one", "dc1") as one:
         await join(one, lead)
         await eventually(lambda: len(one.agent.servers.of("dc1")) == 2)
@@ -143,7 +143,7 @@ async def test_the_leader_is_asked_among_many_servers_though_it_failed_lately() 
 # Other datacenters
 
 
-async def test_the_catalog_of_another_datacenter_is_asked_for_at_its_leader() -> None:
+async def test_remote_catalog_requests_reach_that_datacenters_leader() -> None:
     async with (
         datacenter() as (lead1, _, web),
         leading("lead2", "dc2") as lead2,
@@ -157,7 +157,7 @@ async def test_the_catalog_of_another_datacenter_is_asked_for_at_its_leader() ->
         assert (answer.json[0]["Node"], answer.json[0]["Datacenter"]) == ("ext", "dc2")
         assert answer.index == lead2.store.index
 
-        # A body may name it as well, and wins; what belongs there does not come here.
+        # A datacenter in the body takes precedence. The entry is not stored locally.
         before = lead1.store.index
         assert await register(web, Datacenter="dc2", Node="body") == (200, "true")
         assert await register(web, "?dc=dc2", Node="query") == (200, "true")
@@ -178,7 +178,7 @@ async def test_the_catalog_of_another_datacenter_is_asked_for_at_its_leader() ->
         assert stats(follow2)["served"] == 1
 
 
-# Kept true to the pool
+# Reconciliation
 
 
 def status(lead: TestAgent, node: str) -> list[str]:
@@ -210,7 +210,7 @@ async def test_a_member_that_fails_is_critical_comes_back_passing_and_leaves_for
             await eventually(lambda: lead.store.catalog.counts() == GONE)
 
 
-async def test_a_failed_member_that_is_made_to_leave_is_removed_and_a_live_one_stays() -> None:
+async def test_force_leave_removes_a_failed_member_but_not_a_live_one() -> None:
     async with leading("lead", "dc1") as lead, running("alive", datacenter="dc1") as alive:
         async with running("web", datacenter="dc1") as web:
             await join(web, lead)
@@ -228,7 +228,7 @@ async def test_a_failed_member_that_is_made_to_leave_is_removed_and_a_live_one_s
         assert status(lead, "alive") == ["passing"]
 
 
-async def test_a_leader_that_starts_again_knows_everything_and_keeps_who_is_not_back_yet() -> None:
+async def test_a_restarted_leader_keeps_its_catalog_including_absent_members() -> None:
     with TemporaryDirectory() as folder:
         async with (
             leading("lead", "dc1", data_dir=folder) as lead,

@@ -1,4 +1,4 @@
-"""Two servers in bootstrap mode meet: one of them leads, and nobody gets half of an answer."""
+"""When two bootstrap servers meet, one leads, and no client gets a partial response."""
 
 from __future__ import annotations
 
@@ -24,18 +24,18 @@ if TYPE_CHECKING:
 
 FAILED = MemberStatus.FAILED
 SOON = 2.0
-"""Seconds in which a rival has to stop."""
+"""Seconds allowed for a rival to step down."""
 WEB = {"Node": "ext", "Address": "10.0.0.9", "Service": {"Service": "web"}}
 
 
 def leading(name: str, folder: Path, **settings: Any) -> AbstractAsyncContextManager[TestAgent]:
-    """A server in bootstrap mode that keeps its files for another life."""
+    """A bootstrap server whose files survive a restart."""
     own = {"datacenter": "dc1", "bootstrap": True, "data_dir": str(folder / name)}
     return running(name, **SERVER | own | settings)
 
 
 def again(agent: TestAgent) -> dict[str, Any]:
-    """The settings that have a server return to the address that it had."""
+    """Settings that restart a server at its previous address."""
     _, port = agent.agent.cluster.local_address
     return {"ports": Ports(http=0, serf_lan=port, serf_wan=agent.agent.wan_port, server=0)}
 
@@ -46,7 +46,7 @@ def claim_of(agent: TestAgent) -> Claim:
 
 
 def status_of(agent: TestAgent, name: str) -> MemberStatus | None:
-    """What an agent says of a member."""
+    """A member's status as an agent sees it."""
     member = agent.agent.cluster.member(name)
     return member.status if member else None
 
@@ -98,7 +98,7 @@ async def noted(agent: TestAgent, leader: str) -> None:
 
 @pytest.mark.promise("One server leads each datacenter.")
 @pytest.mark.parametrize("newer_joins", [True, False])
-async def test_the_server_that_leads_longer_goes_on(
+async def test_the_longest_serving_leader_wins(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, *, newer_joins: bool
 ) -> None:
     async with (
@@ -128,7 +128,7 @@ async def test_the_server_that_leads_longer_goes_on(
         assert f"leader=zoe catalog={tmp_path}/abe/catalog.db" in line
 
 
-async def test_services_of_agents_move_to_the_server_that_goes_on(tmp_path: Path) -> None:
+async def test_agents_register_their_services_with_the_winner(tmp_path: Path) -> None:
     async with (
         leading("old", tmp_path) as old,
         leading("new", tmp_path) as new,
@@ -184,13 +184,13 @@ async def test_clients_that_ask_during_the_change_get_an_answer_or_an_error(tmp_
             500,
             "this server does not lead its datacenter, old does",
         )
-        # An index of the catalog that is not read any more does not hold up its client.
+        # An index from the abandoned catalog does not block its client.
         async with asyncio.timeout(5):
             answer = await new.get("/v1/catalog/service/web?index=999999&wait=60s")
         assert (answer.status, len(answer.json)) == (200, 1)
 
 
-async def test_both_keep_their_parts_when_they_start_again(tmp_path: Path) -> None:
+async def test_leader_and_follower_keep_their_roles_after_a_restart(tmp_path: Path) -> None:
     async with leading("old", tmp_path) as old:
         claim = claim_of(old)
         async with leading("new", tmp_path) as new:
@@ -210,7 +210,7 @@ async def test_both_keep_their_parts_when_they_start_again(tmp_path: Path) -> No
             back = again(old)
             await stop(old)
             await eventually(lambda: status_of(new, "old") is FAILED)
-            # It may only be cut off: nobody leads instead.
+            # The leader may only be partitioned, so it is not replaced.
             assert await register(new, "lost") == (500, "No cluster leader")
             assert (await address(new), (await new.get("/v1/status/peers")).json) == ("", [])
             async with leading("old", tmp_path, **back) as old_again:
@@ -235,7 +235,7 @@ async def test_when_the_leader_leaves_the_other_one_leads_with_a_higher_term(
         assert await register(new, "web") == (200, "true")
         assert (await old.get("/v1/catalog/service/web")).status == 500
         await stop(old)
-        # The one that returns follows, though its line is as long.
+        # The former leader follows, although its line is equally old.
         async with leading("old", tmp_path, **back) as old_again:
             assert not old_again.agent.leads
             await join(old_again, new)
@@ -243,7 +243,7 @@ async def test_when_the_leader_leaves_the_other_one_leads_with_a_higher_term(
             assert await knows(old_again, "web")
 
 
-async def test_a_failed_leader_is_replaced_once_it_is_made_to_leave(tmp_path: Path) -> None:
+async def test_a_failed_leader_is_replaced_after_force_leave(tmp_path: Path) -> None:
     async with leading("old", tmp_path) as old, leading("new", tmp_path) as new:
         await join(new, old)
         await one_leads(old, new)
@@ -256,7 +256,7 @@ async def test_a_failed_leader_is_replaced_once_it_is_made_to_leave(tmp_path: Pa
         assert await register(new, "web") == (200, "true")
 
 
-async def test_a_leader_that_was_gone_before_a_restart_can_still_be_made_to_leave(
+async def test_force_leave_works_on_a_leader_not_seen_since_the_restart(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with leading("old", tmp_path) as old, leading("new", tmp_path) as new:
@@ -303,7 +303,7 @@ async def test_a_server_in_development_mode_leads_no_datacenter_that_it_joins(
             await one_leads(new_again, dev)
 
 
-async def test_after_a_partition_the_successor_goes_on(tmp_path: Path) -> None:
+async def test_the_successor_wins_after_a_partition(tmp_path: Path) -> None:
     async with leading("old", tmp_path) as old, leading("new", tmp_path) as new:
         await join(new, old)
         await one_leads(old, new)
@@ -315,7 +315,7 @@ async def test_after_a_partition_the_successor_goes_on(tmp_path: Path) -> None:
         assert (await new.put("/v1/agent/force-leave/old")).status == 200
         await eventually(lambda: new.agent.leads, seconds=SOON)
         assert await register(new, "after") == (200, "true")
-    # The other side heard nothing of this, leads on, and takes writes until it is reached.
+    # The other side keeps leading and accepting writes until the partition heals.
     async with leading("old", tmp_path, **old_again) as old:
         assert await knows(old, "before")
         assert await register(old, "lost") == (200, "true")

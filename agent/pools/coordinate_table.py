@@ -1,4 +1,4 @@
-"""The coordinates of a datacenter's nodes: those from gossip, and those that clients sent to the leader."""
+"""Node coordinates of a datacenter, learned by gossip or sent to the leader by clients."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ __all__ = ["CoordinateTable"]
 class _Sent(NamedTuple):
     entry: NodeCoordinate
     create_index: int
-    """Of the node. A node that is deregistered and registered again has a new one."""
+    """The node's create index, which changes if it is deregistered and registered again."""
     gossiped: Coordinate | None
     """The node's coordinate from gossip at the time of the update."""
 
@@ -66,13 +66,13 @@ class CoordinateTable:
         return sorted(merged.values(), key=lambda entry: entry.node)
 
     async def coordinates(self, *, index: int, wait: float) -> tuple[list[NodeCoordinate], int]:
-        """Return the entries and their index; unless `index` is outdated, wait for a change first.
+        """Return the entries and their index. Wait for a change first if `index` is current.
 
         Raises:
             SuspendedError: this server stopped leading during the wait.
         """
         seen = self._index()
-        if index >= seen:  # a higher one comes from another agent, and any change ends its wait
+        if index >= seen:  # a higher index is another agent's; any change ends the wait
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(wait):
                     while self._index() == seen and await self._next_change(wait):

@@ -1,7 +1,8 @@
-"""Network coordinates as Consul's catalog lists them: by node, and by datacenter.
+"""Network coordinates as Consul's catalog lists them: by node and by datacenter.
 
-Consul's agents send theirs to a server now and then. Ours learn them from the acks to their probes, so a
-member that has not been probed yet is missing. See `agent.pools.coordinate_table` for those sent over HTTP.
+Consul agents periodically send their coordinates to a server. This agent learns them from probe
+acks, so a member is missing until it has been probed. See `agent.pools.coordinate_table` for
+coordinates sent over HTTP.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ __all__ = ["DatacenterCoordinates", "NodeCoordinate", "datacenter_coordinates", 
 
 @dataclass(slots=True, frozen=True)
 class NodeCoordinate:
-    """Where one node is."""
+    """The coordinate of one node."""
 
     node: str
     segment: str
@@ -29,10 +30,9 @@ class NodeCoordinate:
 
 @dataclass(slots=True, frozen=True)
 class DatacenterCoordinates:
-    """Where the servers of one datacenter are.
+    """The coordinates of one datacenter's servers.
 
-    Attributes:
-        area: the pool, ``wan`` or ``lan``; distances have a meaning within one only.
+    `area` is ``wan`` or ``lan``. Distances are meaningful only within one area.
     """
 
     datacenter: str
@@ -41,7 +41,7 @@ class DatacenterCoordinates:
 
 
 def node_coordinates(pool: Cluster) -> list[NodeCoordinate]:
-    """Every node of a pool whose coordinate is known, by name; those that left are gone."""
+    """Return the known coordinates sorted by node, omitting members that left."""
     known = pool.coordinates()
     return sorted(
         (
@@ -56,12 +56,9 @@ def node_coordinates(pool: Cluster) -> list[NodeCoordinate]:
 def datacenter_coordinates(
     lan: Cluster, datacenter: str, wan: Cluster | None = None
 ) -> list[DatacenterCoordinates]:
-    """The servers of all datacenters, ours first.
+    """Return the server coordinates of each datacenter, ours first.
 
-    Args:
-        lan: our datacenter's pool.
-        datacenter: its name.
-        wan: the pool of all servers; without it there is our own datacenter, as the LAN pool sees it.
+    Without a WAN pool, return only our datacenter, with LAN coordinates.
     """
     pool, area = (lan, "lan") if wan is None else (wan, "wan")
     tags = {member.name: member.tags for member in pool.members()}
@@ -69,7 +66,7 @@ def datacenter_coordinates(
     for entry in node_coordinates(pool):
         dc = tags[entry.node].get("dc", "")
         if tags[entry.node].get("role") == "consul" and dc:
-            # In the WAN pool names end with the datacenter's.
+            # WAN names have the datacenter as a suffix.
             name = entry.node if wan is None else entry.node.removesuffix(f".{dc}")
             servers.setdefault(dc, []).append(replace(entry, node=name))
     return [

@@ -1,4 +1,4 @@
-"""Filters for what happens in a pool, in Serf's form: ``member-join,user:deploy``."""
+"""Event filters in Serf's syntax: ``member-join,user:deploy``."""
 
 from __future__ import annotations
 
@@ -21,21 +21,21 @@ class FilterError(GossipError, ValueError):
 
 @dataclass(slots=True, frozen=True)
 class Filter:
-    """Which events are wanted: a kind, or ``*``, and for some a name, empty for any."""
+    """Selects events by kind (``*`` for any) and by name (empty for any)."""
 
     kind: str
     name: str = ""
 
     def takes(self, kind: str, name: str) -> bool:
-        """Whether an event is wanted."""
+        """Whether an event matches."""
         return self.kind == "*" or (self.kind == kind and self.name in {"", name})
 
 
 def parse_filters(expression: str) -> list[Filter]:
-    """Read filters separated by commas; an empty expression wants everything.
+    """Parse comma-separated filters. An empty expression matches every event.
 
     Raises:
-        FilterError: a kind is unknown.
+        FilterError: an event kind is unknown.
     """
     filters = []
     for part in (expression or "*").split(","):

@@ -1,20 +1,19 @@
-"""Consul's user events: what travels inside a Serf user event, who it is for, and the recent ones.
+"""Consul's user events: encoding, filters and the buffer of recent events.
 
-A Consul event rides in a Serf user event named ``consul:event:`` and its own name. The payload is one
-msgpack map of the current specification, its keys in this order and empty fields left out::
+A Consul event travels in a Serf user event whose name has the prefix ``consul:event:``. The payload
+is a msgpack map (current specification) with keys in this order and empty fields omitted::
 
     ID  UUID, made by the agent that was asked to fire     sf  service filter
     n   name                                               tf  tag filter
     nf  node filter                                        v   version, 1
     p   payload
 
-Every agent applies the filters itself and keeps the last 256 events that are for it.
+Each agent applies the filters itself and keeps the last 256 matching events.
 
-A plain Serf event has a name, a payload and a Lamport time, and nothing else. It is kept beside Consul's
-events with `SERF_VERSION` as its version and an ID made of these three, so that every agent gives it the same.
+A plain Serf event has only a name, a payload and a Lamport time. It is stored with `SERF_VERSION`
+and an ID derived from those three values, so all agents give it the same ID.
 
-The index of a list of events is made of the newest one's UUID, so it says "something else is newest now"
-and has no order.
+The index of an event list is derived from the newest event's UUID. Indexes therefore have no order.
 """
 
 from __future__ import annotations
@@ -53,24 +52,24 @@ __all__ = [
 ]
 
 EVENT_PREFIX = "consul:event:"
-"""What Consul puts before an event's name on the gossip layer."""
+"""The prefix of Consul's event names on the gossip layer."""
 VERSION = 1
 SERF_VERSION = 0
 """Version of a plain Serf event; Consul's own begin with 1."""
 SERF_ID = bytes.fromhex("00005e7f")
-"""The first bytes of a plain Serf event's ID, which show in a list of events."""
+"""The prefix that identifies the ID of a plain Serf event."""
 RING_SIZE = 256
 SIZE_LIMIT = 512
 """Bytes of prefixed name and encoded event together (Consul's limit, Serf's default)."""
 REMOTE_EXEC = "_rexec"
-"""Consul's remote execution: such events run commands there and nothing at all here."""
+"""The event name of Consul's remote execution. This agent ignores such events."""
 
 _LAYER = "consul event"
 _UUID = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 
 
 class EventError(GossipError, ValueError):
-    """An event cannot be fired as asked; the text is Consul's."""
+    """An event is invalid. The message matches Consul's."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -90,28 +89,24 @@ class UserEvent:
 def new_event(
     name: str, payload: bytes = b"", *, node: str = "", service: str = "", tag: str = ""
 ) -> UserEvent:
-    """An event with an id of its own, checked.
-
-    Raises:
-        EventError: see `check_event`.
-    """
+    """Create an event with a new ID. Raise `EventError` if it is invalid."""
     event = UserEvent(str(uuid.uuid4()), name, payload, node, service, tag)
     check_event(event)
     return event
 
 
 def serf_event(name: str, payload: bytes, ltime: int) -> UserEvent:
-    """A plain Serf event as it is listed. Serf takes two events with the same three values for one."""
+    """Wrap a plain Serf event. Its ID derives from the three values Serf deduplicates by."""
     data = b"%d\0%s\0%s" % (ltime, name.encode("utf-8", "surrogateescape"), payload)
     ident = uuid.UUID(bytes=SERF_ID + blake2b(data, digest_size=12).digest(), version=5)
     return UserEvent(str(ident), name, payload, version=SERF_VERSION, ltime=ltime)
 
 
-# Bytes
+# Encoding
 
 
 def encode_event(event: UserEvent) -> bytes:
-    """The payload of the Serf event that carries `event`; its Lamport time travels outside."""
+    """Encode an event as a Serf payload. The Lamport time is not included."""
     fields = {
         "ID": event.id,
         "n": event.name,
@@ -125,10 +120,11 @@ def encode_event(event: UserEvent) -> bytes:
 
 
 def decode_event(payload: bytes, ltime: int) -> UserEvent:
-    """Read what `encode_event` or Consul wrote; unknown keys are skipped, any order will do.
+    """Decode an event. Keys may come in any order, and unknown keys are skipped.
 
     Raises:
-        WireError: it is no such map, has no name, or its id is no UUID (clients cut it by position).
+        WireError: the payload is malformed, the name is missing, or the ID is not a UUID (clients
+            slice it by position).
     """
     fields = codec.decode_fields(payload, _LAYER)
     try:
@@ -150,21 +146,17 @@ def decode_event(payload: bytes, ltime: int) -> UserEvent:
 
 
 def _canonical(text: str) -> str:
-    """A UUID in the one form that clients expect."""
+    """Validate a UUID and lowercase it, as clients expect."""
     if not _UUID.fullmatch(text):
         raise WireError(f"{_LAYER}: the id {text[:40]!r} is not a UUID", layer=_LAYER)
     return text.lower()
 
 
-# Rules
+# Validation and filters
 
 
 def check_event(event: UserEvent) -> None:
-    """Check what a client asks for, in Consul's order.
-
-    Raises:
-        EventError: with Consul's text.
-    """
+    """Validate an event in Consul's order, raising `EventError` with Consul's message."""
     if not event.name:
         raise EventError("User event missing name")
     if event.tag_filter and not event.service_filter:
@@ -182,23 +174,19 @@ def check_event(event: UserEvent) -> None:
 
 
 def check_size(event: UserEvent, body: bytes, limit: int = SIZE_LIMIT) -> None:
-    """Check the size of an encoded event the way Consul does before it is sent.
-
-    Raises:
-        LimitError: prefixed name and body exceed the limit.
-    """
+    """Raise `LimitError` if the prefixed name and the body exceed the limit, as Consul does."""
     if len(EVENT_PREFIX.encode() + event.name.encode("utf-8", "replace")) + len(body) > limit:
         raise LimitError(f"user event exceeds configured limit of {limit} bytes before encoding")
 
 
 def is_for_us(event: UserEvent, node: str, services: Iterable[ServiceEntry] = ()) -> bool:
-    """Tell whether an event's filters select this agent.
+    """Whether an event's filters select this agent.
 
-    A service filter is searched in the id and the name of each service; a tag filter has to match a
-    tag of the same one.
+    The service filter is matched against each service's ID and name. The tag filter must match a
+    tag of the same service.
 
     Raises:
-        EventError: a filter does not compile here.
+        EventError: a filter does not compile.
     """
     if event.node_filter and not searches(_compile(event.node_filter), node):
         return False
@@ -220,13 +208,13 @@ def _compile(pattern: str) -> Pattern:
         raise EventError(str(error)) from None
 
 
-# The recent ones
+# Recent events
 
 
 def event_index(events: Sequence[UserEvent]) -> int:
-    """The index of a list of events, oldest first: the halves of the newest one's UUID, XORed.
+    """Return the index of an event list: the XOR of the halves of the last event's UUID.
 
-    It is never 0, which clients take for "no index": an empty list has index 1.
+    The index is never 0, which clients read as "no index". An empty list has index 1.
     """
     return _index_of(events[-1] if events else None)
 
@@ -239,10 +227,7 @@ def _index_of(event: UserEvent | None) -> int:
 
 
 class EventBuffer:
-    """The last `size` events, oldest first, and the tasks that wait for more.
-
-    `append` may be called from any callback of the loop; `query` is what the list endpoint awaits.
-    """
+    """The last `size` events, oldest first, with blocking queries for the list endpoint."""
 
     def __init__(self, size: int = RING_SIZE) -> None:
         self._ring: deque[UserEvent] = deque(maxlen=size)
@@ -253,11 +238,11 @@ class EventBuffer:
 
     @property
     def waiting(self) -> int:
-        """Queries that are blocked."""
+        """The number of blocked queries."""
         return len(self._waiters)
 
     def append(self, event: UserEvent) -> None:
-        """Add the newest event; the oldest goes when the ring is full."""
+        """Add an event, dropping the oldest if the buffer is full."""
         changed = {event.name, ""}
         if len(self._ring) == self._ring.maxlen:
             changed.add(self._ring[0].name)  # its list may be empty now
@@ -277,10 +262,10 @@ class EventBuffer:
     async def query(
         self, name: str = "", *, index: int = 0, wait: float = 0.0
     ) -> tuple[list[UserEvent], int]:
-        """The events called `name` and their index, once it differs from `index`.
+        """Return the events called `name` and their index, once it differs from `index`.
 
-        Index 0 never waits. Otherwise it waits `wait` seconds at most, and gives the unchanged list
-        then. Events of other names neither end nor extend the wait.
+        Returns the unchanged list after `wait` seconds, or immediately if `index` is 0. Events with
+        other names neither end nor extend the wait.
         """
         if index:
             await self._waiters.until(name, lambda: self.index(name) != index, wait)

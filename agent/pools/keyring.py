@@ -1,10 +1,10 @@
-r"""Key operations on every pool that an agent can reach, and their errors in Consul's words.
+r"""Key operations across all pools, with Consul's error messages.
 
     WAN pool --then--> LAN pool of our datacenter, by key queries
                   \--> LAN pool of each other datacenter, by one of its servers
 
-The WAN pool comes first, as in Consul. What is asked of another datacenter travels by `agent.forward`,
-sealed with the gossip key of the WAN pool or not at all: keys do not leave a datacenter in the clear.
+The WAN pool comes first, as in Consul. Requests to other datacenters use `agent.forward` and must
+be encrypted with the WAN pool's gossip key, so keys never leave a datacenter in plaintext.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ METHODS: Mapping[KeyOperation, str] = {
     "remove": "DELETE",
 }
 ACROSS_TIMEOUT = 30.0
-"""Seconds for another datacenter; a query in a pool of ten thousand takes 16 at the most."""
+"""Timeout for another datacenter, in seconds. A query to 10,000 members takes at most 16."""
 ACROSS_TOGETHER = 16
-"""Other datacenters that are asked at the same time."""
+"""Limit on concurrent requests to other datacenters."""
 NOT_OURS = (
     "its servers are genuine Consul servers, which take this from one another only: ask one of them"
 )
@@ -46,17 +46,16 @@ NOT_OURS = (
 
 @dataclass(slots=True, frozen=True)
 class PoolKeys:
-    """What the members of one pool answered, as Consul's servers tell it one another.
+    """The result of a key operation in one pool, in the form that Consul servers exchange.
 
     Attributes:
-        datacenter: whose LAN pool it is; ours for the WAN pool.
-        wan: it is the WAN pool.
-        messages: text by member: why it refused, or what it adds to its answer.
-        keys: of a list, how many members have each key (base64).
-        primary_keys: of a list, how many members encrypt with each key.
-        num_nodes: members that were alive when they were asked.
-        error: Serf's summary of what went wrong; empty when every member answered and did it.
-        failed: members that failed, and may come back with the keys that they had.
+        datacenter: the datacenter of a LAN pool; ours for the WAN pool.
+        messages: errors and remarks, by member.
+        keys: for a listing, how many members have each key (base64).
+        primary_keys: for a listing, how many members encrypt with each key.
+        num_nodes: how many members were alive when the query was sent.
+        error: Serf's error summary; empty if every member succeeded.
+        failed: failed members, which may return with their old keys.
     """
 
     datacenter: str
@@ -72,11 +71,11 @@ class PoolKeys:
     def of(
         cls, result: KeyResult, datacenter: str, *, wan: bool = False, failed: Sequence[str] = ()
     ) -> PoolKeys:
-        """What the members of a pool answered to a query of ours."""
+        """Convert the result of a key query."""
         return cls(
             datacenter,
             wan=wan,
-            # Consul leaves it to the operator to find out who did not answer.
+            # Unlike Consul, name the members that did not answer.
             messages=result.messages | dict.fromkeys(result.missing, "no answer"),
             keys=result.keys,
             primary_keys=result.primary_keys,
@@ -87,11 +86,11 @@ class PoolKeys:
 
     @property
     def name(self) -> str:
-        """What the pool is called in errors."""
+        """The pool's name in error messages."""
         return "WAN" if self.wan else f"{self.datacenter} (LAN)"
 
     def to_json(self) -> dict[str, Any]:
-        """The object that Consul shows; ``FailedNodes``, where there are any, is ours."""
+        """Render Consul's JSON object, plus our own ``FailedNodes`` if there are any."""
         shown = {
             "WAN": self.wan,
             "Datacenter": self.datacenter,
@@ -110,11 +109,7 @@ class PoolKeys:
 
     @classmethod
     def from_json(cls, datacenter: str, value: object) -> PoolKeys:
-        """The LAN pool of another datacenter, as one of its servers shows it.
-
-        Raises:
-            WireError: it is something else.
-        """
+        """Parse another datacenter's result. Raise `WireError` if it is malformed."""
         shown = value if isinstance(value, dict) else {}
         nodes, error = shown.get("NumNodes"), shown.get("Error", "")
         failed, messages = shown.get("FailedNodes", []), shown.get("Messages", {})
@@ -149,22 +144,22 @@ async def operate(
     local_only: bool = False,
     token: str = "",
 ) -> list[PoolKeys]:
-    """Have every member of all pools change or list its keys.
+    """Change or list the keys of every member of every pool.
 
     Args:
-        agent: a server.
-        operation: what they do.
-        key: with which key; nothing for a list.
-        relay_factor: each answer comes through so many other members too.
-        local_only: the LAN pool of our own datacenter alone.
-        token: shown to the servers of other datacenters.
+        agent: must be a server.
+        operation: list, install, use or remove.
+        key: empty for a listing.
+        relay_factor: how many other members also relay each response.
+        local_only: act on our own LAN pool only.
+        token: sent to the servers of other datacenters.
 
     Returns:
-        The WAN pool, our LAN pool, and those of the other datacenters by name. What went wrong in one
-        of them is its `error`, and the others have done it nevertheless.
+        The results of the WAN pool, our LAN pool, and the other datacenters sorted by name. A
+            failure in one pool is reported in its `error` and does not stop the others.
 
     Raises:
-        GossipError: it is no server.
+        GossipError: the agent is not a server.
         LimitError: the query cannot be sent.
     """
     if not agent.config.server:
@@ -186,7 +181,7 @@ async def operate(
 
 @dataclass(slots=True, frozen=True)
 class _KeyRequest:
-    """What is asked of every pool."""
+    """The request sent to every pool."""
 
     operation: KeyOperation
     key: bytes = field(repr=False)
@@ -197,7 +192,7 @@ class _KeyRequest:
 async def _ask_pool(
     pool: Pool, datacenter: str, asked: _KeyRequest, *, wan: bool = False
 ) -> PoolKeys:
-    """Have the members of a pool that we are in do it."""
+    """Run the operation in one of our own pools."""
     result = await pool.cluster.keys.operate(
         asked.operation, asked.key, relay_factor=asked.relay_factor
     )
@@ -206,7 +201,7 @@ async def _ask_pool(
 
 
 async def _ask_across(agent: Agent, datacenter: str, asked: _KeyRequest) -> PoolKeys:
-    """Have a server of another datacenter do it there; whatever is wrong is the `error`."""
+    """Forward the operation to another datacenter. Failures are returned in `error`."""
     servers = agent.servers.of(datacenter)
     try:
         if servers and not any(server.ours for server in servers):
@@ -232,7 +227,7 @@ async def _ask_across(agent: Agent, datacenter: str, asked: _KeyRequest) -> Pool
 
 
 def error_text(answers: Sequence[PoolKeys]) -> str:
-    """The errors of all pools as Consul lists them, with what single members say; empty without any."""
+    """Format the pools' errors and member messages as Consul does; empty if none failed."""
     lines: list[str] = []
     for answer in answers:
         if answer.error:

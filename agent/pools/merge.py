@@ -1,12 +1,12 @@
-"""Merge rules: who may be in which pool of an agent, in Consul's words.
+"""Merge rules: which members each pool admits. The messages match Consul's.
 
-Serf merges any two pools that find each other, and one wrong address at one node is enough. So every
-member is judged before it is taken in: alone when gossip brings it, and with all its fellows when two
-pools are about to merge, which then happens completely or not at all.
+Serf merges any two pools that meet, and one wrong address on one node is enough to cause that.
+Every member is therefore checked before admission. When two pools merge, all their members are
+admitted or none.
 
-The rules are Consul's (``lanMergeDelegate``, ``wanMergeDelegate``) and two of our own: a ``dc`` tag counts
-whatever the role is; and the LAN and the WAN pool of one datacenter never merge, although all their servers
-would satisfy both. That names and node IDs are unique is up to `agent.pools.names`.
+The rules are Consul's (``lanMergeDelegate``, ``wanMergeDelegate``) with two additions. The ``dc``
+tag is checked for every role. A datacenter's LAN and WAN pools never merge, although its servers
+would satisfy the rules of both. `agent.pools.names` keeps names and node IDs unique.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ __all__ = [
 
 
 def lan_problem(member: Member, datacenter: str, *, strict: bool = False) -> str | None:
-    """Why a member may not be in the LAN pool of a datacenter; None if it may.
+    """Return why a member may not join a datacenter's LAN pool, or None.
 
-    A member without a ``dc`` tag is a plain Serf node, and welcome unless `strict`.
+    A member without a ``dc`` tag is a plain Serf node, and is admitted unless `strict` is set.
     """
     theirs = member.tags.get("dc", "" if strict else datacenter)
     if theirs != datacenter:
@@ -50,7 +50,7 @@ def lan_problem(member: Member, datacenter: str, *, strict: bool = False) -> str
 
 
 def wan_problem(member: Member) -> str | None:
-    """Why a member may not be in the WAN pool; None if it may: it is a server, and of that pool."""
+    """Return why a member may not join the WAN pool, or None for a server with a WAN name."""
     if server_of(member) is None:
         return f"Member '{member.name}' is not a server"
     if not has_wan_name(member):
@@ -62,7 +62,7 @@ def wan_problem(member: Member) -> str | None:
 
 
 def address_problem(member: Member, networks: Sequence[str]) -> str | None:
-    """Why a member may not be in a pool that only some networks may enter; none allows all."""
+    """Return an error if a member is outside `networks`. An empty list allows every address."""
     if not networks:
         return None
     ip = ipaddress.ip_address(member.addr.partition("%")[0])
@@ -72,7 +72,7 @@ def address_problem(member: Member, networks: Sequence[str]) -> str | None:
 
 
 def wan_address(member: Member) -> str | None:
-    """``ip:port`` at which a server of a LAN pool is in the WAN pool; None when it does not say."""
+    """Return the WAN ``ip:port`` that a server announces in the LAN pool, if any."""
     port = tag_port(member, "wan_join_port")
     if not port or server_of(member) is None:
         return None
@@ -80,10 +80,10 @@ def wan_address(member: Member) -> str | None:
 
 
 def has_wan_name(member: Member) -> bool:
-    """Whether a server presents itself as they do in the WAN pool.
+    """Whether a server looks like a member of a WAN pool.
 
-    Its name there ends in its datacenter. One of the LAN pool that happens to be called so tells the
-    port of its WAN pool.
+    WAN names end with the datacenter. A LAN member that happens to have such a name is recognised
+    by its ``wan_join_port`` tag.
     """
     return (
         member.name.endswith(f".{member.tags.get('dc', '')}") and "wan_join_port" not in member.tags

@@ -1,9 +1,9 @@
-"""Merged events: what event handlers and the streams of Serf's RPC get. A burst becomes one record.
+"""Coalesces bursts of events for event handlers and Serf RPC streams.
 
-Serf's agent merges before its clients see anything: member changes until a second passed without one, or
-three in all, and user events that allow it likewise. What was the same kind of change for several members
-is one record then; a member that failed and came back meanwhile is none. Other user events and queries
-pass at once. The merging is the agent's, not a client's, so every stream shows the same.
+As in Serf's agent, member changes and coalescable user events are delayed until one second passes
+without another, or three seconds in total. Changes of the same kind become one record. A member
+that failed and recovered during the delay is not reported. Other user events and queries pass
+immediately. All subscribers see the same records.
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ if TYPE_CHECKING:
 __all__ = ["MEMBER_KINDS", "MemberChange", "MergedEvents", "Shown"]
 
 PERIOD = 3.0
-"""The longest delay, seconds; Serf's."""
+"""The maximum delay in seconds, as in Serf."""
 QUIET = 1.0
-"""Without another event for so long the delay ends, seconds; Serf's."""
+"""The delay ends after this many seconds without an event, as in Serf."""
 BACKLOG = 65536
-"""Events that may wait to be merged; to join a pool is an event for each member."""
+"""Limit on events waiting to be merged. Joining a pool produces one event per member."""
 
 MEMBER_KINDS: Mapping[type[MemberEvent], str] = {
     MemberJoined: "member-join",
@@ -51,16 +51,12 @@ MEMBER_KINDS: Mapping[type[MemberEvent], str] = {
     MemberUpdated: "member-update",
     MemberReaped: "member-reap",
 }
-"""Serf's words for what happens to members."""
+"""Serf's names for member events."""
 
 
 @dataclass(slots=True, frozen=True)
 class MemberChange:
-    """The same happened to some members.
-
-    Attributes:
-        kind: what.
-    """
+    """One kind of change and the members it affected."""
 
     kind: type[MemberEvent]
     members: tuple[Member, ...]
@@ -73,9 +69,9 @@ class MergedEvents:
     """The merged events of a cluster, for any number of subscribers.
 
     Args:
-        cluster: has been started.
-        on_missed: called for every event that is lost before it is merged.
-        known: members whose join is shown first.
+        cluster: a started cluster.
+        on_missed: called for every event dropped before it is merged.
+        known: existing members to report as joined first.
     """
 
     def __init__(
@@ -87,7 +83,7 @@ class MergedEvents:
         self._loop = asyncio.get_running_loop()
         self._timers = Timers()
         self._timer: asyncio.TimerHandle | None = None
-        # Apart from each other, as in Serf: members in motion do not hold up user events.
+        # Separate coalescers, as in Serf, so that member churn does not delay user events.
         self._members = Coalescer(PERIOD, QUIET, self._timers, self._ready.append)
         self._user = Coalescer(PERIOD, QUIET, self._timers, self._ready.append)
         for member in known:
@@ -97,7 +93,7 @@ class MergedEvents:
         return len(self._subscriptions)
 
     def subscribe(self, limit: int, on_missed: Callable[[], None]) -> Subscription[Shown]:
-        """Merged events from now on; see `Subscription`."""
+        """Subscribe to future merged events."""
         subscription = Subscription[Shown](limit, self._subscriptions.remove, on_missed)
         self._subscriptions.append(subscription)
         return subscription
@@ -111,7 +107,7 @@ class MergedEvents:
             self.close()
 
     def close(self) -> None:
-        """End all subscriptions. What is held back is not shown any more. Idempotent."""
+        """End all subscriptions and discard pending events. Idempotent."""
         self._source.close()
         if self._timer is not None:
             self._timer.cancel()
@@ -122,7 +118,7 @@ class MergedEvents:
     def _take(self, event: Event | Gap) -> None:
         match event:
             case Gap() | NameConflictLost():
-                return  # counted; and the cluster ends
+                return  # gaps are already counted, and a lost name closes the cluster
             case UserEvent() | QueryReceived():
                 self._user.offer(event, self._loop.time())
             case _:
@@ -130,7 +126,7 @@ class MergedEvents:
         self._publish()
 
     def _publish(self) -> None:
-        """Show what is ready, and come again when more is due."""
+        """Publish the events that are ready and schedule the next flush."""
         for shown in _joined(self._ready):
             for subscription in self._subscriptions:
                 subscription.publish(shown)
@@ -146,7 +142,7 @@ class MergedEvents:
 
 
 def _joined(events: list[Event]) -> list[Shown]:
-    """One record for each kind of member change, where the first of the kind is; others as they are."""
+    """Return user events and queries unchanged, then one record per kind of member change."""
     kinds: dict[type[MemberEvent], list[Member]] = {}
     shown: list[Shown] = []
     for event in events:

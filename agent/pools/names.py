@@ -1,15 +1,14 @@
-"""Keep names and IDs of nodes unique in a pool.
+"""Keeps node names and IDs unique in a pool.
 
-A pool distinguishes ``web1`` from ``WEB1``, the catalog does not: node names are case-insensitive there. Two
-such members would overwrite each other's address and delete each other's services, so the second one is
-refused when it joins:
+A pool distinguishes ``web1`` from ``WEB1``, but the catalog does not. Two such members would
+overwrite each other's address and delete each other's services, so the second is rejected.
 
-    name      reserved while its holder is alive, and after it failed until the pool lets another address use
-              the name (`gossip.config.Config.dead_node_reclaim_time`)
-    node ID   reserved while its holder is alive; two members with one ID run on copies of one data directory
+A name is reserved while its holder is alive, and for `gossip.config.Config.dead_node_reclaim_time`
+after it fails. A node ID is reserved while its holder is alive; a duplicate means that a data
+directory was copied.
 
-Older versions and Consul's agents admit duplicate names. A pool that contains such a pair can still be joined,
-because the joining agent could do nothing about it; the catalog then keeps the node that was there first, see
+Older versions and Consul agents admit duplicate names. A pool with such a pair can still be joined,
+because the joining agent cannot fix it. The catalog then keeps the first node; see
 `agent.store.writes`.
 """
 
@@ -31,9 +30,9 @@ if TYPE_CHECKING:
 __all__ = ["MIN_PURGE", "Identities"]
 
 OURS = frozenset({REVISION, "pygossip"})
-"""What agents of this implementation call themselves, earlier versions included."""
+"""The build revisions that identify this implementation, including earlier versions."""
 FIRST_UNIQUE = (0, 8, 5)
-"""Before this version Consul derived node IDs from the host, and several agents of one shared it."""
+"""Older Consul versions derive the node ID from the host, so agents on one host share it."""
 MIN_PURGE = 64
 """Names or IDs stored before the first check for holders that are gone."""
 ID_ADVICE = (
@@ -47,10 +46,10 @@ class Identities:
     """Decides whether the names and node IDs of new members are free.
 
     Args:
-        name: of this agent.
-        node_id: of this agent; empty in a pool whose node IDs are not compared.
-        find: returns the member with an exact name.
-        is_free: tells whether another member may already use the name of a failed one.
+        name: this agent's name.
+        node_id: this agent's ID; empty to disable the comparison of IDs.
+        find: looks up a member by its exact name.
+        is_free: returns whether the name of a failed member may be reused yet.
     """
 
     def __init__(
@@ -68,7 +67,7 @@ class Identities:
         self._names = _Index(find, _name_of)
 
     def admit(self, members: Sequence[Member]) -> str | None:
-        """Return why these members may not join together, or None after storing their names and IDs."""
+        """Return why these members may not join, or store their names and IDs and return None."""
         ids: dict[str, list[str]] = {}
         names: dict[str, list[str]] = {}
         for member in members:
@@ -121,14 +120,14 @@ class Identities:
         return None
 
     def _is_in(self, member: Member) -> bool:
-        """Tell whether a member is in the pool, or was admitted a moment ago and is about to appear there."""
+        """Whether a member is in the pool, or was just admitted and is about to appear."""
         known = self._find(member.name)
         if known is None:
             return member.name in self._names.names(_name_of(member))
         return known.status in {MemberStatus.ALIVE, MemberStatus.LEAVING}
 
     def _keeps_name(self, holder: Member, newcomer: Member) -> bool:
-        """Tell whether a name is still reserved for its holder."""
+        """Whether a name is still reserved for its holder."""
         if holder.status is MemberStatus.FAILED:
             was_renamed = bool(_id_of(holder)) and not are_two_nodes(
                 _id_of(holder), _id_of(newcomer)
@@ -152,19 +151,19 @@ class _Index:
         self._purge_at = MIN_PURGE
 
     def names(self, key: str) -> Sequence[str]:
-        """The members last admitted with a key. They may not be in the pool yet, or no longer."""
+        """Return the names last admitted with a key, whether or not they are in the pool."""
         return self._names.get(key, ())
 
     def holders(self, key: str) -> list[Member]:
-        """Those that are in the pool and still have the key."""
+        """Return the members of the pool that still have the key."""
         found = map(self._find, self.names(key))
         return [member for member in found if member and self._key_of(member) == key]
 
     def replace(self, fresh: dict[str, list[str]]) -> None:
         """Store newcomers in place of the members that had their keys before."""
         if len(self._names) > self._purge_at:
-            # Newcomers are added afterwards, as they are not in the pool yet. Doubling the limit keeps the
-            # cost per admission constant.
+            # Purge first, because the newcomers are not in the pool yet. Doubling the limit keeps
+            # the cost per admission constant.
             self._names = {key: names for key, names in self._names.items() if self.holders(key)}
             self._purge_at = max(MIN_PURGE, 2 * len(self._names))
         self._names |= fresh
@@ -179,17 +178,17 @@ def _name_of(member: Member) -> str:
 
 
 def _is_gone(member: Member) -> bool:
-    """Tell whether a member left or failed; peers still list it for a while."""
+    """Whether a member left or failed. Peers still list it for a while."""
     return member.status in {MemberStatus.LEFT, MemberStatus.FAILED}
 
 
 def _has_node_name(member: Member) -> bool:
-    """Tell whether a newcomer will be in the catalog. Plain Serf nodes are not."""
+    """Whether a newcomer will be in the catalog. Plain Serf nodes are not."""
     return member.status is MemberStatus.ALIVE and member.tags.get("role") in {"consul", "node"}
 
 
 def _has_own_id(member: Member) -> bool:
-    """Tell whether a member runs a version that gives each agent its own node ID, as this one does."""
+    """Whether a member runs a version that gives each agent its own node ID."""
     if not _id_of(member) or _is_gone(member):
         return False
     version, _, revision = member.tags.get("build", "").partition(":")

@@ -1,7 +1,6 @@
-"""Pool: one gossip pool that the agent is in, the LAN or the WAN pool.
+"""A gossip pool of the agent: a `Cluster` with seeds, admission rules and blocking queries.
 
-It owns a `Cluster` and knows how to find the others, who may come in, and what an operator asks about
-members. What the two pools do differently is given to it, or done by `agent.pools.wan.WanPool`.
+The LAN pool is a plain `Pool`. `agent.pools.wan.WanPool` extends it for the WAN.
 """
 
 from __future__ import annotations
@@ -36,15 +35,14 @@ class Pool:
     """One pool. Everything runs on the loop that called `start`.
 
     Args:
-        name: ``lan`` or ``wan``; its lines in the log come from ``agent.NAME``.
-        config: its settings.
-        rule: tells why a member may not be in it, or None.
-        node_id: ours, where node IDs have to be unique; empty where they are not looked at.
-        snapshot: file that remembers its members and clocks; None remembers nothing.
-        keyring_file: file that keeps its keys and wins over the configured one; None keeps them in
-            memory.
-        seeds: where to look for the pool.
-        give_up: called when that was in vain, see `SeedSettings.retry_max`.
+        name: ``lan`` or ``wan``. The logger is ``agent.NAME``.
+        config: the gossip settings.
+        rule: returns why a member may not join, or None.
+        node_id: our node ID; empty if IDs need not be unique in this pool.
+        snapshot: the file that persists members and clocks, if any.
+        keyring_file: the file that persists the keys, if any. It overrides the configured key.
+        seeds: the addresses to join.
+        give_up: called after `SeedSettings.retry_max` failed attempts to join.
     """
 
     def __init__(
@@ -68,16 +66,16 @@ class Pool:
         self._identities = Identities(config.name, node_id, self.cluster.member, self._is_free)
         self._give_up = give_up
         self.seeds = Seeds(self.cluster, seeds, log=self.log)
-        # Indexes go on growing across a restart, or a client would wait with one from before it.
+        # Indexes must grow across restarts, or a client with an old index would keep waiting.
         self._index_base = int(time.time() * 1000)
         self._joining: asyncio.Task[None] | None = None
         self._searching = False
         self._tasks = Tasks(self.log)
 
-    # Life
+    # Lifecycle
 
     async def start(self) -> None:
-        """Become a pool of one.
+        """Start as the only member.
 
         Raises:
             OSError: the gossip address cannot be bound.
@@ -86,12 +84,12 @@ class Pool:
         await self.cluster.start()
 
     async def join_configured(self) -> None:
-        """Join the seeds: those of `start_join` now, those of `retry_join` until one answers.
+        """Join `start_join` now, and retry `retry_join` in the background until one answers.
 
-        From then on all of these are seeds: they are tried again when the pool is lost.
+        Both lists are tried again whenever the agent loses contact with the pool.
 
         Raises:
-            JoinError: none of the addresses of `start_join` answers.
+            JoinError: no `start_join` address answered.
         """
         if addresses := self.seeds.settings.start_join:
             count = await self.cluster.join(addresses)
@@ -100,14 +98,10 @@ class Pool:
             self._restart_join(self._find_and_stay())
 
     def follow(self, settings: SeedSettings, reconnect_timeout: float) -> None:
-        """Look for other seeds from now on, and forget failed members after another time.
+        """Apply reloaded seeds and a new reconnect timeout, in seconds.
 
-        New addresses are joined at once; when none of them answers that is a line in the log. Only
-        while the search at start goes on does it begin again, and may still end in giving up.
-
-        Args:
-            settings: the seeds.
-            reconnect_timeout: seconds.
+        New addresses are joined immediately, and a failure is only logged. If the initial join is
+        still retrying, it restarts and may still give up.
         """
         old, self.seeds.settings = self.seeds.settings, settings
         if reconnect_timeout != self.cluster.config.reconnect_timeout:
@@ -131,21 +125,21 @@ class Pool:
         await self.cluster.leave()
 
     async def stop(self) -> None:
-        """End everything at once; without `leave` before, the others see a failure. Idempotent."""
+        """Stop immediately. Without a prior `leave`, other members see a failure. Idempotent."""
         await self._tasks.cancel()
         await self.cluster.close()
 
     def _restart_join(self, work: Coroutine[object, object, None]) -> None:
-        """Look for the pool in another way than before."""
+        """Replace the running join task."""
         if self._joining is not None:
             self._joining.cancel()
         self._joining = self._tasks.spawn(work)
 
     async def _find_and_stay(self) -> None:
-        """Find the pool through `retry_join`, and find it again whenever it is lost."""
+        """Join through `retry_join`, and rejoin whenever contact is lost."""
         self._searching = True
         if await self.seeds.join():
-            self._searching = False  # and not when cancelled, as another search has begun then
+            self._searching = False  # stays True on cancellation: another search has begun
             await self.seeds.stay_joined()
         else:
             self._give_up()
@@ -176,9 +170,9 @@ class Pool:
         return self._index_base + self.cluster.members_version
 
     async def members_changed(self, *, index: int = 0, wait: float = 0.0) -> int:
-        """The index of the members, once it exceeds `index`.
+        """Return the members index once it exceeds `index`, or after `wait` seconds.
 
-        Index 0 never waits. Otherwise it waits `wait` seconds at most and gives the index unchanged.
+        Index 0 never waits.
         """
         cluster = self.cluster
         await self._wait_past(index, wait, lambda: cluster.members_version, cluster.members_changed)
@@ -192,7 +186,7 @@ class Pool:
     async def coordinates(
         self, *, index: int = 0, wait: float = 0.0
     ) -> tuple[list[NodeCoordinate], int]:
-        """The coordinates of its members and their index; waits as `members_changed` does."""
+        """Return the members' coordinates and their index. Waits like `members_changed`."""
         cluster = self.cluster
         index = min(index, self.coordinates_index)  # a higher one comes from a former leader
         await self._wait_past(
@@ -207,7 +201,7 @@ class Pool:
         version: Callable[[], int],
         changed: Callable[[int], Awaitable[int]],
     ) -> None:
-        """Wait until the index of a version exceeds `index`, at most `wait` seconds; 0 never waits."""
+        """Wait up to `wait` seconds for a version's index to exceed `index`. 0 never waits."""
         if not index:
             return
         try:
@@ -219,10 +213,10 @@ class Pool:
             pass
 
     async def force_leave(self, name: str, *, prune: bool = False) -> bool:
-        """Declare that a failed member left, or forget it; False if nobody has that name.
+        """Mark a failed member as left, or prune it. Return False if the name is unknown.
 
         Raises:
-            GossipError: the news could not be told in time.
+            GossipError: the broadcast timed out.
         """
         if self.cluster.member(name) is None:
             return False
@@ -237,7 +231,7 @@ class Pool:
         return True
 
     def log_change(self, event: MemberEvent | Gap) -> None:
-        """Write down what happened to a member."""
+        """Log a member event."""
         if isinstance(event, Gap):
             self.log.warning(
                 "too many member changes to log; the member list is complete left_out=%d",

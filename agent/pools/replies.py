@@ -1,4 +1,4 @@
-"""The replies to a query, until everybody has replied who can be expected to."""
+"""Ends a query early once all expected replies have arrived."""
 
 from __future__ import annotations
 
@@ -18,17 +18,18 @@ __all__ = ["Expected"]
 
 
 class Expected:
-    """Which replies to a query are still missing.
+    """Tracks which replies to a query are still missing.
 
-    Every member that is alive and asked is expected to answer, this node only if it has a handler. Other
-    members do not say whether they have one: without an answer of theirs a query ends at its deadline.
+    Every live member that the query selects is expected to answer, this node only if it has a
+    handler. Other members do not announce their handlers, so one without a handler keeps the query
+    open until its deadline.
 
     Args:
-        agent: sends the query.
-        name: of the query.
-        nodes: names of those that are asked, alive or not; empty for all.
-        tags: expressions that the tags of those asked match.
-        acks: everybody asked also acknowledges the query.
+        agent: the sender.
+        name: the name of the query.
+        nodes: the selected members, alive or not; empty for all.
+        tags: regular expressions that the members' tags must match.
+        acks: also expect an ack from every selected member.
     """
 
     def __init__(
@@ -52,7 +53,7 @@ class Expected:
         self._answers = asked if agent.may_answer(name) else asked - {agent.config.node_name}
 
     async def read(self, replies: QueryReplies) -> AsyncIterator[QueryReply]:
-        """Give the replies as they come, and close the query once none is missing."""
+        """Yield replies as they arrive, and close the query once none is missing."""
         if self._complete:
             replies.close()
         async for reply in replies:

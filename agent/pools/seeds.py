@@ -1,14 +1,14 @@
-"""Seeds: the configured addresses through which an agent finds its pool, and finds it again.
+"""Seeds: the configured addresses through which an agent joins and rejoins its pool.
 
     joining --one answers--> joined --no other member alive--> isolated
                                ^ |  ^                              |
                                | +--+ a look every CHECK_INTERVAL  |
                                +------------one answers------------+
 
-Serf forgets failed members after a day or three, and then two halves of a pool that were cut from each
-other for longer would stay two pools. So the seeds that are not among the alive members are tried for
-as long as the agent runs: rarely while there is company, soon and then ever more rarely without any. The members
-that a snapshot remembers are no seeds: the node itself looks for those, see `gossip.serf.rejoin`.
+Serf forgets failed members after one to three days, so a longer partition would never heal. Seeds
+that are not live members are therefore retried for as long as the agent runs: rarely while it has
+peers, and promptly with backoff when it is alone. Members from the snapshot are handled by
+`gossip.serf.rejoin` instead.
 """
 
 from __future__ import annotations
@@ -33,46 +33,37 @@ if TYPE_CHECKING:
 __all__ = ["SeedSettings", "Seeds"]
 
 CHECK_INTERVAL = 60.0
-"""Seconds between looks whether a seed is missing from the pool."""
+"""Seconds between checks for seeds that are missing from the pool."""
 FIRST_PAUSE = 2.5
-"""Seconds, on average, from being alone to the first attempt; doubled by every one that fails."""
+"""Average seconds from isolation to the first attempt. The pause doubles after each failure."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class SeedSettings:
-    """Where one pool is looked for, named as in `agent.config.schema.AgentConfig`."""
+    """The join settings of one pool, named as in `agent.config.schema.AgentConfig`."""
 
     start_join: tuple[str, ...] = ()
     """Joined once at start."""
     retry_join: tuple[str, ...] = ()
-    """Joined at start until one answers."""
+    """Retried at start until one answers."""
     retry_interval: float = 30.0
     """Seconds between those attempts."""
     retry_max: int = 0
-    """How many; 0 sets no bound."""
+    """The maximum number of attempts; 0 for no limit."""
 
     @classmethod
     def of(cls, config: AgentConfig, suffix: str = "") -> SeedSettings:
-        """Those of the LAN pool, or with the suffix ``_wan`` those of the WAN pool."""
+        """Extract the LAN settings, or the WAN settings if the suffix is ``_wan``."""
         return cls(**{f.name: getattr(config, f.name + suffix) for f in fields(cls)})
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """All seeds, each once, as `Cluster.join` takes them."""
+        """All seeds, without duplicates."""
         return tuple(dict.fromkeys((*self.start_join, *self.retry_join)))
 
 
 class Seeds:
-    """Joins a cluster through its seeds, and again when they are lost.
-
-    Args:
-        cluster: joins.
-        settings: which, and how patiently.
-        log: of the pool.
-
-    Attributes:
-        settings: as above; may be replaced at any time.
-    """
+    """Joins and rejoins a cluster through its seeds. `settings` may be replaced at any time."""
 
     def __init__(self, cluster: Cluster, settings: SeedSettings, *, log: logging.Logger) -> None:
         self._cluster = cluster
@@ -88,7 +79,7 @@ class Seeds:
 
     @property
     def isolated(self) -> bool:
-        """No other member is alive, and some should be: seeds or those of the last run, or failed ones."""
+        """Whether we are alone despite missing seeds, snapshot members or failed members."""
         return self._alone() and (
             self._seeking
             or self._cluster.rejoining
@@ -132,7 +123,7 @@ class Seeds:
                 await self._try(missing)
 
     async def _wait_for_change(self) -> None:
-        """Until we are alone, or the next look is due."""
+        """Wait until we are alone or the next check is due."""
         try:
             async with asyncio.timeout(random.uniform(0.75, 1.25) * CHECK_INTERVAL):
                 while not self._alone():
@@ -147,7 +138,7 @@ class Seeds:
         if alone:
             self._log.warning("no other member is alive, trying seeds=%s", ",".join(seeds))
         try:
-            # We belong to the pool already: what was fired on their side while we were apart is news.
+            # This is a rejoin, so deliver the events fired during the partition.
             count = await self._cluster.join(seeds, ignore_old_events=False)
         except JoinError as error:
             level = logging.WARNING if alone else logging.DEBUG
@@ -156,7 +147,7 @@ class Seeds:
             self._log.info("joined through seeds nodes=%d", count)
 
     async def _missing(self) -> list[str]:
-        """The seeds of which no address belongs to an alive member, ourselves included."""
+        """Return the seeds that resolve neither to a live member nor to this agent."""
         known = {
             (member.addr, member.port)
             for member in self._cluster.members()

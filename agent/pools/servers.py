@@ -1,9 +1,9 @@
-"""Servers: who can be asked on behalf of a datacenter, as far as gossip tells.
+"""Finds the servers of each datacenter from gossip tags.
 
-A member is a server when its ``role`` tag is ``consul`` and its ``port`` tag is a port. Those of our own
-datacenter are in the LAN pool, those of the others in the WAN pool, which only servers are in. Genuine
-Consul servers carry the same tags and speak another protocol on that port, so ours have one tag more:
-`FORWARD_TAG`, whose value is the newest version of `agent.forward` that they understand.
+A member is a server if its ``role`` tag is ``consul`` and its ``port`` tag is valid. Local servers
+are found in the LAN pool, remote ones in the WAN pool. Genuine Consul servers have the same tags
+but speak another protocol on that port. Our servers therefore add `FORWARD_TAG`, the newest version
+of `agent.forward` that they support.
 """
 
 from __future__ import annotations
@@ -43,13 +43,12 @@ class Server:
     """One server.
 
     Attributes:
-        name: of the member; in the WAN pool ``<node>.<datacenter>``.
-        dc: its datacenter.
-        address: IP address and server port.
-        ours: it understands `agent.forward`; genuine Consul servers do not.
-        bootstrap: it announces that it may lead.
-        follows: it may, and says that another server does.
-        rank: of two that lead, the one with the smaller rank goes on.
+        name: the member name; ``<node>.<datacenter>`` in the WAN pool.
+        address: the IP address and server port.
+        ours: it supports `agent.forward`; genuine Consul servers do not.
+        bootstrap: it is a candidate for leadership.
+        follows: it is a candidate that follows another server.
+        rank: if two servers lead, the smaller rank wins.
     """
 
     name: str
@@ -62,7 +61,7 @@ class Server:
 
 
 def server_of(member: Member) -> Server | None:
-    """The server that a member is; None when it is none."""
+    """Describe a member as a server, or return None if it is not one."""
     port = tag_port(member, "port")
     expect = _number(member.tags.get("expect", "0"))
     if member.tags.get("role") != "consul" or not port or expect is None:
@@ -79,7 +78,7 @@ def server_of(member: Member) -> Server | None:
 
 
 def leader_of(servers: Iterable[Server]) -> Server | None:
-    """The one that leads, as far as their tags say; those that take what we forward go first."""
+    """Return the leader according to the tags, preferring one that accepts forwarded requests."""
     leading = (server for server in servers if server.bootstrap and not server.follows)
     return min(leading, key=lambda server: (not server.ours, server.rank), default=None)
 
@@ -87,13 +86,7 @@ def leader_of(servers: Iterable[Server]) -> Server | None:
 class Servers:
     """The servers of all datacenters.
 
-    Args:
-        lan: pool of our own datacenter.
-        wan: pool of the servers of all datacenters; None on clients, and where it is off.
-        datacenter: ours.
-
-    Attributes:
-        datacenter: ours.
+    `datacenter` is our own. `wan` is None on clients and when the WAN pool is disabled.
     """
 
     def __init__(self, lan: Cluster, wan: Cluster | None, datacenter: str) -> None:
@@ -102,15 +95,14 @@ class Servers:
         self._wan = None if wan is None else _Pool(wan)
 
     def of(self, datacenter: str) -> list[Server]:
-        """The servers of a datacenter that are alive, in the order in which they were first seen."""
+        """Return a datacenter's live servers in the order they were first seen."""
         pool = self._pool(datacenter)
         return [] if pool is None else list(pool.servers().get(datacenter, ()))
 
     def leader(self, *, ourselves: bool) -> str:
-        """``ip:port`` of the leader of our datacenter; empty if there is none.
+        """Return ``ip:port`` of our datacenter's leader, or "" if there is none.
 
-        Args:
-            ourselves: whether that is us, which our own tags may not say yet.
+        `ourselves` says whether this agent leads, because its own tags may lag behind.
         """
         own = self._lan.cluster.local_member()
         if ourselves:
@@ -143,7 +135,7 @@ class Servers:
         return tuple(pool.cluster for pool in (self._lan, self._wan) if pool is not None)
 
     def clusters_with(self, ip: str) -> list[Cluster]:
-        """The pools in which somebody at this address forwards: LAN agents, servers of the WAN pool."""
+        """Return the pools in which this address belongs to a LAN agent or a WAN server."""
         found = [self._lan.cluster] if ip in self._lan.agents(self.datacenter) else []
         if self._wan is not None and ip in self._wan.hosts():
             found.append(self._wan.cluster)
@@ -154,7 +146,7 @@ class Servers:
 
 
 class _Pool:
-    """What the tags of one pool say, read again only when a member changed."""
+    """Caches the servers and agents of one pool until a member changes."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -193,11 +185,11 @@ class _Pool:
 
 
 def tag_port(member: Member, tag: str) -> int:
-    """The port that a tag of a member names; 0 when it names none."""
+    """Parse a member's tag as a port. Return 0 if it is missing or invalid."""
     port = _number(member.tags.get(tag, ""))
     return port if port is not None and port <= 65535 else 0
 
 
 def _number(text: str) -> int | None:
-    """A decimal number of a tag; None for anything else."""
+    """Parse a decimal number, or return None."""
     return int(text) if text.isascii() and text.isdigit() and len(text) < 10 else None

@@ -1,4 +1,4 @@
-"""User events of one agent: fired into the pool, and kept when they come out of it and are for us."""
+"""Fires user events, and stores the received events that are meant for this agent."""
 
 from __future__ import annotations
 
@@ -35,19 +35,15 @@ log = logging.getLogger(__name__)
 
 INTERNAL_PREFIX = "consul:"
 NEW_LEADER = "consul:new-leader"
-"""What a server tells the pool when it begins to lead; the payload is its name."""
+"""The event that a server fires when it becomes leader. The payload is its name."""
 MAX_FIRING = 256
-"""Events that may wait for their turn; clients beyond are told to come back later."""
+"""Limit on events waiting to be sent. Further clients get a `BusyError`."""
 
 
 class UserEvents:
-    """Between the gossip layer and the buffer of recent events.
+    """Connects the LAN pool to `kept`, the buffer of recent events.
 
-    Args:
-        cluster: the LAN pool.
-        kept: takes the events that are for this agent.
-        node_name: of this agent, for the filters of events.
-        services: likewise, as they are whenever they are looked at.
+    Event filters are matched against `node_name` and `services`, which must be a live view.
     """
 
     def __init__(
@@ -67,26 +63,22 @@ class UserEvents:
         """Fire an event in our datacenter.
 
         Raises:
-            EventError: a filter or the name is not usable.
-            LimitError: it is too large; nothing was sent.
-            BusyError: too many events wait for their turn.
+            LimitError: the event is too large; nothing was sent.
+            BusyError: too many events are waiting to be sent.
         """
         body = encode_event(event)
         check_size(event, body, self._cluster.config.user_event_size_limit)
         await self._send(EVENT_PREFIX + event.name, body, coalesce=False)
 
     async def fire_serf(self, name: str, payload: bytes, *, coalesce: bool) -> UserEvent:
-        """Fire a plain Serf event, which runs the handlers of Serf agents; returns it as it is listed.
+        """Fire a plain Serf event, which runs the handlers of Serf agents, and return it.
 
-        Args:
-            name: as Serf's handlers know it.
-            payload: opaque bytes.
-            coalesce: handlers may be told only the last of several such events in a row.
+        With `coalesce`, handlers may receive only the last of several events with this name.
 
         Raises:
-            EventError: Consul's agents would take it for one of their own.
-            LimitError: it is too large; nothing was sent.
-            BusyError: too many events wait for their turn.
+            EventError: the name has Consul's reserved prefix.
+            LimitError: the event is too large; nothing was sent.
+            BusyError: too many events are waiting to be sent.
         """
         if name.startswith(INTERNAL_PREFIX):
             raise EventError(f"Names of Serf events cannot begin with {INTERNAL_PREFIX!r}")
@@ -108,7 +100,7 @@ class UserEvents:
             self._firing -= 1
 
     def receive(self, received: SerfEvent) -> None:
-        """Keep an event of the gossip layer if it is meant for us."""
+        """Store a received event if it is meant for this agent."""
         name = received.name
         if name.startswith(INTERNAL_PREFIX) and not name.startswith(EVENT_PREFIX):
             if name != NEW_LEADER:
@@ -129,11 +121,11 @@ class UserEvents:
         self._kept.append(event)
 
     def read(self, received: SerfEvent) -> UserEvent | None:
-        """What an event of the gossip layer says, Consul's or Serf's own; None if it is not meant for us.
+        """Decode a Consul or plain Serf event. Return None if it is not meant for this agent.
 
         Raises:
-            WireError: it is Consul's and cannot be decoded.
-            EventError: one of its filters does not compile here.
+            WireError: a Consul event is malformed.
+            EventError: a filter does not compile.
         """
         name = received.name
         if not name.startswith(INTERNAL_PREFIX):

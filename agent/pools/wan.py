@@ -1,9 +1,8 @@
-"""WAN pool: the servers of all datacenters, each of which is in the LAN pool of its own besides.
+"""The WAN pool, which connects the servers of all datacenters.
 
-A server is ``<node>.<datacenter>`` there. It is enough to join one server of another datacenter: each
-server brings the others of its LAN pool along, as Consul does (``flood.go``), by the port that they
-announce in the tag ``wan_join_port``. Slow networks are what this pool is made for, so it takes its
-time; see `gossip.config.Config.wan`.
+Members are named ``<node>.<datacenter>``. Joining one server of another datacenter is enough. As in
+Consul (``flood.go``), each server joins the other servers of its LAN pool to the WAN pool, at the
+port in their ``wan_join_port`` tag. The timing suits slow networks; see `gossip.config.Config.wan`.
 """
 
 from __future__ import annotations
@@ -40,20 +39,13 @@ if TYPE_CHECKING:
 __all__ = ["WanPool"]
 
 FLOOD_INTERVAL = 60.0
-"""Seconds between looks whether a server of the LAN pool is missing here."""
+"""Seconds between checks for LAN servers that are missing from the WAN pool."""
 FLOOD_DELAY = (0.1, 0.3)
-"""Seconds until a look when a server came to the LAN pool: several often come together."""
+"""Seconds to wait after a server joins the LAN pool, because several often join together."""
 
 
 class WanPool(Pool):
-    """The WAN pool of a server.
-
-    Args:
-        config: of the agent.
-        settings: of the pool.
-        lan: the LAN pool, started.
-        give_up: called when `retry_join_wan` was in vain.
-    """
+    """The WAN pool of a server. `give_up` is called when `retry_join_wan` runs out of attempts."""
 
     def __init__(
         self, config: AgentConfig, settings: Config, lan: Cluster, *, give_up: Callable[[], None]
@@ -75,7 +67,7 @@ class WanPool(Pool):
         self._flooding: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Become a pool of one, and bring in the servers of the LAN pool from now on."""
+        """Start the pool, and keep joining the LAN pool's servers to it."""
         await super().start()
         self._tasks.spawn(self._follow_changes())
         self._tasks.spawn(self._follow_servers())
@@ -88,12 +80,12 @@ class WanPool(Pool):
         await super().leave()
 
     def full_name(self, node: str) -> str:
-        """The name here of a node of our datacenter, which may be given already."""
+        """Append our datacenter to a node name, unless it already has that suffix."""
         suffix = f".{self._datacenter}"
         return node if node.endswith(suffix) else node + suffix
 
     def datacenters(self) -> set[str]:
-        """Ours, and those of all members that have not left."""
+        """Return our datacenter and those of all members that have not left."""
         return {self._datacenter} | {
             member.tags.get("dc", "")
             for member in self.cluster.members()
@@ -102,11 +94,11 @@ class WanPool(Pool):
 
     async def _follow_changes(self) -> None:
         async for event in self.cluster.subscribe():
-            # Nobody fires or asks anything here.
+            # User events and queries are not used in the WAN pool.
             if not isinstance(event, UserEvent | QueryReceived | NameConflictLost):
                 self.log_change(event)
 
-    # Bringing in the servers of the LAN pool
+    # Joining the servers of the LAN pool
 
     async def _follow_servers(self) -> None:
         async for event in self._lan.subscribe(kinds=(MemberJoined, MemberUpdated)):
@@ -137,11 +129,11 @@ class WanPool(Pool):
             self.log.info("brought in servers of the LAN pool servers=%d", count)
 
     def _missing(self, member: Member) -> str | None:
-        """Where a server of the LAN pool is to be found; None when it is here or is no such server."""
+        """Return the WAN address of a LAN server that is missing from this pool, or None."""
         if member.status is not MemberStatus.ALIVE or member.tags.get("dc") != self._datacenter:
             return None
         known = self.cluster.member(f"{member.name}.{self._datacenter}")
-        # Who failed may be back at another port. Who left does so in the LAN pool next.
+        # A failed server may be back on another port. One that left is about to leave the LAN too.
         if known is not None and known.status is not MemberStatus.FAILED:
             return None
         return wan_address(member)

@@ -66,7 +66,7 @@ def test_a_full_event_keeps_consuls_order_of_keys_and_packs_the_payload_as_binar
     st.text(max_size=40),
     st.text(max_size=40),
 )
-def test_what_is_encoded_reads_back_and_is_plain_msgpack(
+def test_an_event_round_trips_as_plain_msgpack(
     name: str, payload: bytes, node: str, service: str, tag: str
 ) -> None:
     sent = UserEvent(ID, name, payload, node, service, tag)
@@ -78,7 +78,7 @@ def test_what_is_encoded_reads_back_and_is_plain_msgpack(
 
 
 @pytest.mark.parametrize("binary", [False, True])
-def test_old_and_new_families_any_order_and_unknown_keys_are_read(binary: bool) -> None:
+def test_decoding_accepts_both_msgpack_versions_any_order_and_unknown_keys(binary: bool) -> None:
     packed = msgpack.packb(
         {"v": 1, "later": [1], "p": b"x", "n": "deploy", "ID": ID}, use_bin_type=binary
     )
@@ -109,7 +109,7 @@ def test_an_id_in_capitals_becomes_canonical() -> None:
         msgpack.packb({"n": "deploy", "ID": ID, "v": "one"}),
     ],
 )
-def test_a_body_that_is_no_event_is_a_wire_error(body: bytes) -> None:
+def test_a_malformed_event_is_a_wire_error(body: bytes) -> None:
     with pytest.raises(WireError):
         decode_event(body, 1)
 
@@ -137,7 +137,7 @@ def test_any_bytes_give_an_event_or_a_wire_error(data: bytes) -> None:
         ({"node": "(?P<n>a)\\1"}, "Invalid node filter: "),
     ],
 )
-def test_checks_come_in_consuls_order_and_words(fields: dict[str, str], text: str) -> None:
+def test_validation_order_and_messages_match_consul(fields: dict[str, str], text: str) -> None:
     with pytest.raises(EventError) as caught:
         new_event(fields.pop("name", "deploy"), **fields)  # type: ignore[arg-type]
     assert str(caught.value).startswith(text)
@@ -154,7 +154,7 @@ def test_a_filter_that_backtracking_engines_hang_on_is_fast() -> None:
     assert not is_for_us(event(node_filter="(a+)+$"), "a" * 200 + "!")
 
 
-def test_filters_cost_no_cache() -> None:
+def test_compiled_filters_are_not_cached() -> None:
     is_for_us(event(node_filter="w[0-9]"), "w1")
     assert re2._Regexp._make.cache_info().currsize == 0
 
@@ -179,7 +179,7 @@ def test_the_node_filter_is_searched_anywhere_in_the_name(node_filter: str, want
         ("api|db", "v2", True),
     ],
 )
-def test_a_service_filter_looks_at_id_and_name_and_the_tag_at_the_same_one(
+def test_service_and_tag_filters_must_match_the_same_service(
     service: str, tag: str, wanted: bool
 ) -> None:
     services = [instance("id-1", "api", ("v1",)), instance("id-2", "db", ("v2",))]
@@ -314,7 +314,7 @@ async def test_a_query_ends_when_its_last_event_falls_out_of_the_ring() -> None:
     assert await asyncio.wait_for(query, 5) == ([], 1)
 
 
-async def test_an_event_between_reading_and_waiting_is_not_slept_on(
+async def test_an_event_between_reading_and_waiting_is_not_missed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     buffer = filled(1)

@@ -97,7 +97,7 @@ async def test_a_change_reaches_every_member_of_every_datacenter(envelopes: list
     assert all(map(is_sealed, envelopes))
 
 
-async def test_while_encryption_is_rolled_out_keys_travel_sealed_nevertheless(
+async def test_keys_are_sent_encrypted_even_during_an_encryption_rollout(
     envelopes: list[bytes],
 ) -> None:
     unverified = {"encrypt_verify_incoming": False, "encrypt_verify_outgoing": False}
@@ -127,7 +127,7 @@ async def test_without_a_key_between_them_nothing_is_sent(envelopes: list[bytes]
     assert envelopes == []
 
 
-async def test_a_request_in_the_clear_gets_no_keys_even_where_the_clear_is_believed() -> None:
+async def test_a_plaintext_request_gets_no_keys_even_if_plaintext_is_accepted() -> None:
     async with two_datacenters(None) as (_, one, _, _):
         for method, body in (("GET", b""), ("POST", json.dumps({"Key": NEW}).encode())):
             request = encode_request(Request(method, PATH, {}, body, 1))
@@ -138,7 +138,7 @@ async def test_a_request_in_the_clear_gets_no_keys_even_where_the_clear_is_belie
             assert received.body.startswith(b"Permission denied: this is answered only")
 
 
-async def test_a_datacenter_that_cannot_be_reached_is_named_and_the_others_are_done() -> None:
+async def test_an_unreachable_datacenter_is_reported_and_the_others_succeed() -> None:
     async with two_datacenters(KEY) as (web1, one, two, web2):
         await two.listener.close()
         answer = await change(one, "POST", NEW)
@@ -197,7 +197,7 @@ async def test_members_that_failed_in_another_datacenter_are_listed() -> None:
     "body",
     [b"", b"[", b"{}", b"[]", b"[1, 2]", b"[[]]", b"null", b'[{"NumNodes": 1}]', b"[" * 100_000],
 )
-async def test_an_answer_that_is_no_keyring_is_an_error_of_that_datacenter(body: bytes) -> None:
+async def test_a_malformed_response_is_reported_for_its_datacenter(body: bytes) -> None:
     async def nonsense(call: Call) -> Reply:
         del call
         return Reply(text=body.decode())
@@ -214,13 +214,13 @@ async def test_an_answer_that_is_no_keyring_is_an_error_of_that_datacenter(body:
 SHOWN = element("dc2", 3) | {"Error": "1/3 nodes reported failure", "Messages": {"a": "no"}}
 
 
-def test_a_pool_survives_its_journey_and_is_of_the_datacenter_that_was_asked() -> None:
+def test_a_pool_result_round_trips_and_takes_the_requested_datacenter() -> None:
     pool = PoolKeys.from_json("dc9", SHOWN | {"Datacenter": "dc1", "WAN": True})
     assert pool.to_json() == SHOWN | {"Datacenter": "dc9"}
     assert OLD not in repr(pool)
 
 
-def test_what_is_no_key_is_left_out_of_an_answer() -> None:
+def test_invalid_keys_are_dropped_from_a_response() -> None:
     pool = PoolKeys.from_json("dc2", SHOWN | {"Keys": {"x": 1, OLD: 2, NEW: "3"}})
     assert pool.keys == {OLD: 2}
 
@@ -241,6 +241,6 @@ def test_what_is_no_key_is_left_out_of_an_answer() -> None:
         {"FailedNodes": [1]},
     ],
 )
-def test_an_answer_of_other_types_is_refused(wrong: dict[str, Any]) -> None:
+def test_a_response_with_wrong_types_is_rejected(wrong: dict[str, Any]) -> None:
     with pytest.raises(WireError):
         PoolKeys.from_json("dc2", SHOWN | wrong)

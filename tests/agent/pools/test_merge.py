@@ -1,4 +1,4 @@
-"""Who may be in which pool."""
+"""The admission rules of the LAN and WAN pools."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def member(name: str, tags: dict[str, str], status: MemberStatus = MemberStatus.
         ),
     ],
 )
-def test_r24_the_lan_pool_is_one_datacenter(
+def test_r24_the_lan_pool_admits_only_its_datacenter(
     name: str, tags: dict[str, str], problem: str | None
 ) -> None:
     assert lan_problem(member(name, tags), "dc1") == problem
@@ -90,7 +90,7 @@ def test_a_strict_lan_pool_refuses_plain_serf_nodes() -> None:
         ),
     ],
 )
-def test_r24_the_wan_pool_is_servers_of_datacenters(
+def test_r24_the_wan_pool_admits_only_servers(
     name: str, tags: dict[str, str], problem: str | None
 ) -> None:
     assert wan_problem(member(name, tags)) == problem

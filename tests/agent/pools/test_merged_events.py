@@ -1,4 +1,4 @@
-"""Events for Serf's streams are merged by the clock of the loop, as Serf's agent merges them."""
+"""Events are coalesced as in Serf's agent, using the loop's clock."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def user(number: int, *, coalesce: bool) -> UserEvent:
 
 
 class FakeCluster:
-    """Publishes what a test says."""
+    """An event source that the test controls."""
 
     def __init__(self) -> None:
         self.subscription: Subscription[Event] | None = None
@@ -72,7 +72,7 @@ class Rig:
         await self.pass_on(0)
 
     async def pass_on(self, seconds: float) -> list[Any]:
-        """Let time pass; gives what was shown since the last look."""
+        """Advance the clock and return the newly published events."""
         self.now += seconds
         for _ in range(8):  # from the source to the merger to the follower
             await asyncio.sleep(0)
@@ -101,7 +101,7 @@ async def test_members_are_shown_together_after_a_quiet_second(rig: Rig) -> None
     assert await rig.pass_on(QUIET * 0.2) == [MemberChange(MemberJoined, (ANN, BOB))]
 
 
-async def test_members_in_motion_are_shown_after_three_seconds(rig: Rig) -> None:
+async def test_continuous_member_changes_are_flushed_after_three_seconds(rig: Rig) -> None:
     shown = []
     for _ in range(5):
         await rig.publish(MemberUpdated(ANN))
@@ -111,7 +111,7 @@ async def test_members_in_motion_are_shown_after_three_seconds(rig: Rig) -> None
     assert shown == [[], [], [], [change], []]
 
 
-async def test_user_events_do_not_wait_for_members_in_motion(rig: Rig) -> None:
+async def test_member_changes_do_not_delay_user_events(rig: Rig) -> None:
     await rig.publish(user(1, coalesce=True), user(2, coalesce=True), MemberJoined(ANN))
     await rig.pass_on(QUIET * 0.9)
     await rig.publish(MemberJoined(BOB))
@@ -119,14 +119,14 @@ async def test_user_events_do_not_wait_for_members_in_motion(rig: Rig) -> None:
     assert await rig.pass_on(QUIET * 0.2) == [user(2, coalesce=True)]
 
 
-async def test_what_may_not_be_merged_passes_at_once(rig: Rig) -> None:
+async def test_events_that_cannot_be_coalesced_pass_immediately(rig: Rig) -> None:
     events: list[Event] = [user(1, coalesce=False), QUERY, user(2, coalesce=False)]
     rig.cluster.publish(MemberJoined(ANN), *events)
 
     assert await rig.pass_on(0) == events
 
 
-async def test_with_the_cluster_the_subscriptions_end(rig: Rig) -> None:
+async def test_closing_the_cluster_ends_the_subscriptions(rig: Rig) -> None:
     assert len(rig.merged) == 1
     assert rig.cluster.subscription is not None
 

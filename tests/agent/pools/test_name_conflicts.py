@@ -1,4 +1,4 @@
-"""Two agents whose names differ only in case: the second stays outside, and the first keeps its services."""
+"""Of two agents whose names differ only in case, the second is rejected."""
 
 from __future__ import annotations
 
@@ -170,7 +170,7 @@ async def test_a_name_is_free_after_its_holder_left() -> None:
         ("web2", False, True),
     ],
 )
-async def test_an_agent_that_returns_has_its_name_and_nothing_of_before(
+async def test_a_returning_agent_gets_its_name_without_its_old_entries(
     name: str, *, is_reinstalled: bool, has_failed: bool
 ) -> None:
     """It was killed, and may come back with a new node ID or under a new name."""
@@ -195,7 +195,7 @@ async def test_an_agent_that_returns_has_its_name_and_nothing_of_before(
 async def test_two_members_of_one_name_in_one_pool_do_not_take_turns_in_the_catalog(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """As when all others of the pool are of a version that lets such names in."""
+    """This happens when the other members run a version that admits such names."""
 
     def admit_all(_self: Identities, _members: Sequence[Member]) -> None:
         return None

@@ -32,7 +32,7 @@ class Index:
         self.ids = Identities("me", OURS, self.pool.get, self.free.__contains__)
 
     def add(self, name: str, node_id: str, build: str = "1.8.7:b4adfb24") -> str | None:
-        """Let a member in if it may; gives the problem."""
+        """Try to admit a member, and return the reason for a rejection."""
         newcomer = holder(name, node_id, build=build)
         problem = self.ids.admit([newcomer])
         if problem is None:
@@ -77,7 +77,7 @@ def test_a_node_id_is_the_same_in_upper_and_lower_case() -> None:
     assert index.add("a", held.upper()) is None
 
 
-def test_two_newcomers_of_one_merge_conflict_although_nobody_holds_their_id() -> None:
+def test_two_newcomers_in_one_merge_cannot_share_an_id() -> None:
     index = Index()
     both = [holder("a", THEIRS), holder("b", THEIRS)]
     assert index.ids.admit(both) == (
@@ -122,12 +122,10 @@ def test_a_node_id_that_its_holder_gave_up_is_free() -> None:
         ("new", False),
         (f"{'9' * 5000}.1.1:rev", False),
         (BUILD, True),
-        ("0.1.0:pygossip", True),  # ours, before it was called as the package is
+        ("0.1.0:pygossip", True),  # this agent's earlier revision name
     ],
 )
-def test_two_others_conflict_when_their_versions_have_node_ids_of_their_own(
-    build: str, counts: bool
-) -> None:
+def test_duplicate_ids_conflict_only_for_versions_with_unique_ids(build: str, counts: bool) -> None:
     index = Index()
     assert index.add("a", THEIRS, build=build) is None
     assert (index.add("b", THEIRS, build=build) is not None) is counts
@@ -213,7 +211,7 @@ def test_a_name_is_free_when_its_holder_left_or_failed_long_ago(
         ), "who comes back finds it taken"
 
 
-def test_a_member_that_is_forgotten_gives_its_name_free() -> None:
+def test_reaping_a_member_frees_its_name() -> None:
     index = Index()
     index.add("web1", "a")
     del index.pool["web1"]
@@ -228,11 +226,11 @@ def test_a_failed_agent_may_come_back_under_another_spelling() -> None:
     assert index.add("WEB1", "a") is None
 
 
-def test_members_that_live_in_one_pool_already_come_in_together() -> None:
+def test_duplicate_names_from_one_existing_pool_are_admitted_together() -> None:
     index = Index()
     both = [holder("web1", "a"), holder("WEB1", "b")]
     assert index.ids.admit(both) is None
-    for one in both:  # gossip's rule is asked about each again
+    for one in both:  # gossip checks each member again
         assert index.ids.admit([one]) is None
         index.pool[one.name] = one
     assert index.add("Web1", "c") is not None
@@ -244,7 +242,7 @@ def test_plain_serf_nodes_are_in_no_catalog_and_may_have_any_name() -> None:
     assert index.ids.admit([plain]) is None
 
 
-def test_without_a_node_id_of_ours_names_alone_are_compared() -> None:
+def test_only_names_are_compared_when_we_have_no_node_id() -> None:
     pool = {"a.dc1": holder("a.dc1", THEIRS)}
     wan = Identities("me.dc1", "", pool.get, lambda _: False)
     assert wan.admit([pool["a.dc1"]]) is None
@@ -273,7 +271,7 @@ def alive(pool: Pool) -> set[str]:
     return {member.name for member in members if member.status is MemberStatus.ALIVE}
 
 
-def test_the_name_of_a_failed_member_is_free_after_its_time(
+def test_the_name_of_a_failed_member_is_free_after_the_reclaim_time(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def work() -> None:

@@ -31,7 +31,7 @@ async def isolated(agent: TestAgent) -> str:
     return str((await agent.get("/v1/agent/self")).json["Stats"]["agent"]["isolated"])
 
 
-async def test_r17_a_node_that_lost_everybody_says_so_and_finds_them_through_its_seeds(
+async def test_r17_an_isolated_node_reports_it_and_rejoins_through_its_seeds(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with AsyncExitStack() as stack:
@@ -54,7 +54,7 @@ async def test_r17_a_node_that_lost_everybody_says_so_and_finds_them_through_its
         assert "another" in {member.name for member in b.agent.cluster.members()}
 
 
-async def test_r17_a_seed_that_never_answered_is_isolation_and_our_own_address_is_none() -> None:
+async def test_r17_an_unreachable_seed_means_isolation_but_our_own_address_does_not() -> None:
     settings: dict[str, Any] = {"retry_join": ("127.0.0.1:1",), "retry_interval": 60}
     async with running("a", **settings) as a:
         assert await isolated(a) == "false"
@@ -65,7 +65,7 @@ async def test_r17_a_seed_that_never_answered_is_isolation_and_our_own_address_i
         port = probe.agent.cluster.local_address[1]
     async with running("b", ports=Ports(http=0, serf_lan=port), retry_join=(own,)) as b:
         await b.agent.join_configured()
-        await eventually(lambda: b.agent.seeds._pause > 0.05)  # it had a look
+        await eventually(lambda: b.agent.seeds._pause > 0.05)  # one attempt was made
         assert not b.agent.seeds.isolated
 
 
@@ -106,7 +106,7 @@ def snapshot_of(data_dir: Path) -> bytes:
 
 
 class Pool:
-    """What `Seeds` asks of a cluster, with members as a test sets them."""
+    """A fake cluster whose members the test controls."""
 
     local_address = ("10.0.0.1", 8301)
     members_version = 1
@@ -142,7 +142,7 @@ async def test_r16_seeds_that_are_alive_members_are_left_alone() -> None:
     assert await keeper._missing() == ["10.0.0.4", "a:b:c"]
 
 
-async def test_r16_missing_seeds_are_tried_again_and_again_in_company(
+async def test_r16_missing_seeds_are_retried_while_other_members_are_alive(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(seeds, "CHECK_INTERVAL", 0.02)
@@ -155,7 +155,7 @@ async def test_r16_missing_seeds_are_tried_again_and_again_in_company(
     assert not keeper.isolated
 
 
-async def test_seeds_that_are_found_again_bring_the_events_of_the_time_apart(
+async def test_rejoining_delivers_events_fired_during_the_partition(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(seeds, "CHECK_INTERVAL", 0.02)
@@ -167,7 +167,7 @@ async def test_seeds_that_are_found_again_bring_the_events_of_the_time_apart(
     assert not pool.ignored_old[0]
 
 
-async def test_r17_attempts_in_isolation_grow_rarer(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_r17_attempts_in_isolation_back_off(monkeypatch: pytest.MonkeyPatch) -> None:
     pauses: list[float] = []
     real = asyncio.sleep
 

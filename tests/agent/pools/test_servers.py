@@ -1,4 +1,4 @@
-"""Who can be asked on behalf of a datacenter."""
+"""Discovery of each datacenter's servers."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_a_server_is_known_by_its_role_and_port() -> None:
         {"expect": "many"},
     ],
 )
-def test_what_lacks_one_of_them_is_none(tags: dict[str, str]) -> None:
+def test_a_member_without_role_or_port_is_not_a_server(tags: dict[str, str]) -> None:
     assert server_of(member("a", "10.0.0.1", ALIVE, **tags)) is None
 
 

@@ -48,7 +48,7 @@ async def server(name: str, dc: str = "dc1", **settings: Any) -> AsyncIterator[T
 
 @asynccontextmanager
 async def two_datacenters() -> AsyncIterator[tuple[TestAgent, TestAgent]]:
-    """A server in each, joined."""
+    """One server per datacenter, joined over the WAN."""
     async with server("a") as a, server("b", "dc2") as b:
         answer = await a.put(f"/v1/agent/join/{b.wan_gossip}?wan=1")
         assert (answer.status, answer.body) == (200, b"")
@@ -96,7 +96,7 @@ async def test_a_segment_of_the_wan_is_400() -> None:
         assert (answer.status, answer.text) == (400, "Cannot provide a segment with wan=true")
 
 
-async def test_s16_a_change_of_the_wan_pool_wakes_those_who_wait_for_it_alone() -> None:
+async def test_s16_a_wan_change_wakes_only_wan_queries() -> None:
     async with server("a") as a, server("b", "dc2") as b:
         lan = (await a.get("/v1/agent/members")).index
         index = (await a.get("/v1/agent/members?wan=1")).index
@@ -131,7 +131,7 @@ async def test_a_client_has_no_wan_pool(path: str, text: str) -> None:
 
 
 @pytest.mark.parametrize("path", ["join/127.0.0.1:1?wan=1", "force-leave/x?wan"])
-async def test_a_server_may_be_without_one(path: str) -> None:
+async def test_a_server_can_disable_its_wan_pool(path: str) -> None:
     async with running(server=True) as server:
         answer = await server.put(f"/v1/agent/{path}")
         assert (answer.status, answer.text) == (500, "WAN Federation is disabled")
@@ -310,7 +310,7 @@ async def test_a_plain_serf_node_never_enters_the_wan_pool(plain: Cluster) -> No
         assert await statuses(a, "?wan=1") == {"a.dc1": 1}
 
 
-# Servers of the LAN pool come along
+# LAN servers are joined to the WAN pool
 
 
 async def test_servers_that_join_the_lan_pool_are_brought_into_the_wan_pool() -> None:
@@ -352,7 +352,7 @@ async def test_a_server_that_does_not_answer_is_tried_again(
         ({}, MemberStatus.LEAVING),
     ],
 )
-async def test_who_is_no_running_server_of_ours_is_not_brought_in(
+async def test_only_live_servers_of_our_datacenter_are_joined_to_the_wan(
     tags: dict[str, str], status: MemberStatus
 ) -> None:
     good = {"role": "consul", "dc": "dc1", "port": "8300", "wan_join_port": "8302"}
@@ -372,7 +372,7 @@ async def test_who_is_no_running_server_of_ours_is_not_brought_in(
 
 @asynccontextmanager
 async def failed_server() -> AsyncIterator[TestAgent]:
-    """A server whose only fellow, in both pools, has died."""
+    """A server whose only peer has failed in both pools."""
     async with server("a") as a:
         async with server("b") as b:
             assert (await b.put(f"/v1/agent/join/{a.gossip}")).status == 200

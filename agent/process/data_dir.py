@@ -1,4 +1,4 @@
-"""The data directory of a running agent: made, judged, locked and cleared of what a crash left."""
+"""Creates, checks and locks the data directory, and removes files left by a crash."""
 
 from __future__ import annotations
 
@@ -24,18 +24,17 @@ log = logging.getLogger(__name__)
 
 LOCK_FILE = "agent.lock"
 FOLDERS = ("serf", *(folder.value for folder in Folder))
-"""Folders in it that are read at the start."""
+"""Subdirectories that are read at startup."""
 
 
 @contextlib.contextmanager
 def data_dir(name: str) -> Iterator[None]:
-    """Make the data directory and hold its lock: two agents in one would share an identity.
+    """Create and lock the data directory, so that two agents cannot share an identity.
 
-    Args:
-        name: its path; empty is for an agent that writes nothing.
+    Does nothing if `name` is empty.
 
     Raises:
-        ConfigError: it cannot be used, other users may change it, or another agent uses it.
+        ConfigError: the directory is unusable, writable by other users, or already locked.
     """
     if not name:
         yield
@@ -60,17 +59,17 @@ def data_dir(name: str) -> Iterator[None]:
 
 
 def _take_empty(path: Path) -> None:
-    """Make an empty directory of our own private: volumes of containers begin with mode 0777."""
+    """Make an empty directory that we own private. Container volumes start with mode 0777."""
     mode = path.stat().st_mode & 0o7777
     is_ours = path.stat().st_uid == os.geteuid()
     if is_ours and problem_with(path, "data_dir") and not any(path.iterdir()):
         path.chmod(0o700)
-        if any(path.iterdir()):  # somebody was faster, so it is refused as it was
+        if any(path.iterdir()):  # a file appeared meanwhile; restore the mode so the check fails
             path.chmod(mode)
 
 
 def _refuse_shared(path: Path) -> None:
-    """Refuse a directory in which others choose the keys, and the programs that checks run."""
+    """Reject a directory where other users could replace keys or check scripts."""
     problem = problem_with(path, "data_dir")
     for folder in FOLDERS:
         problem = problem or problem_with(path / folder, "the data_dir's folder")

@@ -1,12 +1,12 @@
-"""Open files: how many this process may have, and which share of them each port may use for connections.
+"""The limit on open files, and each port's share of it.
 
     a quarter each      the HTTP interface, the server port
     an eighth each      the gossip ports of the LAN and the WAN pool
     a sixteenth         Serf's RPC
     the rest            log, database, sockets, programs of checks, connections that we open
 
-Without shares, silent connections to one port would take all files, and every other port would stop. With
-`ENOUGH` files each port has its full number of connections.
+Without shares, idle connections to one port could use every descriptor and block the other ports.
+With `ENOUGH` descriptors, each port gets its full connection limit.
 """
 
 from __future__ import annotations
@@ -26,22 +26,25 @@ __all__ = ["ENOUGH", "FileWatch", "gossip_share", "port_share", "raise_file_limi
 log = logging.getLogger(__name__)
 
 ENOUGH = 16_384
-"""Open files that the agent asks for. Programs that it starts inherit the limit, and some of them close every
-number below it one by one: a million would hold those up."""
+"""The limit that the agent requests.
+
+Child processes inherit it. Some close every descriptor below the limit, so a very high one would
+slow them down.
+"""
 LOW = 1024
-"""Below so many, the operator is warned."""
+"""A limit below this is logged as a warning."""
 REPORT_INTERVAL = 60.0
-"""Seconds between two warnings that no file is free."""
+"""Seconds between warnings that file descriptors have run out."""
 
 
 def raise_file_limit() -> None:
-    """Let this process open `ENOUGH` files if it may, as Go programs do; a higher limit stays."""
+    """Raise the soft limit towards `ENOUGH`, as Go programs do. Never lower it."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = ENOUGH if hard == resource.RLIM_INFINITY else min(ENOUGH, hard)
     if soft != resource.RLIM_INFINITY and soft < wanted:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-        except (OSError, ValueError) as error:  # some systems have a lower bound of their own
+        except (OSError, ValueError) as error:  # some systems impose a smaller maximum
             log.warning("cannot raise the open file limit files=%d error=%s", soft, error)
     if _file_limit() < LOW:
         log.warning(
@@ -52,17 +55,17 @@ def raise_file_limit() -> None:
 
 
 def port_share() -> int:
-    """Connections to the HTTP interface, and as many to the server port."""
+    """Return the connection limit of the HTTP port, and also of the server port."""
     return max(_file_limit() // 4, 1)
 
 
 def gossip_share() -> int:
-    """Connections to the gossip port of each pool."""
+    """Return the connection limit of each pool's gossip port."""
     return max(_file_limit() // 8, 1)
 
 
 def rpc_share() -> int:
-    """Connections to Serf's RPC."""
+    """Return the connection limit of the Serf RPC port."""
     return max(_file_limit() // 16, 1)
 
 
@@ -72,13 +75,10 @@ def _file_limit() -> int:
 
 
 class FileWatch:
-    """Counts the seconds in which no file was free for a new connection, and warns once a minute.
+    """Counts the seconds without a free file descriptor, and warns once a minute.
 
-    An instance is the exception handler of the agent's loop, because asyncio reports failed accepts there.
-    uvloop closes such connections and reports nothing, so `run` also tries to open a file once a second.
-
-    Attributes:
-        seconds: how many seconds so far.
+    An instance is the loop's exception handler, because asyncio reports failed accepts there.
+    uvloop closes such connections silently, so `run` also tries to open a file once a second.
     """
 
     def __init__(self) -> None:
@@ -87,11 +87,11 @@ class FileWatch:
         self._next_report = float("-inf")
 
     def counts(self) -> dict[str, int]:
-        """For the agent's statistics."""
+        """Return the counters for the agent's statistics."""
         return {"limit": _file_limit(), "seconds_without": self.seconds}
 
     def __call__(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """Handle an exception that the loop reports; `agent.logs.lines.quiet_loop` logs all other kinds."""
+        """Record a failed accept, and pass other loop exceptions to `quiet_loop`."""
         if _is_out_of_files(context.get("exception")) and "accept" in context.get("message", ""):
             self._accept_failed = True
         else:
@@ -104,7 +104,7 @@ class FileWatch:
             self.check(time.monotonic())
 
     def check(self, now: float) -> None:
-        """Count the second that ends now if no file was free in it."""
+        """Count the past second if descriptors ran out during it."""
         failed, self._accept_failed = self._accept_failed, False
         if not failed and _can_open():
             return

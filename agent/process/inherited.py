@@ -1,7 +1,7 @@
-"""The children that process 1 of a container inherits: without an end put to them, each stays as a zombie.
+"""Reaps orphaned processes when the agent is PID 1, as it often is in a container.
 
-A check or a handler may leave processes behind. They become children of process 1, which in a container is
-often the agent itself. Its own programs are waited for by whoever started them, so they are left alone here.
+Processes left behind by a check or handler become children of PID 1 and would remain as zombies.
+Programs that the agent started itself are skipped, because their own thread waits for them.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 __all__ = ["forget", "reap_inherited", "start_known"]
 
 REST = 5.0
-"""Seconds between two looks while there are no children at all."""
+"""Seconds between polls while there are no children."""
 
 _known: set[int] = set()
 _changed = threading.Condition()
@@ -26,21 +26,21 @@ _changed = threading.Condition()
 
 def start_known(start: Callable[[], subprocess.Popen[bytes]]) -> subprocess.Popen[bytes]:
     """Start a program whose caller waits for it, and calls `forget` afterwards."""
-    with _changed:  # one that ends at once is not taken for an inherited one
+    with _changed:  # keeps the reaper from mistaking a short-lived child for an orphan
         process = start()
         _known.add(process.pid)
         return process
 
 
 def forget(pid: int) -> None:
-    """A program that was started here has been waited for."""
+    """Record that a program from `start_known` has been waited for."""
     with _changed:
         _known.discard(pid)
         _changed.notify()
 
 
 def reap_inherited() -> None:
-    """Begin to wait for inherited children in a thread, if this process is the one that gets them."""
+    """Start the reaper thread if this process is PID 1."""
     if os.getpid() == 1:
         threading.Thread(target=_reap, name="inherited children", daemon=True).start()
 
@@ -55,7 +55,7 @@ def _reap() -> None:
             if ended is None:
                 _changed.wait(REST)
             elif ended.si_pid in _known:
-                _changed.wait()  # whoever started it is about to take it
+                _changed.wait()  # its own thread is about to reap it
             else:
                 with contextlib.suppress(ChildProcessError):
                     os.waitpid(ended.si_pid, os.WNOHANG)

@@ -1,4 +1,4 @@
-"""Importing large parts of the program at the moment they are needed, fast."""
+"""Fast on-demand import of large modules."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import gc
 import sys
 from importlib import import_module
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from types import ModuleType
 
@@ -14,10 +14,9 @@ __all__ = ["load"]
 
 
 def load(name: str) -> ModuleType:
-    """Import a module and what it needs, without looking for garbage meanwhile or in it ever after.
+    """Import a module with garbage collection disabled, then exempt its objects from collection.
 
-    What modules define stays until the end, so there is little to find, and looking takes a tenth of
-    the agent's start.
+    Module contents live until exit, and scanning them would take a tenth of the startup time.
     """
     if name in sys.modules:
         return sys.modules[name]

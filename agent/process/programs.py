@@ -1,12 +1,12 @@
-"""Running a program: its input and environment, the end of its output, its time, and the end of all that it started.
+"""Runs a child program with input, a timeout and bounded output.
 
-The program leads a process group of its own, so that all it started ends with it when its time is over, or
-the run is cancelled. Its output is read from a pipe of ours: one that it handed to a process outside of the
-group cannot hold us up longer than the time that the run has; one without end waits for it, as Go's `exec` does.
+Each program gets its own process group, which is killed on timeout or cancellation. A process
+outside the group may keep the output pipe open. The run then waits until its timeout, or
+indefinitely if it has none, like Go's `exec`.
 
-A thread of its own starts the program and waits for it. The loops' own ways to start one fork: they copy
-the tables of all our memory, during which the loop stands still for milliseconds each time, and they are
-not told when a run is cancelled in the middle.
+A dedicated thread starts the program and waits for it. The event loops' subprocess support forks,
+which blocks the loop for milliseconds while page tables are copied. It also mishandles cancellation
+during the start.
 """
 
 from __future__ import annotations
@@ -32,22 +32,18 @@ __all__ = ["child_environment", "run_program"]
 
 T = TypeVar("T")
 KILL_WAIT = 5.0
-"""Seconds that a killed program is waited for: one that the kernel holds, on a dead disk, ends later."""
+"""Seconds to wait for a killed program. It may be stuck in the kernel, as on a dead disk."""
 
 _OWN_SECRET = re.compile(
     r"CONSUL_LOCAL_CONFIG"  # a whole configuration, which Consul's container image reads
-    r"|(?!CONSUL_CLIENT_KEY$)"  # the path of a file, as are all that end in _FILE
+    r"|(?!CONSUL_CLIENT_KEY$)"  # a path, like the variables ending in _FILE
     r"(CONSUL|GOSSIP|SERF)_(.*_)?(AUTH|ENCRYPT|KEY|PASSWORD|SECRET|TOKEN)"
 )
-"""Variables with secrets of an agent. What a check prints can be read by everybody who may read its status."""
+"""Variables with agent secrets. A check could print them into its widely readable output."""
 
 
 def child_environment(added: Mapping[str, str] | None = None) -> dict[str, str]:
-    """The environment of a program that this agent runs: ours without the agent's own secrets.
-
-    Args:
-        added: variables for this program, which are kept whatever their names.
-    """
+    """Return our environment without the agent's secrets, plus all of `added`."""
     kept = {name: value for name, value in os.environ.items() if not _OWN_SECRET.fullmatch(name)}
     return kept | dict(added or {})
 
@@ -60,21 +56,21 @@ async def run_program(
     stdin: bytes = b"",
     env: Mapping[str, str] | None = None,
 ) -> int:
-    """Run a program until it has ended, and nobody can write to its output any more.
+    """Run a program until it has exited and its output pipe is closed.
 
     Args:
-        args: the program and its arguments; no shell reads them.
-        output: gets what it writes, errors included.
-        within: seconds until the whole process group is killed; None is for ever.
-        stdin: what it may read.
+        args: the program and its arguments; no shell is used.
+        output: receives stdout and stderr.
+        within: seconds until the process group is killed; None for no timeout.
+        stdin: the program's input.
         env: added to `child_environment`.
 
     Returns:
-        Its exit code, below 0 the number of the signal that ended it.
+        The exit code, or the negated number of the signal that killed the program.
 
     Raises:
-        TimeoutError: its time was over.
-        OSError: it cannot be run.
+        TimeoutError: the program timed out.
+        OSError: the program cannot be started.
     """
     async with _input(stdin) as theirs_in, _output(output) as (theirs_out, ended):
         program = await _start(args, theirs_in, theirs_out, env)
@@ -90,7 +86,7 @@ async def run_program(
 
 @dataclass(slots=True)
 class _Program:
-    """One that was started; `ended` gets its exit code."""
+    """A started program. `ended` resolves to its exit code."""
 
     process: subprocess.Popen[bytes]
     ended: asyncio.Future[int]
@@ -114,28 +110,28 @@ async def _start(
                     env=child_environment(env),
                 )
             )
-        except Exception as error:  # noqa: BLE001 - for whoever waits
+        except Exception as error:  # noqa: BLE001 - raised in the waiting task
             loop.call_soon_threadsafe(started.set_exception, error)
             return
         program = _Program(process, loop.create_future())
         loop.call_soon_threadsafe(started.set_result, program)
         code = process.wait()
         forget(process.pid)
-        with contextlib.suppress(RuntimeError):  # nobody waits any more, and the loop is closed
+        with contextlib.suppress(RuntimeError):  # the loop is closed
             loop.call_soon_threadsafe(program.ended.set_result, code)
 
     threading.Thread(target=host, name=f"program {args[0]}", daemon=True).start()
     try:
         return await _finish_or_undo(started, _kill)
     finally:
-        # The program alone has these ends now: ours notice when it has closed them.
+        # Close our copies of the child's pipe ends, or we would never see it close them.
         output.close()
         if stdin is not None:
             stdin.close()
 
 
 async def _kill(program: _Program) -> None:
-    """Kill what is left of the group."""
+    """Kill the process group."""
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.killpg(program.process.pid, signal.SIGKILL)
     with contextlib.suppress(TimeoutError):
@@ -143,7 +139,7 @@ async def _kill(program: _Program) -> None:
 
 
 async def _finish_or_undo(work: Awaitable[T], undo: Callable[[T], Awaitable[None]]) -> T:
-    """Await what takes a moment and must not be left half done: cancelled, it is finished and undone."""
+    """Await a short operation. On cancellation, let it finish and then undo it."""
     task = asyncio.ensure_future(work)
     try:
         return await asyncio.shield(task)
@@ -153,12 +149,12 @@ async def _finish_or_undo(work: Awaitable[T], undo: Callable[[T], Awaitable[None
         raise
 
 
-# Pipes: one end is the loop's, the other is for the program, as a file that may be closed twice
+# Pipes. The child's end is a file object, so closing it twice is safe.
 
 
 @contextlib.asynccontextmanager
 async def _input(data: bytes) -> AsyncIterator[IO[bytes] | None]:
-    """What a program reads data from, all of which it need not read; None when there is none."""
+    """Yield a pipe that supplies `data`, or None if it is empty. Unread data is discarded."""
     if not data:
         yield None
         return
@@ -171,7 +167,7 @@ async def _input(data: bytes) -> AsyncIterator[IO[bytes] | None]:
             ours.close()
             raise
         transport.write(data)
-        transport.close()  # once all is written
+        transport.close()  # flushes first
         try:
             yield theirs
         finally:
@@ -181,7 +177,7 @@ async def _input(data: bytes) -> AsyncIterator[IO[bytes] | None]:
 
 @contextlib.asynccontextmanager
 async def _output(tail: Tail) -> AsyncIterator[tuple[IO[bytes], asyncio.Future[None]]]:
-    """What a program writes its output to, and a future for when nobody can write any more."""
+    """Yield the child's output pipe and a future that resolves at end of file."""
     ours, theirs = map(os.fdopen, os.pipe(), ("rb", "wb"), (0, 0))
     with theirs:
         connecting = asyncio.get_running_loop().connect_read_pipe(lambda: _Reader(tail), ours)
@@ -205,32 +201,25 @@ async def _close(connected: tuple[asyncio.ReadTransport, asyncio.BaseProtocol]) 
 
 
 class _Writer(asyncio.BaseProtocol):
-    """Knows when its transport has ended, which must not be aborted any more."""
+    """Records that the transport is closed, after which it must not be aborted."""
 
     def __init__(self) -> None:
         self.lost = False
 
     def connection_lost(self, _exc: Exception | None) -> None:
-        """All is written, or nobody reads it."""
         self.lost = True
 
 
 class _Reader(asyncio.Protocol):
-    """Keeps the end of what a program writes.
-
-    Attributes:
-        ended: done when nobody can write any more.
-    """
+    """Collects a program's output. `ended` resolves at end of file."""
 
     def __init__(self, output: Tail) -> None:
         self._output = output
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     def data_received(self, data: bytes) -> None:
-        """Keep the end of it."""
         self._output.add(data)
 
     def connection_lost(self, _exc: Exception | None) -> None:
-        """The last writer is gone."""
         if not self.ended.done():
             self.ended.set_result(None)

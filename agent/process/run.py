@@ -1,10 +1,10 @@
-"""The life of an agent's process: start, banner, signals, exit code.
+"""The agent's process: startup, banner, signals and exit code.
 
     SIGINT    leave, unless skip_leave_on_interrupt      SIGTERM   leave if leave_on_terminate
     SIGHUP    read the configuration again               a second SIGINT or SIGTERM: stop at once
 
-Exit code 0 means that the agent stopped as it was told to: a client has left, and a server stays a member,
-unless configured otherwise. 1 means that it ended by itself, or before its leave was told.
+Exit code 0 means that the agent stopped on request. By default a client leaves the pool and a
+server stays a member. Exit code 1 means that the agent gave up, or that its leave did not complete.
 """
 
 from __future__ import annotations
@@ -47,28 +47,28 @@ __all__ = ["banner", "run"]
 log = logging.getLogger(__name__)
 
 LEAVE_TIMEOUT = 20.0
-"""Seconds for a graceful leave: of each pool it takes the broadcast timeout and the propagate delay at
-most, 8 seconds together."""
+"""Seconds allowed for a graceful leave.
+
+Each pool needs at most 8: the broadcast timeout plus the propagation delay.
+"""
 THREADS_END_WITHIN = 1.0
-"""Seconds, all together, in which threads that have nothing more to do end by themselves."""
+"""Total seconds to wait for idle threads to exit."""
 
 
 def run(config: AgentConfig, *, reload: Callable[[], AgentConfig] | None = None) -> int:
-    """Run an agent until it is told to stop; returns the exit code of the process.
+    """Run an agent until it stops, and return the exit code.
 
-    Args:
-        config: its settings.
-        reload: reads them again, for SIGHUP; None when they come from nowhere.
+    `reload`, if given, reads the configuration again on SIGHUP.
 
     Raises:
-        GossipError: it could not start; the text says why.
+        GossipError: the agent could not start.
     """
     handler = set_up(config.log_level, secrets=config.secrets)
     handler.as_json = config.log_json
     raise_file_limit()
     try:
         if config.log_file:
-            from agent.logs.file import LogFile  # noqa: PLC0415 - few agents have one
+            from agent.logs.file import LogFile  # noqa: PLC0415 - rarely needed
 
             handler.file = LogFile.of(config)
         with data_dir(config.data_dir), _pid_file(config.pid_file):
@@ -92,7 +92,7 @@ async def _run(
 
 
 class _Process:
-    """One run: what the signals and the agent may end."""
+    """A running agent with its listeners and signal handlers."""
 
     def __init__(
         self,
@@ -186,7 +186,7 @@ class _Process:
             ) from error
 
     async def _wait(self) -> int:
-        """Until a signal or the agent itself ends the run."""
+        """Wait until a signal or the agent ends the run, and return the exit code."""
         while True:
             number = await self._signal_or_end()
             if number is None:
@@ -215,7 +215,7 @@ class _Process:
         return self._agent.config.leave_on_terminate
 
     async def _leave(self) -> int:
-        """Leave; a second signal or too long a time ends it with exit code 1."""
+        """Leave gracefully. Return exit code 1 on a second signal or a timeout."""
         leaving = asyncio.ensure_future(self._agent.leave())
         try:
             async with asyncio.timeout(LEAVE_TIMEOUT):
@@ -233,7 +233,7 @@ class _Process:
         return self._agent.finished.result()
 
     async def _follow_hangups(self) -> None:
-        """Reload once for all hangups since the last look; other signals do not wait for that."""
+        """Reload once for all pending SIGHUPs, without delaying other signals."""
         while True:
             await self._hangup.wait()
             self._hangup.clear()
@@ -243,11 +243,11 @@ class _Process:
                 log.error("configuration not read again error=%s", Value(error))
 
     def _hide_secrets(self) -> None:
-        # What was read at the start may still be in use: the gossip key, or a client's token.
+        # Secrets from startup, such as the gossip key or a client's token, may still be in use.
         self._handler.hide((*self._at_start.secrets, *self._agent.config.secrets))
 
     def _follow_config(self) -> None:
-        """Have everything around the agent follow its configuration, after a reload."""
+        """Apply a reloaded configuration to the log, the listeners and the watches."""
         config = self._agent.config
         self._handler.set_level(config.log_level)
         self._hide_secrets()
@@ -258,7 +258,7 @@ class _Process:
 
 
 def _bind_error(what: str, error: OSError, flags: Sequence[str]) -> ConfigError:
-    """The error of an address that cannot be bound, with the flags that choose another."""
+    """Build the error for a failed bind, naming the flags that select another port."""
     step = ""
     if error.errno == errno.EADDRINUSE:
         step = f"; another agent may be running: {' or '.join(flags)} chooses another port"
@@ -268,13 +268,13 @@ def _bind_error(what: str, error: OSError, flags: Sequence[str]) -> ConfigError:
 def _rpc_server(agent: Agent) -> RpcServer | None:
     if not agent.config.rpc_addr:
         return None
-    from agent.rpc.server import RpcServer  # noqa: PLC0415 - few agents have one
+    from agent.rpc.server import RpcServer  # noqa: PLC0415 - rarely needed
 
     return RpcServer(agent)
 
 
 def banner(agent: Agent, http: list[tuple[str, int]]) -> list[str]:
-    """What is printed once the agent runs; orchestrators wait for the first line."""
+    """Return the startup banner. Orchestrators wait for its first line."""
     config = agent.config
     member = agent.cluster.local_member()
     port = http[0][1] if http else -1
@@ -304,7 +304,7 @@ def banner(agent: Agent, http: list[tuple[str, int]]) -> list[str]:
 
 
 def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """uvloop when it is installed: a third less CPU per packet."""
+    """Prefer uvloop if it is installed: it uses a third less CPU per packet."""
     try:
         import uvloop  # noqa: PLC0415 - optional
     except ImportError:
@@ -313,17 +313,17 @@ def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
 
 
 class _Threads(ThreadPoolExecutor):
-    """Those that the loop asks to look up names and to read files. Its end does not wait for them."""
+    """The executor for name lookups and file I/O. Shutdown does not wait for its threads."""
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = True) -> None:  # noqa: ARG002, FBT001, FBT002
-        """Take no more work."""
         super().shutdown(wait=False, cancel_futures=cancel_futures)
 
 
 def _exit_if_threads_hang(code: int) -> None:
-    """End the process here if threads are left: name servers and disks may keep them for minutes.
+    """Exit immediately if threads are still running.
 
-    Everything is closed by now, and Python would wait for them.
+    A name server or disk can block a thread for minutes, and Python would wait for it. Everything
+    else is closed by now.
     """
     stuck, deadline = [], time.monotonic() + THREADS_END_WITHIN
     for thread in threading.enumerate():
@@ -341,7 +341,7 @@ def _exit_if_threads_hang(code: int) -> None:
 
 @contextlib.contextmanager
 def _pid_file(name: str) -> Iterator[None]:
-    """Write our process id to a file, and remove the file in the end."""
+    """Write the process ID to a file, and remove the file on exit."""
     if not name:
         yield
         return

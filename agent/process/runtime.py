@@ -1,4 +1,4 @@
-"""What the agent runs on, in the words of Serf's and Consul's statistics."""
+"""Platform information in the format of Serf's and Consul's statistics."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from functools import cache
 __all__ = ["runtime_stats"]
 
 GO_NAMES = {"x86_64": "amd64", "aarch64": "arm64"}
-"""What Go calls a processor that the system calls otherwise."""
+"""Go's names for architectures, where they differ from the system's."""
 
 
-@cache  # none of it changes, and the system is slow to tell how many cores it has
+@cache  # the values are constant, and counting cores is slow
 def runtime_stats() -> dict[str, str]:
-    """The section ``runtime``; every value is text, or Go clients cannot read it."""
+    """Return the ``runtime`` section. Go clients require every value to be a string."""
     machine = platform.machine()
     return {
         "arch": GO_NAMES.get(machine, machine),

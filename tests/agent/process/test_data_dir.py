@@ -63,7 +63,7 @@ def test_a_folder_of_another_user_is_refused(
         open_and_close(tmp_path)
 
 
-def test_what_a_killed_agent_left_unfinished_is_removed(tmp_path: Path) -> None:
+def test_temporary_files_of_a_killed_agent_are_removed(tmp_path: Path) -> None:
     for name in (".node-id.12", "serf/.local.keyring.4711", "checks/state/.ab.0123abcd.new"):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
@@ -75,7 +75,7 @@ def test_what_a_killed_agent_left_unfinished_is_removed(tmp_path: Path) -> None:
     ]
 
 
-def test_an_agent_that_runs_keeps_its_unfinished_files(tmp_path: Path) -> None:
+def test_temporary_files_of_a_running_agent_are_kept(tmp_path: Path) -> None:
     with data_dir(str(tmp_path)):
         (tmp_path / ".node-id.12").touch()
         with pytest.raises(ConfigError, match="in use by another agent"):

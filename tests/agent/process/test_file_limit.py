@@ -55,7 +55,9 @@ def test_all_ports_together_leave_files_for_everything_else(
     assert connections <= files * 13 / 16
 
 
-def test_with_enough_files_every_port_has_its_full_number(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_with_enough_files_every_port_has_its_full_connection_limit(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(file_limit, "_file_limit", lambda: ENOUGH)
     assert port_share() >= GateLimits().total
     assert gossip_share() >= Config.max_streams

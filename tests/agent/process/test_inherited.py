@@ -1,4 +1,4 @@
-"""An agent that is process 1 of a container ends what its checks leave behind."""
+"""As PID 1, the agent reaps the processes that its checks leave behind."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Loading leaves the garbage collector as it was and hides from it what stays anyway."""
+"""Loading a module leaves the garbage collector enabled."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Programs that agents run: their input and environment; the rest is tested with the checks that run some."""
+"""The input and environment of child programs. The script check tests cover the rest."""
 
 from __future__ import annotations
 
@@ -28,16 +28,16 @@ async def shell(text: str, *, stdin: bytes = b"", **env: str) -> tuple[int, str]
     return code, output.text()
 
 
-async def test_it_reads_what_it_is_given_and_finds_its_end() -> None:
+async def test_a_program_reads_its_input_up_to_eof() -> None:
     assert await shell("wc -c", stdin=LARGE) == (0, "1000000\n")
 
 
-async def test_it_need_not_read_it() -> None:
+async def test_a_program_may_ignore_its_input() -> None:
     assert await shell("exec <&-; echo done", stdin=LARGE) == (0, "done\n")
     assert await shell("head -c 2", stdin=LARGE) == (0, "xx")
 
 
-async def test_its_environment_is_ours_and_more(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_environment_is_inherited_and_extended(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OURS", "1")
     assert await shell("echo $OURS $MORE", MORE="2") == (0, "1 2\n")
 
@@ -63,7 +63,7 @@ async def test_the_secrets_of_the_agent_are_not_in_its_environment(
     assert "CONSUL_INDEX=7" in of_a_handler[1]
 
 
-async def test_the_exit_code_tells_the_signal_that_ended_it() -> None:
+async def test_the_exit_code_reports_the_fatal_signal() -> None:
     assert (await shell("exit 3"))[0] == 3
     assert (await shell("kill -9 $$"))[0] == -9
 
@@ -77,7 +77,7 @@ async def test_a_cancelled_run_ends_its_group_while_its_input_is_unread(tmp_path
     await eventually(lambda: not is_alive(child))
 
 
-async def test_a_time_that_is_over_ends_it() -> None:
+async def test_a_timeout_kills_the_program() -> None:
     with pytest.raises(TimeoutError):
         await run_program(["sleep", "1000"], Tail(), within=0.2, stdin=LARGE)
 

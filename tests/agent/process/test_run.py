@@ -103,7 +103,7 @@ ANY_PORTS = ("-http-port=0", "-serf-lan-port=0", "-serf-wan-port=0", "-server-po
 
 @contextmanager
 def started(*argv: str, before: str = "", code: str = RUN) -> Iterator[Process]:
-    """An agent on ports of the system's choice; something may be done to its process before."""
+    """Start an agent on free ports, optionally preparing its process first."""
     process = subprocess.Popen(
         [sys.executable, "-c", before + code, *ANY_PORTS, *argv],
         stdout=subprocess.PIPE,
@@ -147,7 +147,7 @@ def test_the_banner_of_a_server_shows_the_port_of_its_wan_pool() -> None:
         assert f'"SerfWan":{wan_port}' in agent.get("/v1/agent/self")[1].replace(" ", "")
 
 
-def test_a_taken_wan_port_ends_the_start_with_its_address() -> None:
+def test_a_busy_wan_port_fails_startup_and_is_named() -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
         with started("-dev", f"-serf-wan-port={port}") as agent:
@@ -158,7 +158,7 @@ def test_a_taken_wan_port_ends_the_start_with_its_address() -> None:
 
 
 @pytest.mark.parametrize("asked_for", ["a seed", "a check"])
-def test_name_servers_that_do_not_answer_hold_up_no_end(tmp_path: Path, asked_for: str) -> None:
+def test_stalled_name_servers_do_not_delay_exit(tmp_path: Path, asked_for: str) -> None:
     check = {"check": {"name": "x", "tcp": "slow.example:80", "interval": "1s"}}
     (tmp_path / "check.json").write_text(json.dumps(check))
     asking = {
@@ -218,7 +218,7 @@ def test_a_second_signal_stops_at_once_with_code_1(tmp_path: Path) -> None:
     with started(*client(tmp_path, "-log-level=debug")) as agent, started(*other) as peer:
         agent.until("Log data")
         peer.until("Log data")
-        # Alone it would have nobody to take leave of, and be gone before a second signal.
+        # Without a peer, the leave would finish before the second signal.
         agent.get(f"/v1/agent/join/127.0.0.1:{peer.lan_port}", "PUT")
         agent.process.send_signal(signal.SIGINT)
         agent.until("leaving the pool")
@@ -422,7 +422,7 @@ def test_a_busy_server_port_is_named(tmp_path: Path) -> None:
     assert "cannot bind the server address (ports.server): " in errors
 
 
-def test_a_server_without_a_port_takes_nothing(tmp_path: Path) -> None:
+def test_a_server_without_a_port_accepts_no_forwarded_requests(tmp_path: Path) -> None:
     with started(*client(tmp_path, "-server", "-server-port=-1")) as agent:
         agent.until("data will now stream")
         assert '"port"' not in agent.get("/v1/agent/members")[1]
@@ -452,7 +452,7 @@ async def _watch_and_leave(port: int) -> list[str]:
     return lines
 
 
-def test_a_taken_rpc_port_ends_the_start_with_its_address(tmp_path: Path) -> None:
+def test_a_busy_rpc_port_fails_startup_and_is_named(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         address = f"127.0.0.1:{other.getsockname()[1]}"
         with started(*client(tmp_path, f"-rpc-addr={address}")) as agent:
@@ -462,7 +462,7 @@ def test_a_taken_rpc_port_ends_the_start_with_its_address(tmp_path: Path) -> Non
 
 
 class Killed:
-    """The block goes on until the agent is gone; an answer that is an error is an error."""
+    """Run the block until the agent is gone. Error responses still raise."""
 
     def __enter__(self) -> None:
         return None
@@ -498,7 +498,7 @@ def test_a_killed_leader_has_every_registration_that_it_acknowledged(tmp_path: P
         assert set(acknowledged) <= names
 
 
-def test_a_damaged_catalog_ends_the_start_with_the_remedy(tmp_path: Path) -> None:
+def test_a_damaged_catalog_fails_startup_with_advice(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     (tmp_path / "data" / "catalog.db").write_bytes(b"no database " * 1000)
     with started(

@@ -1,10 +1,8 @@
-"""What changed in this agent's services and checks and has not been told to the catalog yet.
+"""Local changes to services and checks that have not reached the catalog yet.
 
-    services, checks --note--> pending --> whoever tells the catalog --settle--> forgotten
-
-A change names what it is about, not what it was: who tells the catalog looks up how things are then, and
-what is not there any more is to be gone there as well. A change that is noted while it is being told stays
-pending, as it has a later version.
+`note` records a change, and `settle` removes it once it is written. A change holds only an ID: the
+syncer reads the current entry, and deregisters it if it is gone. If an entry changes again during
+the write, the new change has a higher version and stays pending.
 """
 
 from __future__ import annotations
@@ -17,8 +15,10 @@ from gossip.waiters import Waiters
 __all__ = ["Change", "Changes", "Kind"]
 
 MAX_PENDING = 32768
-"""Changes that are remembered; more than there can be services and checks, and as many that are gone. The
-oldest go first, and only a full comparison with the catalog still finds them."""
+"""Limit on pending changes, enough to replace every service and check.
+
+Beyond it the oldest are dropped, and only a full sync finds them.
+"""
 
 
 class Kind(enum.Enum):
@@ -30,13 +30,9 @@ class Kind(enum.Enum):
 
 @dataclass(slots=True, frozen=True)
 class Change:
-    """One service or check that changed.
+    """A changed service or check.
 
-    Attributes:
-        kind: which of both.
-        id: its ID.
-        version: of the change; later ones are higher.
-        urgent: more than the output of a check changed.
+    Later changes have a higher `version`. `urgent` is False if only a check's output changed.
     """
 
     kind: Kind
@@ -49,8 +45,8 @@ class Changes:
     """The pending changes of one agent.
 
     Attributes:
-        version: of the last change, 0 before the first.
-        dropped: changes that were forgotten because there were too many.
+        version: the version of the latest change; 0 initially.
+        dropped: the number of changes dropped because of `MAX_PENDING`.
     """
 
     def __init__(self) -> None:
@@ -63,7 +59,7 @@ class Changes:
         return len(self._pending)
 
     def note(self, kind: Kind, item_id: str, *, urgent: bool = True) -> None:
-        """Remember that something was added, changed or removed."""
+        """Record that an entry was added, changed or removed."""
         self.version += 1
         key = (kind, item_id)
         earlier = self._pending.pop(key, None)
@@ -75,15 +71,15 @@ class Changes:
         self._waiters.wake(None)
 
     def pending(self) -> list[Change]:
-        """Everything that is still to be told, the oldest first."""
+        """Return the pending changes, oldest first."""
         return list(self._pending.values())
 
     def settle(self, change: Change) -> None:
-        """Forget a change that was told, unless there was a later one meanwhile."""
+        """Remove a written change, unless a later one has replaced it."""
         if self._pending.get((change.kind, change.id)) == change:
             del self._pending[change.kind, change.id]
 
     async def wait(self, version: int) -> int:
-        """Wait until there is a change after this version, and give the version of the last one."""
+        """Wait for a change after `version`, and return the latest version."""
         await self._waiters.until(None, lambda: self.version > version)
         return self.version

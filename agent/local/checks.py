@@ -1,9 +1,8 @@
-"""The checks of this agent: how each is made, what it says, and who makes it.
+"""The local checks: their definitions, runners and current status.
 
-    definition --runner--> result --as many in a row as it takes--> status, output --> changes
-
-A status that a run brings may have to repeat before it counts; what a client tells a TTL check counts at
-once. Nothing here waits or writes: `agent.local.state` owns the order of things and the files.
+A runner's result may have to repeat several times before it changes the status. A client's TTL
+update applies immediately. Nothing here waits or writes files; `agent.local.state` orders the
+operations and persists them.
 """
 
 from __future__ import annotations
@@ -41,12 +40,12 @@ MAX_REASON = 200
 
 
 class Source(Enum):
-    """Who defined a service or a check."""
+    """Where a service or check was defined."""
 
     CONFIG = auto()
-    """A file of the configuration: there as long as the file says so."""
+    """In a configuration file. It exists as long as the file defines it."""
     CLIENT = auto()
-    """A client, over HTTP: there until it is deregistered."""
+    """Over HTTP. It exists until it is deregistered."""
 
 
 @dataclass(slots=True)
@@ -54,15 +53,13 @@ class Check:
     """One check.
 
     Attributes:
-        definition: how it is made.
-        entry: what the catalog is told of it.
-        source: who defined it.
-        runner: makes it; None when nobody does.
-        note: what a client said last about it, if it has a TTL.
-        critical_since: on the loop's clock; None while it is not critical.
-        passed: results in a row that were not critical.
-        failed: results in a row that were.
-        ran: it has had a result that counted.
+        entry: the check's catalog entry.
+        runner: None for checks that need none, such as maintenance checks.
+        note: the output of the last TTL update.
+        critical_since: loop time; None while the check is not critical.
+        passed: the number of consecutive non-critical results.
+        failed: the number of consecutive critical results.
+        ran: whether any result has been applied yet.
     """
 
     definition: CheckDefinition
@@ -77,13 +74,7 @@ class Check:
 
 
 class Checks:
-    """The checks of one agent, by ID.
-
-    Args:
-        node: name of the agent's node.
-        changes: is told what changed.
-        runners: make them.
-    """
+    """The checks of one agent, by ID. Updates are recorded in `changes`."""
 
     def __init__(self, node: str, changes: Changes, runners: Runners) -> None:
         self._node = node
@@ -114,13 +105,9 @@ class Checks:
         source: Source,
         state: State | None = None,
     ) -> None:
-        """Add a check, or define one anew, which keeps what it says.
+        """Add or replace a check.
 
-        Args:
-            definition: how it is made.
-            service: that it is about.
-            source: who defined it.
-            state: what it says, if that is known from before.
+        A replaced check keeps its status and output. A new one starts from `state`, if given.
         """
         old = self._by_id.get(definition.id)
         if old is not None:
@@ -154,25 +141,22 @@ class Checks:
             self._changes.note(Kind.CHECK, definition.id)
 
     def remove(self, check_id: str) -> None:
-        """Remove a check that is there."""
+        """Remove an existing check."""
         self._forget(self._by_id[check_id])
         self._changes.note(Kind.CHECK, check_id)
 
     def rebind(self, service: ServiceEntry) -> None:
-        """Have the checks of a service show its name and tags as they are now."""
+        """Copy a service's current name and tags to its checks."""
         for check in self.of(service.id):
             check.entry = replace(
                 check.entry, service_name=service.service, service_tags=service.tags
             )
 
     def update_ttl(self, check_id: str, status: Status, output: str) -> tuple[State, float]:
-        """Take what a client says about a check with a TTL, whose time begins anew.
-
-        Returns:
-            What it says now, and for how many seconds.
+        """Update a TTL check and restart its timer. Return its state and its TTL in seconds.
 
         Raises:
-            GossipError: there is none with that ID.
+            GossipError: there is no TTL check with this ID.
         """
         check = self._by_id.get(check_id)
         if check is None or not isinstance(check.runner, TtlClock):
@@ -183,11 +167,7 @@ class Checks:
         return State(status, check.note), check.definition.ttl
 
     def follow_aliases(self, services: Collection[str]) -> None:
-        """Have the checks that repeat others of this agent say what those say now.
-
-        Args:
-            services: IDs of all services.
-        """
+        """Recompute the alias checks of this node. `services` holds all local service IDs."""
         found: list[Aliased] | None = None
         for check in self:
             if self._repeats_ours(check.definition):
@@ -212,7 +192,7 @@ class Checks:
         }
 
     def stop(self) -> None:
-        """Make none of them any more."""
+        """Stop all runners."""
         for check in self._by_id.values():
             if check.runner is not None:
                 check.runner.stop()
@@ -232,7 +212,7 @@ class Checks:
         self._set(check, Status.CRITICAL, f"TTL expired{last}")
 
     def _report(self, check: Check, result: Result) -> None:
-        """Take what a run found, once enough runs in a row found the same."""
+        """Apply a result once it has repeated often enough."""
         defined = check.definition
         if result.status is Status.CRITICAL:
             check.failed, check.passed = check.failed + 1, 0

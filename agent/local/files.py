@@ -1,12 +1,12 @@
-"""Services and checks that were registered over HTTP, and what TTL checks were told, across restarts.
+"""Persists HTTP registrations and the states of TTL checks across restarts.
 
-    <data_dir>/services/<SHA-256 of the ID>          a definition
-    <data_dir>/checks/<SHA-256 of the ID>            likewise
-    <data_dir>/checks/state/<SHA-256 of the ID>      status, output, and until when they hold
+    <data_dir>/services/<SHA-256 of the ID>          service definition
+    <data_dir>/checks/<SHA-256 of the ID>            check definition
+    <data_dir>/checks/state/<SHA-256 of the ID>      status, output and expiry time
 
-Every file is replaced as a whole, and readable by its owner only: definitions may hold secrets. They are
-written one after the other in a thread of their own; a disk that does not answer holds up nothing else.
-A file that cannot be used is named in the log, and left alone.
+Files are replaced atomically. Only the owner can read them, because definitions may hold secrets. A
+dedicated thread writes them in order, so a stalled disk blocks nothing else. Unusable files are
+logged and left in place.
 """
 
 from __future__ import annotations
@@ -45,19 +45,19 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 MAX_FILES = 16384
-"""Files that are read of one folder at a start."""
+"""Limit on the files read from one folder at startup."""
 MAX_FILE = 1024 * 1024
-"""Bytes; a definition takes as much as the body that it came in, and that is less."""
+"""Maximum file size in bytes. It exceeds the limit on the request that a definition comes in."""
 
 
 CLOSE_WAIT = 5.0
-"""Seconds that a stop waits for the disk."""
+"""Seconds to wait for pending writes at shutdown."""
 BATCH = 64
-"""States that are written before a registration, whose client waits, gets its turn."""
+"""Background writes per batch. A client's registration goes ahead of the next batch."""
 
 
 class Folder(Enum):
-    """Where files are, below the data directory."""
+    """The subdirectories of the data directory."""
 
     SERVICES = "services"
     CHECKS = "checks"
@@ -66,7 +66,7 @@ class Folder(Enum):
 
 @dataclass(slots=True, frozen=True)
 class State:
-    """What a TTL check was told, until its time is over."""
+    """The last update of a TTL check."""
 
     status: Status
     output: str
@@ -74,13 +74,11 @@ class State:
 
 @dataclass(slots=True)
 class Stored:
-    """All that was kept, by ID; definitions in no order that matters.
+    """Everything loaded from disk, by ID.
 
     Attributes:
-        services: definitions.
-        checks: likewise.
-        states: what TTL checks were told, as long as it holds.
-        expired: IDs of checks whose state holds no longer; the files are still there.
+        states: the TTL states that have not expired.
+        expired: the IDs of expired TTL states, whose files still exist.
     """
 
     services: dict[str, ServiceDefinition] = field(default_factory=dict)
@@ -94,14 +92,11 @@ Key: TypeAlias = tuple[Folder, str]
 
 
 class LocalFiles:
-    """The files of one agent.
+    """Reads and writes one agent's registration files. `failed` counts failed writes.
 
     Args:
-        data_dir: None keeps nothing.
-        now: the time of day, which alone goes on while no agent runs.
-
-    Attributes:
-        failed: writes that failed.
+        data_dir: None disables persistence.
+        now: the wall clock, because TTLs must also expire while the agent is down.
     """
 
     def __init__(self, data_dir: Path | None, now: Callable[[], float] = time.time) -> None:
@@ -118,7 +113,7 @@ class LocalFiles:
     # Reading
 
     async def load(self) -> Stored:
-        """Read everything; what cannot be used is told in the log."""
+        """Read all files. Log and skip unusable ones."""
         if self._data_dir is None:
             return Stored()
         return await asyncio.to_thread(self._load)
@@ -151,7 +146,7 @@ class LocalFiles:
             )
         for file in files[:MAX_FILES]:
             if file.name.startswith(".") or file.is_dir():
-                continue  # left by a crash in the middle of a write; or the folder inside this one
+                continue  # a temporary file left by a crash, or the state folder
             try:
                 key, value = read(_body_of(file))
                 if file.name == _name_of(key):
@@ -165,10 +160,10 @@ class LocalFiles:
     # Writing
 
     async def save(self, changes: Mapping[Key, Mapping[str, Any] | None]) -> None:
-        """Write files, or remove those of None; they are on the disk when this returns.
+        """Write files, or delete those mapped to None, and wait until the changes are on disk.
 
         Raises:
-            GossipError: one could not be written.
+            GossipError: a file could not be written.
         """
         if self._data_dir is None or not changes:
             return
@@ -181,7 +176,7 @@ class LocalFiles:
         await written
 
     def save_soon(self, changes: Mapping[Key, Mapping[str, Any] | None]) -> None:
-        """The same, without anybody who waits; of changes of one file the last one counts."""
+        """Queue changes without waiting. The last change to a file wins."""
         if self._data_dir is None:
             return
         for key, data in changes.items():
@@ -190,7 +185,7 @@ class LocalFiles:
         self._wake_writer()
 
     def save_state(self, check_id: str, state: State, seconds: float) -> None:
-        """Remember soon what a TTL check was told, which holds for so long."""
+        """Queue a write of a TTL check's state, which expires after `seconds`."""
         data = {
             "CheckID": check_id,
             "Status": str(state.status),
@@ -200,7 +195,7 @@ class LocalFiles:
         self.save_soon({(Folder.STATES, check_id): data})
 
     async def close(self) -> None:
-        """Write what is left, unless the disk takes too long for that. Idempotent."""
+        """Flush pending writes for up to `CLOSE_WAIT` seconds. Idempotent."""
         if self._writer is not None and not self._writer.done():
             await asyncio.wait([self._writer], timeout=CLOSE_WAIT)
             if not self._writer.done():
@@ -225,7 +220,7 @@ class LocalFiles:
                 batch = {key: self._soon.pop(key) for key in list(islice(self._soon, BATCH))}
             problem = await self._write_in_thread(batch)
             for written in waiting:
-                if written.done():  # whoever waited was cancelled
+                if written.done():  # the caller was cancelled
                     continue
                 if problem is None:
                     written.set_result(None)
@@ -233,7 +228,7 @@ class LocalFiles:
                     written.set_exception(GossipError(f"cannot save the change to disk: {problem}"))
 
     def _write_in_thread(self, batch: Mapping[Key, bytes | None]) -> asyncio.Future[str | None]:
-        """What `_write` gives."""
+        """Run `_write` on the worker thread."""
         if self._worker is None:
             self._worker = Worker("local-files")
         written: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
@@ -247,7 +242,7 @@ class LocalFiles:
         return written
 
     def _write(self, queue: Mapping[Key, bytes | None]) -> str | None:
-        """Write all that can be written; what went wrong first, if anything did."""
+        """Attempt every write. Return the first error message, if any."""
         problem = None
         for key, data in queue.items():
             path = self._path(*key)
@@ -271,12 +266,12 @@ def _name_of(item_id: str) -> str:
 
 
 def service_data(definition: ServiceDefinition) -> dict[str, Any]:
-    """A definition in the words that `service_definition` reads; its checks are written apart."""
+    """Serialize a service for `service_definition`, without its checks."""
     return {**service_fields(definition.service, "Name"), "Token": definition.token}
 
 
 def check_data(check: CheckDefinition) -> dict[str, Any]:
-    """A definition in the words that `check_definition` reads."""
+    """Serialize a check for `check_definition`."""
     return {
         "CheckID": check.id,
         "Name": check.name,

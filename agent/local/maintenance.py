@@ -1,4 +1,4 @@
-"""Maintenance: a node or a service that is out of service on purpose, by a critical check that says why."""
+"""Maintenance mode: a critical check that takes a node or service out of rotation."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ class UnknownServiceError(GossipError):
 async def maintain_node(
     state: LocalState, *, enable: bool, reason: str = "", token: str = ""
 ) -> None:
-    """Take the node out of service for a reason, or bring it back; twice is as good as once.
+    """Enable or disable maintenance of the node. Idempotent.
 
     Raises:
-        GossipError: it could not be kept on the disk.
+        GossipError: the change could not be saved.
     """
     await _maintain(state, NODE_CHECK, "node", "", enable=enable, reason=reason, token=token)
 
@@ -39,11 +39,11 @@ async def maintain_node(
 async def maintain_service(
     state: LocalState, service_id: str, *, enable: bool, reason: str = "", token: str = ""
 ) -> None:
-    """Likewise for a service.
+    """Enable or disable maintenance of a service. Idempotent.
 
     Raises:
-        UnknownServiceError: there is none with this ID.
-        GossipError: it could not be kept on the disk.
+        UnknownServiceError: there is no service with this ID.
+        GossipError: the change could not be saved.
     """
     if service_id not in state.services:
         raise UnknownServiceError(f'No service registered with ID "{service_id}"')

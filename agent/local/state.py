@@ -1,11 +1,11 @@
-"""The services and checks of this agent: what its files and its clients defined.
+"""This agent's services and checks, from its configuration and from clients.
 
-    configuration --start, reload-->  services, checks  --> changes, for whoever tells the catalog
-    clients  --register--> files -------^      ^--- runners: what each check says
+    configuration --start, reload-->  services, checks  --> changes, for anti-entropy
+    clients  --register--> files -------^      ^--- results from runners
 
-What a client registers is on the disk before it counts, and is registered again by the next start. What the
-configuration defines wins over that, and goes when the configuration does not define it any more. A reload
-leaves alone what it does not change.
+A client's registration is saved before it takes effect, and is restored at the next start.
+Configured definitions override it and last as long as they are configured. A reload leaves
+unchanged definitions alone.
 """
 
 from __future__ import annotations
@@ -46,9 +46,9 @@ __all__ = ["LocalService", "LocalState"]
 log = logging.getLogger(__name__)
 
 SHOWN = 5
-"""Services that an error lists."""
+"""Limit on the services listed in an error message."""
 REAP_INTERVAL = 30.0
-"""Seconds between two looks for services that have been critical for too long."""
+"""Seconds between scans for services that have been critical for too long."""
 SCRIPTS_OFF = (
     "Scripts are disabled on this agent from remote calls;"
     " to enable, configure 'enable_script_checks' to true"
@@ -57,13 +57,7 @@ SCRIPTS_OFF = (
 
 @dataclass(slots=True, frozen=True)
 class LocalService:
-    """One service of this agent.
-
-    Attributes:
-        definition: as it was given; its checks are kept by themselves.
-        entry: what the catalog is told of it.
-        source: who defined it.
-    """
+    """A local service with its catalog entry. Its checks are stored separately."""
 
     definition: ServiceDefinition
     entry: ServiceEntry
@@ -71,18 +65,15 @@ class LocalService:
 
 
 class LocalState:
-    """The services and checks of one agent. Everything runs on the loop that made it.
+    """The services and checks of one agent. Everything runs on the loop that created it.
 
-    Args:
-        config: of the agent.
-        data_dir: where they are kept; None keeps nothing.
+    Nothing is persisted if `data_dir` is None.
 
     Attributes:
-        services: by ID.
-        checks: likewise.
-        changes: what the catalog has not been told.
-        reaped: services that were deregistered because they were critical for too long.
-        refused: registrations that would have been one too many.
+        services: the services by ID.
+        changes: the changes not yet written to the catalog.
+        reaped: the number of services deregistered for being critical too long.
+        refused: the number of registrations rejected by a limit.
     """
 
     def __init__(self, config: AgentConfig, data_dir: Path | None) -> None:
@@ -97,10 +88,10 @@ class LocalState:
         self._tasks = Tasks(log)
         self._waiters: Waiters[str] = Waiters()
 
-    # Life
+    # Lifecycle
 
     async def start(self) -> None:
-        """Take what the configuration defines and what clients had registered, services first.
+        """Load the configured and the saved registrations, services first.
 
         Raises:
             ConfigError: see `check_references`.
@@ -127,29 +118,20 @@ class LocalState:
         self._tasks.spawn(self._follow_aliases())
 
     def use_catalog(self, ask: Callable[[str, str], Awaitable[Answer]]) -> None:
-        """Let checks repeat those of other nodes.
-
-        Args:
-            ask: answers a GET of a path and query, with a token, on behalf of the agent.
-        """
+        """Enable alias checks of other nodes. `ask(target, token)` runs a GET inside the agent."""
         self._runners.ask_catalog = ask
 
     async def stop(self) -> None:
-        """Make no more checks, and write what is left. Idempotent."""
+        """Stop all checks and flush pending writes. Idempotent."""
         await self._tasks.cancel()
         self.checks.stop()
         await self._runners.close()
         await self._files.close()
 
     def check_references(self, config: AgentConfig, registered: Iterable[str] = ()) -> None:
-        """Refuse a configuration that has a check of a service that would not be there.
+        """Raise `ConfigError` if a configured check refers to a service that would not exist.
 
-        Args:
-            config: what is to be in force.
-            registered: IDs of services that clients registered, besides those that are here already.
-
-        Raises:
-            ConfigError: it names the first such check.
+        `registered` lists the IDs of client-registered services that are not loaded yet.
         """
         known = {one.service.id for one in config.services}.union(
             registered, (key for key, one in self.services.items() if one.source is Source.CLIENT)
@@ -162,7 +144,7 @@ class LocalState:
                 )
 
     def follow(self, config: AgentConfig) -> None:
-        """Take over what another configuration defines; see `agent.config.reload`."""
+        """Apply a reloaded configuration; see `agent.config.reload`."""
         self._config = config
         gone = self._follow_services(config) | self._follow_checks(config, {})
         for check in self.checks:
@@ -172,7 +154,7 @@ class LocalState:
         self._files.save_soon(gone)
 
     def _follow_services(self, config: AgentConfig) -> dict[Key, None]:
-        """Have the services of the configuration, and no others that it had; gives the files to remove."""
+        """Add, update and remove the configured services. Return the files to delete."""
         wanted = {one.service.id: one for one in config.services}
         gone: dict[Key, None] = {}
         for service_id, service in list(self.services.items()):
@@ -186,8 +168,8 @@ class LocalState:
         return gone
 
     def _follow_checks(self, config: AgentConfig, states: Mapping[str, State]) -> dict[Key, None]:
-        """The same for its checks, and those of its services."""
-        of_services = {one.service.id: one.checks for one in config.services}  # the last one counts
+        """Add, update and remove the configured checks. Return the files to delete."""
+        of_services = {one.service.id: one.checks for one in config.services}  # the last one wins
         wanted = {check.id: check for checks in of_services.values() for check in checks}
         wanted |= {check.id: check for check in config.checks}
         gone: dict[Key, None] = {}
@@ -208,7 +190,7 @@ class LocalState:
         return gone
 
     def counts(self) -> dict[str, str]:
-        """How many there are, under Consul's names."""
+        """Return the numbers of services and checks, under Consul's names."""
         kinds = [check.definition.kind for check in self.checks]
         counts = {
             "check_monitors": kinds.count("script"),
@@ -219,7 +201,7 @@ class LocalState:
         return {name: str(count) for name, count in counts.items()}
 
     def stats(self) -> dict[str, int]:
-        """What happened so far, and what waits."""
+        """Return the counters for the agent's statistics."""
         return dict(self._runners.stats) | {
             "failed_writes": self._files.failed,
             "pending_changes": len(self.changes),
@@ -233,15 +215,13 @@ class LocalState:
     async def register_service(
         self, definition: ServiceDefinition, *, replace_checks: bool = False
     ) -> None:
-        """Add a service with its checks, or define it anew.
+        """Add or replace a client's service and its checks.
 
-        Args:
-            definition: of a client.
-            replace_checks: its checks that are not in the definition go; by default they stay.
+        Existing checks that the definition omits are kept, unless `replace_checks` is set.
 
         Raises:
-            LimitError: there are too many.
-            GossipError: it could not be kept on the disk, or a check of it is a script and these are off.
+            LimitError: there are too many services or checks.
+            GossipError: saving failed, or a check is a script and scripts are disabled.
         """
         service = definition.service
         async with self._lock:
@@ -263,17 +243,17 @@ class LocalState:
             changes |= {(Folder.CHECKS, check.id): check_data(check) for check in definition.checks}
             await self._files.save(changes)
             for check_id in extra:
-                if self.checks.get(check_id) is not None:  # a reload may have been faster
+                if self.checks.get(check_id) is not None:  # a reload may have run meanwhile
                     self.checks.remove(check_id)
             self._add_service(definition, Source.CLIENT)
             for check in definition.checks:
                 self._add_check(check, Source.CLIENT)
 
     async def deregister_service(self, service_id: str) -> None:
-        """Remove a service with its checks; one that is not there is no mistake.
+        """Remove a service and its checks. An unknown ID is only logged.
 
         Raises:
-            GossipError: the ID is empty, or the disk does not let go of it.
+            GossipError: the ID is empty, or a file cannot be deleted.
         """
         if not service_id:
             raise GossipError("ServiceID missing")
@@ -282,15 +262,15 @@ class LocalState:
                 log.warning("deregistration of an unknown service id=%s", Value(service_id))
                 return
             await self._files.save(dict.fromkeys(self._service_files(service_id)))
-            if service_id in self.services:  # a reload may have been faster
+            if service_id in self.services:  # a reload may have run meanwhile
                 self._remove_service(service_id)
 
     async def service_changed(self, service_id: str, deadline: float) -> bool:
-        """Wait until a service is defined anew or removed; False at the deadline on the loop's clock."""
+        """Wait until a service changes or is removed. Return False at `deadline` (loop time)."""
         return await self._waiters.wait(service_id, deadline)
 
     def take_tags(self, service_id: str, tags: tuple[str, ...]) -> None:
-        """Take over the tags that the catalog has, for a service that lets others change them."""
+        """Adopt the catalog's tags for a service with ``EnableTagOverride``."""
         old = self.services[service_id]
         entry = replace(old.entry, tags=tags)
         self.services[service_id] = replace(old, entry=entry)
@@ -300,25 +280,25 @@ class LocalState:
     # Checks
 
     async def register_check(self, definition: CheckDefinition) -> None:
-        """Add a check, or define it anew.
+        """Add or replace a client's check.
 
         Raises:
-            LimitError: there are too many.
-            GossipError: it is of a service that is not there, it could not be kept on the disk, or it is a
-                script and these are off.
+            LimitError: there are too many checks.
+            GossipError: the service is unknown, saving failed, or the check is a script and scripts
+                are disabled.
         """
         async with self._lock:
             self._check_room(None, [definition])
             self._check_usable(definition)
             await self._files.save({(Folder.CHECKS, definition.id): check_data(definition)})
-            self._check_usable(definition)  # a reload may have been faster
+            self._check_usable(definition)  # a reload may have run meanwhile
             self._add_check(definition, Source.CLIENT)
 
     async def deregister_check(self, check_id: str) -> None:
-        """Remove a check; one that is not there is no mistake.
+        """Remove a check. An unknown ID is only logged.
 
         Raises:
-            GossipError: the ID is empty, or the disk does not let go of it.
+            GossipError: the ID is empty, or a file cannot be deleted.
         """
         if not check_id:
             raise GossipError("CheckID missing")
@@ -327,19 +307,19 @@ class LocalState:
                 log.warning("deregistration of an unknown check id=%s", Value(check_id))
                 return
             await self._files.save(dict.fromkeys(_check_files(check_id)))
-            if self.checks.get(check_id) is not None:  # a reload may have been faster
+            if self.checks.get(check_id) is not None:  # a reload may have run meanwhile
                 self.checks.remove(check_id)
 
     def update_ttl(self, check_id: str, status: Status, output: str) -> None:
-        """Take what a client says about a check with a TTL, whose time begins anew.
+        """Set the status of a TTL check, restart its timer and persist its state.
 
         Raises:
-            GossipError: there is none with that ID.
+            GossipError: there is no TTL check with this ID.
         """
         state, seconds = self.checks.update_ttl(check_id, status, output)
         self._files.save_state(check_id, state, seconds)
 
-    # What all of them use
+    # Helpers
 
     def _check_room(self, service_id: str | None, checks: Iterable[CheckDefinition]) -> None:
         more = service_id is not None and service_id not in self.services
@@ -356,7 +336,7 @@ class LocalState:
             raise GossipError(problem)
 
     def _unusable(self, check: CheckDefinition) -> str:
-        """Why a client's check cannot be made; empty when it can."""
+        """Return why a client's check cannot run, or ""."""
         if check.kind == "script" and not self._config.enable_script_checks:
             return SCRIPTS_OFF
         if check.service_id and check.service_id not in self.services:
@@ -382,7 +362,7 @@ class LocalState:
         self.checks.add(definition, service.entry if service else None, source, state)
 
     def _remove_service(self, service_id: str) -> dict[Key, None]:
-        """Forget a service with its checks, and give the files to remove."""
+        """Remove a service and its checks. Return the files to delete."""
         files = dict.fromkeys(self._service_files(service_id))
         for check in self.checks.of(service_id):
             self.checks.remove(check.entry.check_id)
@@ -413,7 +393,7 @@ class LocalState:
         while True:
             await asyncio.sleep(REAP_INTERVAL)
             for service_id in sorted(self.checks.overdue()):
-                with suppress(GossipError):  # the disk; told in the log, and tried again
+                with suppress(GossipError):  # disk errors are logged; the next scan retries
                     await self.deregister_service(service_id)
                     self.reaped += 1
                     log.warning(

@@ -1,1 +1,1 @@
-"""Anti-entropy: the catalog of the datacenter says of this node what this agent says."""
+"""Anti-entropy: keeps this node's catalog entries in step with the agent's local state."""

@@ -1,4 +1,4 @@
-"""The catalog as an agent reaches it: its own store on the leader, through a server everywhere else."""
+"""Access to the catalog: directly on the leader, through a server on other agents."""
 
 from __future__ import annotations
 
@@ -46,15 +46,11 @@ FOREIGN = (
 
 
 class NobodyError(GossipError):
-    """No server of ours is known: the agent starts, or its pool is one of Serf's or Consul's agents."""
+    """No compatible server is known, as at startup or among genuine Serf or Consul agents."""
 
 
 class RefusedError(GossipError):
-    """The catalog was reached and does not take a write.
-
-    Attributes:
-        passing: it may take the same write later.
-    """
+    """The catalog rejected a write. `passing` means that a retry may succeed."""
 
     def __init__(self, text: str, *, passing: bool) -> None:
         super().__init__(text)
@@ -63,7 +59,7 @@ class RefusedError(GossipError):
 
 @dataclass(slots=True, frozen=True)
 class NodeState:
-    """What the catalog has of one node; services and checks by ID."""
+    """The catalog's entries for one node, with services and checks by ID."""
 
     node: NodeEntry | None = None
     services: Mapping[str, ServiceEntry] = field(default_factory=dict)
@@ -71,36 +67,29 @@ class NodeState:
 
 
 class CatalogOfNode(Protocol):
-    """The catalog, as far as one node is concerned."""
+    """Reads and writes the catalog entries of one node."""
 
     async def read(self) -> NodeState:
-        """What it has of the node.
+        """Return the node's entries.
 
         Raises:
-            GossipError: it cannot be reached; a `NobodyError` when no server is known.
+            GossipError: the catalog is unreachable; `NobodyError` if no server is known.
         """
 
     async def write(self, write: CatalogWrite, token: str = "") -> None:
-        """Have it take a write.
+        """Apply a write, using the token of its service or check.
 
-        Args:
-            write: of this node.
-            token: of the service or check. Without one these are written with `acl_token`, as in Consul,
-                and the node with `acl_agent_token`.
+        Without a token, services and checks are written with `acl_token`, as in Consul, and the
+        node with `acl_agent_token`.
 
         Raises:
-            RefusedError: it does not take this one.
-            GossipError: it cannot be reached.
+            RefusedError: the catalog rejected this write.
+            GossipError: the catalog is unreachable.
         """
 
 
 class StoredCatalog:
-    """That of the leader, which keeps it itself.
-
-    Args:
-        store: of the catalog.
-        node: name of our node.
-    """
+    """The entries of `node` in this server's own store."""
 
     def __init__(self, store: Store, node: str) -> None:
         self._store = store
@@ -114,7 +103,7 @@ class StoredCatalog:
         checks = {check.check_id: check for check in self._store.catalog.node_checks(self._node)}
         return NodeState(found.node, found.services, checks)
 
-    async def write(self, write: CatalogWrite, token: str = "") -> None:  # noqa: ARG002 - nobody to show it to
+    async def write(self, write: CatalogWrite, token: str = "") -> None:  # noqa: ARG002 - no ACL here
         """See `CatalogOfNode`."""
         try:
             if isinstance(write, Registration):
@@ -122,19 +111,14 @@ class StoredCatalog:
             else:
                 await self._store.deregister(write)
         except BusyError:
-            raise  # for all writes alike
+            raise  # not specific to this write
         except StoreError as error:
             passing = isinstance(error, DiskError | NameTakenError)
             raise RefusedError(str(error), passing=passing) from None
 
 
 class ForwardedCatalog:
-    """That of another agent, which is asked as `agent.forward` does.
-
-    Args:
-        forwarder: asks it.
-        config: of our agent, as it is whenever it is looked at.
-    """
+    """The leader's catalog, reached by forwarding. `config` returns the current configuration."""
 
     def __init__(self, forwarder: Forwarder, config: Callable[[], AgentConfig]) -> None:
         self._forwarder = forwarder
@@ -152,7 +136,7 @@ class ForwardedCatalog:
         path = quote(name, safe="")
         known = await self._get(f"/v1/catalog/node/{path}")
         checks = await self._get(f"/v1/health/node/{path}")
-        # Thousands of checks are read in a thread, or the loop would stand still meanwhile.
+        # Parsing thousands of checks would block the loop.
         return await asyncio.to_thread(_parse_state, name, known, checks)
 
     async def write(self, write: CatalogWrite, token: str = "") -> None:
@@ -164,7 +148,7 @@ class ForwardedCatalog:
         body = json.dumps(data, ensure_ascii=False).encode("utf-8", "replace")
         if len(body) > MAX_BODY:
             raise RefusedError(f"{len(body)} bytes exceed the limit of {MAX_BODY}", passing=False)
-        if not can_be_sent(token):  # everything else would wait behind it
+        if not can_be_sent(token):  # reject it here, or it would block all other writes
             raise RefusedError("the token is too long or has invalid characters", passing=False)
         if not token and isinstance(write, Registration) and (write.service or write.checks):
             token = self._config().acl_token
@@ -196,13 +180,7 @@ class ForwardedCatalog:
 
 
 class LeadersCatalog:
-    """That of the leader as it is at the time: a server that may lead does not always.
-
-    Args:
-        own: while we lead.
-        others: while another server does.
-        leads: tells whether we do.
-    """
+    """Uses `own` while this server leads, and `others` while it follows."""
 
     def __init__(
         self, own: CatalogOfNode, others: CatalogOfNode, *, leads: Callable[[], bool]
@@ -221,13 +199,13 @@ class LeadersCatalog:
 
 
 def _parse_state(name: str, known: bytes, checks: bytes) -> NodeState:
-    """What a server said about the node with this name."""
+    """Parse a server's responses about a node and its checks."""
     body = Body.parse(known)
     node = body.object("Node")
     if node is None:
         return NodeState()
     services = body.by_name("Services")
-    listed = Body.parse(b'{"Checks":%b}' % checks).objects("Checks")  # a body is an object
+    listed = Body.parse(b'{"Checks":%b}' % checks).objects("Checks")  # Body needs an object
     return NodeState(
         replace(node_of(node), meta=node.mapping("Meta")),
         {key: service_entry(service, name, "Service") for key, service in services.items()},

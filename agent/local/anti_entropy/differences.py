@@ -1,6 +1,6 @@
-"""What the catalog says otherwise than the agent, which is right about its own node.
+"""Compares the catalog with the local state, which is authoritative for its own node.
 
-Never looked at: serfHealth and the service ``consul``, which the leader keeps by what gossip says.
+The serfHealth check and the ``consul`` service are skipped: the leader maintains them from gossip.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ if TYPE_CHECKING:
 __all__ = ["Difference", "differences", "node_matches"]
 
 _NOT_COMPARED = {"node", "create_index", "modify_index", "memo", "service_name", "service_tags"}
-"""Fields that the catalog fills in, those of a check from its service; and that are nobody's."""
+"""Fields that are not compared, because the catalog fills them in or they are caches."""
 
 
 def _owned_fields(kind: type[ServiceEntry | CheckEntry], *but: str) -> Callable[[Any], Any]:
-    """Gets from an entry what the agent tells of it."""
+    """Return a getter for the fields of an entry that the agent owns."""
     return attrgetter(*(f.name for f in fields(kind) if f.name not in _NOT_COMPARED | {*but}))
 
 
@@ -39,12 +39,9 @@ _check_but_output = _owned_fields(CheckEntry, "output")
 
 @dataclass(slots=True, frozen=True)
 class Difference:
-    """A service or a check that the catalog lacks, has too much, or has otherwise.
+    """A service or check that is missing from the catalog, left over in it, or different.
 
-    Attributes:
-        kind: which of both.
-        id: its ID.
-        output_only: it is a check, and only what it printed differs.
+    `output_only` marks a check that differs only in its output.
     """
 
     kind: Kind
@@ -53,7 +50,7 @@ class Difference:
 
 
 def node_matches(node: NodeEntry, stored: NodeEntry | None) -> bool:
-    """Whether the catalog has what the agent says of the node itself; its address is gossip's."""
+    """Whether the catalog's node entry is current. The address is left to gossip."""
     return stored is not None and (node.id, node.tagged_addresses, node.meta) == (
         stored.id,
         stored.tagged_addresses,
@@ -62,7 +59,7 @@ def node_matches(node: NodeEntry, stored: NodeEntry | None) -> bool:
 
 
 def differences(local: LocalState, stored: NodeState) -> Iterator[Difference]:
-    """Each service and check that has to be told, or told to be gone."""
+    """Yield each service and check that must be registered or deregistered."""
     gone = stored.services.keys() - local.services.keys() - {CONSUL_SERVICE}
     for service_id, service in local.services.items():
         stored_service = stored.services.get(service_id)
@@ -80,5 +77,5 @@ def differences(local: LocalState, stored: NodeState) -> Iterator[Difference]:
             yield Difference(Kind.CHECK, check_id, output_only=is_output)
     for check_id, entry in stored.checks.items():
         is_ours = check_id == SERF_CHECK or local.checks.get(check_id) is not None
-        if not is_ours and entry.service_id not in gone:  # those go with their service
+        if not is_ours and entry.service_id not in gone:  # removed with their service
             yield Difference(Kind.CHECK, check_id)

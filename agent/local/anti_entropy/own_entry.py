@@ -1,4 +1,4 @@
-"""What the agent says of its node itself, as Consul 1.8 says it."""
+"""The catalog entry of this agent's node, as Consul 1.8 builds it."""
 
 from __future__ import annotations
 
@@ -13,14 +13,7 @@ __all__ = ["node_entry"]
 
 
 def node_entry(config: AgentConfig, node_id: str, lan: str, wan: str) -> NodeEntry:
-    """The entry of a node in the catalog.
-
-    Args:
-        config: of its agent.
-        node_id: its UUID.
-        lan: address that its LAN pool tells.
-        wan: likewise of its WAN pool; empty without one.
-    """
+    """Build the entry from the pools' advertised addresses. `wan` is empty without a WAN pool."""
     addresses: dict[str, str] = {}
     for name, address in (("lan", lan), ("wan", wan or config.advertise_addr_wan or lan)):
         family = "ipv6" if ":" in address else "ipv4"

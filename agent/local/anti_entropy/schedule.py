@@ -1,16 +1,15 @@
-"""When the catalog is told, and what.
+"""Schedules and performs the writes that keep the catalog in step with the local state.
 
-                 a change ---> tell what changed
-    start --> compare all --+--> in sync --- a minute or two later ---> compare all
-                  ^         |       '---- a server appears, or leads: within seconds ---> compare all
-                  |         v
-                  '----- failing, for 15 to 30 seconds or until a server appears; changes wait
+A local change is written immediately. A full sync, which compares all entries, runs at startup,
+every one to two minutes, and within seconds of a new server or leader. After a failure, changes
+wait for the next full sync, 15 to 30 seconds later or when a server appears. The random delays grow
+with the pool, so that agents do not all contact the leader at once.
 
-The more members the pool has, the wider the times are spread, so that the leader of a large one is not asked
-by everybody at once. What the catalog refuses is told again by the next comparison: one bad entry does not
-hold up the others. While another node has the name of this agent in the catalog, nothing is written there: its
-services and checks are not ours. Output of a check that changes while its status does not waits for about
-`check_update_interval`, as a check that prints the time would write to the catalog with every run.
+A rejected entry does not block the others, and the next full sync retries it. While another node
+owns our name in the catalog, no services or checks are written, because those entries are not ours.
+
+Changes to a check's output alone are deferred for about `check_update_interval`. Otherwise a check
+that prints the time would cause a write on every run.
 """
 
 from __future__ import annotations
@@ -45,41 +44,42 @@ __all__ = ["Syncer", "scale"]
 log = logging.getLogger(__name__)
 
 FULL_INTERVAL = 60.0
-"""Seconds between two comparisons, and as much again at most, times `scale`."""
+"""Minimum seconds between full syncs. A random delay of up to `scale` times this is added."""
 RETRY_INTERVAL = 15.0
-"""Likewise after one that failed."""
+"""Replaces `FULL_INTERVAL` after a failure."""
 SERVER_INTERVAL = 3.0
-"""Seconds at most, times `scale`, from the appearance of a server to a comparison."""
+"""A full sync starts within this many seconds, times `scale`, after a server appears."""
 SCALE_FROM = 128
-"""Members of a pool in which no time is spread further."""
+"""The pool size above which random delays grow."""
 GRACE = 60.0
-"""Seconds for which failing is expected: servers start, or elect a leader. After that it is a warning."""
+"""Seconds of failure before a warning. Servers need time to start and elect a leader."""
 PATIENCE = 3.0
-"""Seconds for which a client's change waits until the catalog knows it."""
+"""Maximum seconds that a client's request waits for its change to reach the catalog."""
 MAX_TOGETHER = 64 * 1024
-"""Characters of checks that are told in one request with their service; the others follow by themselves."""
+"""Characters of check notes and output sent with a service. Further checks are sent singly."""
 
 
 def scale(members: int) -> int:
-    """By how much times are spread in a pool of this size."""
+    """Return the factor for random delays in a pool of this size."""
     if members <= SCALE_FROM:
         return 1
     return math.ceil(math.log2(members) - math.log2(SCALE_FROM)) + 1
 
 
 class Syncer:
-    """Tells the catalog of the services and checks of one agent.
+    """Writes one agent's services and checks to the catalog.
 
     Args:
-        local: these.
-        catalog: is told.
-        node: what is said of the node itself, at the time.
-        members: how many the pool has, likewise.
-        update_interval: seconds that output waits, more or less half of it; 0 does not.
-        rng: spreads the times.
+        local: the services and checks.
+        catalog: the destination.
+        node: returns the node's current entry.
+        members: returns the current size of the pool.
+        update_interval: seconds to defer output-only changes, plus or minus 50%; 0 disables this.
+        rng: the source of random delays.
 
     Attributes:
-        stats: ``full`` comparisons, ``written``, ``refused``, and ``failures`` to reach it where there is a server.
+        stats: counts ``full`` syncs, ``written`` and ``refused`` writes, and ``failures`` to sync
+            while a server is known.
     """
 
     def __init__(
@@ -103,20 +103,20 @@ class Syncer:
         self._clock = asyncio.get_running_loop().time
         self._full_at = self._clock()
         self._alarm: asyncio.Timeout | None = None
-        self._failing = True  # nothing was compared yet
+        self._failing = True  # until the first full sync
         self._in_step_at = self._clock()
         self._trouble: tuple[int, str] | None = None
         self._node_synced = False
-        self._synced_version = 0  # version of the changes
+        self._synced_version = 0
         self._deferred: dict[str, float] = {}
         self._waiters: Waiters[None] = Waiters()
 
     async def run(self) -> None:
-        """Until it is cancelled."""
+        """Sync until cancelled."""
         try:
             while True:
                 try:
-                    # While failing only an alarm wakes us, and it may ring a moment early.
+                    # After a failure only the timer wakes us, and it may fire slightly early.
                     if self._failing or self._clock() >= self._full_at:
                         await self._sync_all()
                     else:
@@ -127,15 +127,15 @@ class Syncer:
                 await self._sleep()
         finally:
             self._failing = True
-            self._waiters.wake(None)  # nobody waits for what is told no more
+            self._waiters.wake(None)
 
     @property
     def in_step(self) -> bool:
-        """Whether the catalog knew all when it was last told, but for what it refused."""
+        """Whether the last sync succeeded, apart from rejected entries."""
         return not self._failing
 
     def compare_soon(self) -> None:
-        """Do so within seconds: there may be a server, or a leader, that was not there before."""
+        """Schedule a full sync within seconds, because a new server or leader may be available."""
         self._full_soon(self._spread(SERVER_INTERVAL))
         alarm = self._alarm
         if alarm is not None and not alarm.expired():
@@ -143,9 +143,9 @@ class Syncer:
             alarm.reschedule(self._full_at if when is None else min(when, self._full_at))
 
     async def wait_synced(self) -> None:
-        """Wait until the catalog was told what changed so far, `PATIENCE` seconds at most.
+        """Wait up to `PATIENCE` seconds until the changes so far have reached the catalog.
 
-        Not at all while it cannot be reached, and not for output that has to wait.
+        Returns immediately while syncing fails. Does not wait for deferred check output.
         """
         version = self._changes.version
         if not await self._waiters.until(
@@ -153,7 +153,7 @@ class Syncer:
         ):
             log.debug("timed out waiting for the catalog sync seconds=%g", PATIENCE)
 
-    # When
+    # Scheduling
 
     def _spread(self, seconds: float) -> float:
         return self._rng.uniform(0, seconds * scale(self._members()))
@@ -162,7 +162,7 @@ class Syncer:
         self._full_at = min(self._full_at, self._clock() + delay)
 
     async def _sleep(self) -> None:
-        """Until there is something to do."""
+        """Wait for a change or the next scheduled sync."""
         wake_at = self._full_at if self._failing else min([self._full_at, *self._deferred.values()])
         try:
             async with asyncio.timeout_at(wake_at) as self._alarm:
@@ -192,11 +192,11 @@ class Syncer:
                 Value(error),
             )
 
-    # What
+    # Syncing
 
     async def _sync_all(self) -> None:
-        """Find all that the catalog has otherwise, and tell it."""
-        # A server that appears while this goes on brings the next one nearer.
+        """Run a full sync: read the catalog and write every difference."""
+        # Set this first, so that a server appearing meanwhile can bring the next sync forward.
         self._full_at = self._clock() + FULL_INTERVAL + self._spread(FULL_INTERVAL)
         self.stats["full"] += 1
         stored = await self._catalog.read()
@@ -225,15 +225,15 @@ class Syncer:
         self._in_step_at = self._clock()
 
     async def _claim_name(self, holder: NodeEntry) -> None:
-        """Register this agent under a name that another node has; the catalog allows it if that one failed.
+        """Take over our name from another node, which the catalog allows if that node failed.
 
         Raises:
             RefusedError: the name is reserved.
         """
         write = Registration(node=self._node())
         if holder.node == write.node.node:
-            # Probably this agent before it lost its data directory, and its ID with it. The leader replaces
-            # the entry once gossip has brought it the new ID, which may take a moment.
+            # This is probably our own entry from before the data directory and node ID were lost.
+            # The leader replaces it once gossip delivers the new ID.
             with contextlib.suppress(RefusedError):
                 await self._catalog.write(write)
                 return
@@ -249,7 +249,7 @@ class Syncer:
             ) from None
 
     async def _sync_changes(self) -> None:
-        """Tell the catalog what changed; it is looked up only then, and what is not there is to be gone."""
+        """Write the current state of each changed entry, or deregister it if it is gone."""
         version, due = self._changes.version, self._due()
         if not self._node_synced:
             await self._write(Registration(node=self._node()), "node", "")
@@ -269,7 +269,7 @@ class Syncer:
         self._synced_version = version
 
     def _due(self) -> list[Change]:
-        """The changes that are told now."""
+        """Return the changes to write now, and schedule the deferred ones."""
         now, due, deferred = self._clock(), [], {}
         for change in self._changes.pending():
             if change.urgent or not self._update_interval:
@@ -286,7 +286,7 @@ class Syncer:
         return due
 
     async def _sync_service(self, change: Change, checks: Iterable[Change]) -> list[Change]:
-        """Tell of a service with those of its checks that fit; returns the checks that did."""
+        """Write a service with as many of its checks as fit, and return those checks."""
         service = self._local.services.get(change.id)
         if service is None:
             node = self._node()
@@ -300,7 +300,7 @@ class Syncer:
         for one in checks:
             check = self._local.checks.get(one.id)
             if check is None or check.entry.service_id != change.id:
-                continue  # it changed a moment ago, and is told by itself
+                continue  # it just changed and is written separately
             room -= len(check.entry.output) + len(check.entry.notes)
             if room >= 0:
                 together.append(one)
@@ -325,7 +325,7 @@ class Syncer:
         self._changes.settle(change)
 
     async def _write(self, write: CatalogWrite, what: str, name: str, token: str = "") -> None:
-        """Have the catalog take a write; one that it refuses waits for the next comparison."""
+        """Send a write. If it is rejected, the next full sync retries it."""
         try:
             await self._catalog.write(write, token)
         except RefusedError as error:

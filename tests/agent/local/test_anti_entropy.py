@@ -1,4 +1,4 @@
-"""Anti-entropy between real agents: a leader, another server and clients tell one catalog."""
+"""Anti-entropy between real agents: a leader, another server and clients."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def datacenter(
 
 
 async def in_step(agent: TestAgent, lead: TestAgent) -> None:
-    """Wait until the catalog of the leader knows an agent, by itself and by gossip."""
+    """Wait until both anti-entropy and gossip have registered an agent."""
 
     def told() -> bool:
         checks = lead.store.catalog.node_checks(agent.name)
@@ -66,7 +66,7 @@ async def register(agent: TestAgent, name: str, **values: Any) -> None:
 
 
 @pytest.mark.parametrize("key", [None, KEY])
-async def test_what_is_registered_at_any_agent_is_in_the_catalog_when_it_answers(
+async def test_a_registration_reaches_the_catalog_before_the_response(
     key: bytes | None,
 ) -> None:
     async with datacenter(key) as (lead, follow, web):
@@ -192,7 +192,7 @@ async def test_the_catalog_shows_the_node_as_consul_shows_it() -> None:
         assert (await web.get("/v1/agent/self")).json["Meta"] == {"rack": "r1"}
 
 
-async def test_other_metadata_is_told_after_a_reload() -> None:
+async def test_changed_metadata_is_synced_after_a_reload() -> None:
     async with datacenter() as (lead, _, web):
         assert await take_over(web.agent, web.agent.config.replace(node_meta={"rack": "r2"})) == []
 
@@ -203,7 +203,7 @@ async def test_other_metadata_is_told_after_a_reload() -> None:
         await eventually(lambda: meta() == {"consul-network-segment": "", "rack": "r2"})
 
 
-async def test_tags_that_others_may_change_are_taken_over() -> None:
+async def test_tag_override_adopts_the_catalogs_tags() -> None:
     async with datacenter() as (lead, _, web):
         await register(web, "db", Tags=["replica"], EnableTagOverride=True)
         await register(web, "other", Tags=["mine"])
@@ -226,7 +226,7 @@ async def test_tags_that_others_may_change_are_taken_over() -> None:
 
 
 @pytest.mark.parametrize("token", ["two\nlines", "x" * 8193, "\u2603" * 2731])
-async def test_a_token_that_cannot_be_sent_holds_up_nothing_else(
+async def test_an_invalid_token_does_not_block_other_writes(
     token: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with datacenter() as (lead, _, web):
@@ -242,7 +242,7 @@ async def test_a_token_that_cannot_be_sent_holds_up_nothing_else(
         assert token not in caplog.text
 
 
-async def test_a_leader_that_lost_its_catalog_is_told_again_by_everybody() -> None:
+async def test_all_agents_resync_when_the_leader_loses_its_catalog() -> None:
     async with running("web", datacenter="dc1") as web:
         await register(web, "db")
         for life in (1, 2):
@@ -293,6 +293,6 @@ async def test_among_consuls_own_servers_an_agent_is_quiet(
         ({"check_update_interval": -1.0}, "below 0s"),
     ],
 )
-def test_settings_that_make_no_sense_are_refused(settings: dict[str, Any], problem: str) -> None:
+def test_invalid_settings_are_rejected(settings: dict[str, Any], problem: str) -> None:
     with pytest.raises(ValueError, match=problem):
         agent_config(**settings)

@@ -1,4 +1,4 @@
-"""When the catalog is told of what: with a catalog that is a dictionary, in virtual time."""
+"""The sync schedule, with a fake catalog in virtual time."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ UPDATE = 300.0
 
 
 class FakeCatalog:
-    """A catalog of one node, which may be out of reach or refuse what a write is about."""
+    """A fake catalog of one node that can be unreachable or reject chosen entries."""
 
     def __init__(self) -> None:
         self.node: NodeEntry | None = None
@@ -51,7 +51,7 @@ class FakeCatalog:
         self.reads: list[float] = []
         self.broken: GossipError | None = None
         self.refuses: dict[str, RefusedError] = {}
-        self.seconds = 0.0  # that a write takes
+        self.seconds = 0.0  # duration of each write
 
     async def read(self) -> NodeState:
         self.reads.append(now())
@@ -90,7 +90,7 @@ class FakeCatalog:
 
     @property
     def written_ids(self) -> list[str]:
-        """What the writes so far were about."""
+        """The IDs of the entries written so far."""
         return [about(write) for _, write, _ in self.writes]
 
 
@@ -107,7 +107,7 @@ def now() -> float:
 
 
 class Rig:
-    """A state, a catalog, and what keeps them in step."""
+    """A local state, a catalog and a syncer."""
 
     def __init__(self, *, members: int = 1, update: float = UPDATE, seed: int = 1) -> None:
         self.local = LocalState(agent_config(), None)
@@ -136,7 +136,7 @@ class Rig:
 
 @asynccontextmanager
 async def running(rig: Rig) -> AsyncIterator[FakeCatalog]:
-    """A rig that has compared once, if it could."""
+    """A rig that has attempted its first full sync."""
     await rig.local.start()
     task = asyncio.create_task(rig.sync.run())
     try:
@@ -149,7 +149,7 @@ async def running(rig: Rig) -> AsyncIterator[FakeCatalog]:
 
 
 async def moment() -> None:
-    """Let happen what needs no time."""
+    """Run the tasks that are ready."""
     await asyncio.sleep(0.001)
 
 
@@ -166,7 +166,7 @@ def gaps_of(times: list[float]) -> list[float]:
     return [late - early for early, late in pairwise(times)]
 
 
-# When all is compared
+# Full syncs
 
 
 @pytest.mark.parametrize(
@@ -178,7 +178,7 @@ def test_times_spread_with_the_logarithm_of_the_pool(members: int, factor: int) 
 
 
 @pytest.mark.parametrize("members", [1, 1024])
-def test_all_is_compared_at_the_start_and_then_after_a_minute_and_a_random_part(
+def test_a_full_sync_runs_at_startup_and_every_minute_plus_jitter(
     members: int,
 ) -> None:
     async def rounds(seed: int) -> tuple[float, list[float]]:
@@ -207,7 +207,7 @@ def test_the_same_seed_gives_the_same_times() -> None:
 
 
 @virtual
-async def test_after_a_failure_all_is_compared_again_within_15_to_30_seconds() -> None:
+async def test_a_failed_sync_is_retried_within_15_to_30_seconds() -> None:
     rig = Rig()
     rig.catalog.broken = GossipError("no answer")
     async with running(rig) as catalog:
@@ -224,7 +224,7 @@ async def test_after_a_failure_all_is_compared_again_within_15_to_30_seconds() -
 
 
 @virtual
-async def test_a_server_that_appears_ends_the_waiting_within_three_seconds() -> None:
+async def test_a_new_server_triggers_a_sync_within_three_seconds() -> None:
     rig = Rig()
     rig.catalog.broken = NobodyError("nobody")
     async with running(rig) as catalog:
@@ -241,7 +241,7 @@ async def test_a_server_that_appears_ends_the_waiting_within_three_seconds() -> 
 
 
 @virtual
-async def test_many_servers_that_appear_are_one_comparison() -> None:
+async def test_several_new_servers_trigger_one_sync() -> None:
     async with running(rig := Rig()) as catalog:
         for _ in range(50):
             rig.sync.compare_soon()
@@ -250,20 +250,20 @@ async def test_many_servers_that_appear_are_one_comparison() -> None:
 
 
 @virtual
-async def test_a_server_that_appears_during_a_comparison_brings_another_one() -> None:
+async def test_a_new_server_during_a_sync_triggers_another() -> None:
     rig = Rig()
     rig.catalog.seconds = 5.0
     async with running(rig) as catalog:
-        rig.sync.compare_soon()  # while the node is being told
+        rig.sync.compare_soon()  # while the node is being written
         await asyncio.sleep(5.1)
         assert len(catalog.reads) == 2
 
 
-# What is told
+# Writes
 
 
 @virtual
-async def test_a_change_is_told_at_once_and_alone() -> None:
+async def test_a_change_is_written_immediately_without_other_entries() -> None:
     async with running(rig := Rig()) as catalog:
         await rig.service("web")
         await rig.check("mem")
@@ -298,7 +298,7 @@ async def test_checks_that_do_not_fit_with_their_service_follow_it() -> None:
 
 
 @virtual
-async def test_what_is_removed_is_told_to_be_gone() -> None:
+async def test_removed_entries_are_deregistered() -> None:
     async with running(rig := Rig()) as catalog:
         await rig.service("web", Check={"TTL": "1h"})
         await rig.check("mem")
@@ -314,12 +314,12 @@ async def test_what_is_removed_is_told_to_be_gone() -> None:
 
 
 @virtual
-async def test_a_change_while_it_is_told_is_told_as_well() -> None:
+async def test_a_change_during_a_write_is_also_written() -> None:
     rig = Rig()
     rig.catalog.seconds = 1.0
     async with running(rig) as catalog:
         await rig.service("web")
-        await asyncio.sleep(1.5)  # the node is told, the service on its way
+        await asyncio.sleep(1.5)  # the node is written, the service in flight
         await rig.service("web", Tags=["new"])
         await asyncio.sleep(3)
         assert catalog.services["web"].tags == ("new",)
@@ -327,7 +327,7 @@ async def test_a_change_while_it_is_told_is_told_as_well() -> None:
 
 
 @virtual
-async def test_a_comparison_repairs_what_others_did() -> None:
+async def test_a_full_sync_repairs_external_changes() -> None:
     async with running(rig := Rig()) as catalog:
         await rig.service("web", Check={"TTL": "1h"})
         await rig.service("db")
@@ -360,7 +360,7 @@ async def test_a_comparison_repairs_what_others_did() -> None:
 
 
 @virtual
-async def test_what_is_the_same_already_is_not_written() -> None:
+async def test_unchanged_entries_are_not_written() -> None:
     async with running(rig := Rig()) as catalog:
         await rig.service("web", Tags=["a"], Meta={"k": "v"}, Check={"TTL": "1h"})
         await moment()
@@ -371,7 +371,7 @@ async def test_what_is_the_same_already_is_not_written() -> None:
 
 
 @virtual
-async def test_what_the_catalog_has_from_the_last_run_is_not_written_again() -> None:
+async def test_entries_from_the_last_run_are_not_written_again() -> None:
     async with running(first := Rig()) as catalog:
         await first.service("web", Check={"TTL": "1h"})
         await moment()
@@ -385,7 +385,7 @@ async def test_what_the_catalog_has_from_the_last_run_is_not_written_again() -> 
 
 
 @virtual
-async def test_an_entry_goes_with_its_own_token() -> None:
+async def test_an_entry_is_written_with_its_own_token() -> None:
     async with running(rig := Rig()) as catalog:
         await rig.service("web", Token="of-web")
         await rig.check("mem", Token="of-mem")
@@ -424,7 +424,7 @@ def rig_output(rig: Rig) -> str:
 
 
 @virtual
-async def test_another_status_does_not_wait_and_takes_the_output_along() -> None:
+async def test_a_status_change_is_written_immediately_with_the_output() -> None:
     async with running(rig := Rig()) as catalog:
         await rig.check("mem")
         await moment()
@@ -442,7 +442,7 @@ async def test_another_status_does_not_wait_and_takes_the_output_along() -> None
 
 
 @virtual
-async def test_output_waits_through_comparisons() -> None:
+async def test_deferred_output_stays_deferred_during_a_full_sync() -> None:
     async with running(rig := Rig()) as catalog:
         await rig.check("mem")
         await moment()
@@ -475,7 +475,7 @@ async def test_without_an_interval_output_does_not_wait() -> None:
 
 
 @virtual
-async def test_what_is_refused_holds_up_nothing_and_is_tried_by_each_comparison() -> None:
+async def test_a_rejected_entry_blocks_nothing_and_is_retried_by_each_full_sync() -> None:
     rig = Rig()
     rig.catalog.refuses["bad"] = RefusedError("Permission denied", passing=False)
     async with running(rig) as catalog:
@@ -497,7 +497,7 @@ async def test_what_is_refused_holds_up_nothing_and_is_tried_by_each_comparison(
 
 
 @virtual
-async def test_what_is_refused_for_the_moment_is_tried_again_sooner() -> None:
+async def test_a_temporary_rejection_is_retried_sooner() -> None:
     rig = Rig()
     rig.catalog.refuses["web"] = RefusedError("disk full", passing=True)
     async with running(rig) as catalog:
@@ -508,7 +508,7 @@ async def test_what_is_refused_for_the_moment_is_tried_again_sooner() -> None:
 
 
 @virtual
-async def test_what_another_node_of_our_name_has_in_the_catalog_is_left_alone() -> None:
+async def test_entries_of_another_node_with_our_name_are_left_alone() -> None:
     rig = Rig()
     rig.node = replace(NODE, id="aaaaaaaa-0000-0000-0000-00000000000b")
     other = replace(NODE, node="ONE", address="10.0.0.1", id="aaaaaaaa-0000-0000-0000-00000000000a")
@@ -563,7 +563,7 @@ async def test_a_service_that_is_removed_is_only_removed_from_our_own_node() -> 
         assert [write.node_id for write in gone] == [rig.node.id] * 2
 
 
-def test_a_taken_name_is_one_line_that_says_what_to_do(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_name_conflict_is_logged_once_with_advice(caplog: pytest.LogCaptureFixture) -> None:
     async def work() -> None:
         rig = Rig()
         rig.node = replace(NODE, id="aaaaaaaa-0000-0000-0000-00000000000b")
@@ -594,7 +594,7 @@ async def test_changes_wait_while_the_catalog_is_out_of_reach() -> None:
         assert catalog.services.keys() == {"a", "b", "c"}
 
 
-def test_a_server_that_takes_a_minute_to_start_is_no_warning(
+def test_failures_in_the_first_minute_are_not_warnings(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.INFO, "agent.local.anti_entropy")
@@ -615,7 +615,7 @@ def test_a_server_that_takes_a_minute_to_start_is_no_warning(
 
 
 @virtual
-async def test_output_that_waited_long_enough_asks_nobody_who_is_out_of_reach() -> None:
+async def test_due_output_is_not_sent_while_the_catalog_is_unreachable() -> None:
     async with running(rig := Rig()) as catalog:
         await rig.check("mem")
         await moment()
@@ -630,7 +630,7 @@ async def test_output_that_waited_long_enough_asks_nobody_who_is_out_of_reach() 
         assert catalog.checks["mem"].output == "waits"
 
 
-def test_a_failure_is_one_line_until_it_is_another(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_repeated_failure_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "agent.local.anti_entropy")
 
     async def fail() -> None:
@@ -650,11 +650,11 @@ def test_a_failure_is_one_line_until_it_is_another(caplog: pytest.LogCaptureFixt
     assert "no answer" in lines[1][1]
 
 
-# Waiting for it
+# Waiting for a sync
 
 
 @virtual
-async def test_told_waits_until_the_change_is_in_the_catalog() -> None:
+async def test_wait_synced_waits_until_the_change_is_in_the_catalog() -> None:
     rig = Rig()
     rig.catalog.seconds = 0.5
     async with running(rig) as catalog:
@@ -669,7 +669,7 @@ async def update_ttl(rig: Rig, catalog: FakeCatalog, name: str) -> None:
 
 
 @virtual
-async def test_told_waits_for_no_catalog_that_is_out_of_reach_and_for_no_output() -> None:
+async def test_wait_synced_skips_an_unreachable_catalog_and_deferred_output() -> None:
     async with running(rig := Rig()) as catalog:
         await rig.check("mem")
         await rig.sync.wait_synced()
@@ -686,7 +686,7 @@ async def test_told_waits_for_no_catalog_that_is_out_of_reach_and_for_no_output(
 
 
 @virtual
-async def test_told_gives_up_on_a_slow_catalog() -> None:
+async def test_wait_synced_gives_up_on_a_slow_catalog() -> None:
     async with running(rig := Rig()) as catalog:
         catalog.seconds = 60.0
         begin = now()
@@ -696,7 +696,7 @@ async def test_told_gives_up_on_a_slow_catalog() -> None:
 
 
 @virtual
-async def test_told_does_not_wait_when_nobody_tells_any_more() -> None:
+async def test_wait_synced_returns_when_the_syncer_has_stopped() -> None:
     rig = Rig()
     async with running(rig):
         pass

@@ -1,4 +1,4 @@
-"""What the catalog has not been told."""
+"""The queue of changes that have not reached the catalog."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def test_a_change_stays_until_it_is_settled() -> None:
     assert changes.pending() == [check]
 
 
-def test_what_changed_again_while_it_was_told_stays() -> None:
+def test_a_change_during_a_write_stays_pending() -> None:
     changes = Changes()
     changes.note(Kind.SERVICE, "web")
     (told,) = changes.pending()
@@ -33,7 +33,7 @@ def test_what_changed_again_while_it_was_told_stays() -> None:
     assert left.version > told.version
 
 
-def test_a_change_that_was_urgent_stays_so_when_the_output_follows() -> None:
+def test_an_urgent_change_stays_urgent_after_an_output_change() -> None:
     changes = Changes()
     changes.note(Kind.CHECK, "a")
     changes.note(Kind.CHECK, "a", urgent=False)
@@ -52,7 +52,7 @@ def test_the_oldest_changes_go_first_when_there_are_too_many(
     assert changes.dropped == 1
 
 
-async def test_whoever_waits_is_woken_by_a_later_change_only() -> None:
+async def test_wait_returns_only_for_a_later_version() -> None:
     changes = Changes()
     changes.note(Kind.SERVICE, "a")
     assert await changes.wait(0) == 1

@@ -1,4 +1,4 @@
-"""What checks say, and when it counts; in virtual time."""
+"""Check status and thresholds, in virtual time."""
 
 from __future__ import annotations
 
@@ -49,14 +49,14 @@ class Rig:
             self.checks._report(self["x"], Result(status, "o"))
 
     def urgent(self) -> list[bool]:
-        """Whether each pending change is, which are settled by that."""
+        """Settle the pending changes and return whether each was urgent."""
         pending = self.changes.pending()
         for change in pending:
             self.changes.settle(change)
         return [change.urgent for change in pending]
 
 
-def test_a_ttl_check_is_critical_until_it_is_told_of_and_when_it_is_not_any_more() -> None:
+def test_a_ttl_check_is_critical_before_its_first_update_and_after_expiry() -> None:
     async def work() -> None:
         rig = Rig()
         rig.add()
@@ -80,7 +80,7 @@ def test_a_ttl_check_is_critical_until_it_is_told_of_and_when_it_is_not_any_more
     in_virtual_time(work())
 
 
-def test_the_time_of_a_ttl_check_begins_with_its_registration_and_ends_once() -> None:
+def test_the_ttl_starts_at_registration_and_expires_once() -> None:
     async def work() -> None:
         rig = Rig()
         rig.add()
@@ -93,7 +93,7 @@ def test_the_time_of_a_ttl_check_begins_with_its_registration_and_ends_once() ->
     in_virtual_time(work())
 
 
-def test_a_removed_check_says_nothing_any_more() -> None:
+def test_a_removed_check_stops_reporting() -> None:
     async def work() -> None:
         rig = Rig()
         rig.add()
@@ -105,7 +105,7 @@ def test_a_removed_check_says_nothing_any_more() -> None:
     in_virtual_time(work())
 
 
-def test_a_check_that_is_defined_anew_keeps_what_it_says_and_its_last_output() -> None:
+def test_a_redefined_check_keeps_its_status_and_output() -> None:
     async def work() -> None:
         rig = Rig()
         rig.add()
@@ -126,7 +126,7 @@ def test_a_check_that_is_defined_anew_keeps_what_it_says_and_its_last_output() -
     in_virtual_time(work())
 
 
-def test_what_a_check_said_before_a_restart_holds_until_its_ttl_is_over() -> None:
+def test_a_restored_status_lasts_until_the_ttl_expires() -> None:
     async def work() -> None:
         rig = Rig()
         rig.add(State(Status.WARNING, "before"))
@@ -148,7 +148,7 @@ def test_long_notes_are_cut_as_consul_cuts_them() -> None:
 
 
 @pytest.mark.parametrize("check_id", ["x", "nope", ""])
-def test_only_checks_with_a_ttl_are_told_of(check_id: str) -> None:
+def test_only_ttl_checks_accept_updates(check_id: str) -> None:
     async def work() -> None:
         rig = Rig()
         rig.add(TTL="", TCP="127.0.0.1:1", Interval="1h")
@@ -176,7 +176,7 @@ def test_results_count_once_enough_of_them_came_in_a_row() -> None:
     in_virtual_time(work())
 
 
-def test_a_new_status_is_urgent_a_new_output_is_not_and_the_same_is_no_change() -> None:
+def test_status_changes_are_urgent_and_output_changes_are_not() -> None:
     async def work() -> None:
         rig = Rig()
         rig.add()
@@ -204,7 +204,7 @@ def test_a_service_is_overdue_when_it_is_critical_for_longer_than_its_check_tole
         rig.add(**values)
         await asyncio.sleep(119)
         assert rig.checks.overdue() == set()
-        rig.add(**values)  # which is no sign of health
+        rig.add(**values)  # registering again does not reset the timer
         await asyncio.sleep(2)
         assert rig.checks.overdue() == {"web1"}
         rig.checks.update_ttl("x", Status.WARNING, "")

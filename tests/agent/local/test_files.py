@@ -35,14 +35,14 @@ def path_of(folder: Path, kind: str, key: str) -> Path:
     return folder / kind / hashlib.sha256(key.encode()).hexdigest()
 
 
-async def test_what_is_saved_is_there_after_a_restart(tmp_path: Path) -> None:
+async def test_saved_definitions_survive_a_restart(tmp_path: Path) -> None:
     await LocalFiles(tmp_path).save(ALL)
     stored = await LocalFiles(tmp_path).load()
     assert stored.services == {"web": SERVICE}
     assert stored.checks == {"mem": CHECK}
 
 
-async def test_files_are_named_by_a_hash_and_their_owners_alone(tmp_path: Path) -> None:
+async def test_files_are_named_by_hash_and_private(tmp_path: Path) -> None:
     await LocalFiles(tmp_path).save(ALL)
     file = path_of(tmp_path, "services", "web")
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
@@ -50,7 +50,7 @@ async def test_files_are_named_by_a_hash_and_their_owners_alone(tmp_path: Path) 
     assert path_of(tmp_path, "checks", "mem").exists()
 
 
-async def test_what_is_removed_is_gone_after_a_restart(tmp_path: Path) -> None:
+async def test_removed_definitions_stay_removed_after_a_restart(tmp_path: Path) -> None:
     files = LocalFiles(tmp_path)
     await files.save(ALL)
     await files.save(dict.fromkeys(ALL))
@@ -79,7 +79,7 @@ async def test_a_removal_is_on_the_disk_when_it_returns(
     await files.save({(Folder.STATES, "never"): None})  # whose folder was never made
 
 
-async def test_the_state_of_a_ttl_check_holds_until_its_time_is_over(tmp_path: Path) -> None:
+async def test_a_ttl_state_is_restored_until_it_expires(tmp_path: Path) -> None:
     state = State(Status.WARNING, "hm")
     files = LocalFiles(tmp_path, lambda: NOW)
     files.save_state("mem", state, 10)
@@ -88,7 +88,7 @@ async def test_the_state_of_a_ttl_check_holds_until_its_time_is_over(tmp_path: P
     assert (await LocalFiles(tmp_path, lambda: NOW + 11).load()).states == {}
 
 
-async def test_of_many_states_of_a_check_the_last_one_counts(tmp_path: Path) -> None:
+async def test_the_last_saved_state_wins(tmp_path: Path) -> None:
     files = LocalFiles(tmp_path, lambda: NOW)
     for number in range(500):
         files.save_state("mem", State(Status.PASSING, str(number)), 10)
@@ -163,7 +163,7 @@ async def test_a_log_line_about_a_file_does_not_quote_it(
     assert "Port is not a whole number" in caplog.text
 
 
-async def test_more_files_than_are_read_are_told_of(
+async def test_exceeding_the_file_limit_is_logged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     await LocalFiles(tmp_path).save(
@@ -174,13 +174,13 @@ async def test_more_files_than_are_read_are_told_of(
     assert "more files than are read" in caplog.text
 
 
-async def test_what_a_crash_left_of_a_write_is_not_read(tmp_path: Path) -> None:
+async def test_temporary_files_from_a_crash_are_ignored(tmp_path: Path) -> None:
     await LocalFiles(tmp_path).save(ALL)
     (tmp_path / "services" / ".half.123").write_bytes(b"{")
     assert (await LocalFiles(tmp_path).load()).services == {"web": SERVICE}
 
 
-async def test_a_disk_that_takes_nothing_is_told_to_who_registers(tmp_path: Path) -> None:
+async def test_a_write_error_is_raised_to_the_caller(tmp_path: Path) -> None:
     (tmp_path / "services").write_text("in the way")
     files = LocalFiles(tmp_path)
     with pytest.raises(GossipError, match="cannot save the change to disk: "):
@@ -189,7 +189,7 @@ async def test_a_disk_that_takes_nothing_is_told_to_who_registers(tmp_path: Path
     assert (await LocalFiles(tmp_path).load()).checks == {"mem": CHECK}
 
 
-async def test_a_disk_that_does_not_answer_does_not_hold_up_the_stop(
+async def test_a_stalled_disk_does_not_block_shutdown(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     answers = threading.Event()
@@ -214,7 +214,7 @@ async def test_nothing_is_kept_without_a_folder() -> None:
     assert (await files.load()).services == {}
 
 
-async def test_whoever_gives_up_waiting_disturbs_nobody(tmp_path: Path) -> None:
+async def test_a_cancelled_save_does_not_affect_other_saves(tmp_path: Path) -> None:
     files = LocalFiles(tmp_path)
     first = asyncio.ensure_future(files.save({(Folder.SERVICES, "a"): {"Name": "a"}}))
     await asyncio.sleep(0)

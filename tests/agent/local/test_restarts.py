@@ -1,4 +1,4 @@
-"""Services and checks of an agent that is a process: its files, SIGHUP and SIGKILL."""
+"""Services and checks across reloads and kills of a real agent process."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def put(agent: Process, path: str, body: Any = None) -> None:
     assert agent.get(f"/v1/agent/{path}", "PUT", data) == (200, "")
 
 
-def test_what_was_acknowledged_survives_a_kill_and_files_are_followed(tmp_path: Path) -> None:
+def test_registrations_survive_a_kill_and_config_files_are_reloaded(tmp_path: Path) -> None:
     file = tmp_path / "web.json"
     web: dict[str, Any] = {"name": "web", "check": {"args": ["true"], "interval": "1h"}}
     file.write_text(json.dumps({"service": web, "enable_local_script_checks": True}))
@@ -40,7 +40,7 @@ def test_what_was_acknowledged_survives_a_kill_and_files_are_followed(tmp_path: 
         agent.until("Log data")
         assert list(get(agent, "services")) == ["api", "web"]
         assert list(get(agent, "checks")) == ["service:api", "service:web"]
-        # A mistake changes nothing; what is right is taken over.
+        # An invalid configuration changes nothing. A valid one is applied.
         file.write_text(json.dumps({"service": web}))
         agent.process.send_signal(signal.SIGHUP)
         agent.until("Scripts are disabled on this agent")
@@ -55,7 +55,7 @@ def test_what_was_acknowledged_survives_a_kill_and_files_are_followed(tmp_path: 
 
 
 def test_a_script_ends_with_the_agent_that_stops(tmp_path: Path) -> None:
-    """It holds a lock, which nobody else gets for as long as it runs."""
+    """The script holds a lock for as long as it runs."""
     lock = tmp_path / "lock"
     code = (
         "import fcntl, os, time; file = open(os.environ['LOCK'], 'w'); fcntl.flock(file, fcntl.LOCK_EX);"

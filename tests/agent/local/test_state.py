@@ -1,4 +1,4 @@
-"""Services and checks of an agent: registration, restarts, reloads, maintenance; timers in virtual time."""
+"""Local state in virtual time: registration, restarts, reloads and maintenance."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def says(state: LocalState, check_id: str) -> tuple[str, str]:
 # Registration
 
 
-async def test_a_service_comes_with_its_checks_and_goes_with_all_of_them() -> None:
+async def test_a_service_is_added_and_removed_with_its_checks() -> None:
     async with started() as state:
         await state.register_service(service(Checks=[TTL, TTL]))
         await state.register_check(check(ServiceID="web"))
@@ -103,9 +103,7 @@ async def test_checks_missing_from_a_new_definition_stay_unless_they_are_to_be_r
         assert says(state, "service:web") == ("passing", "kept")
 
 
-async def test_what_is_not_there_is_deregistered_without_a_mistake_and_what_has_no_id_is_one() -> (
-    None
-):
+async def test_deregistration_accepts_an_unknown_id_and_rejects_an_empty_one() -> None:
     async with started() as state:
         await state.deregister_service("nope")
         await state.deregister_check("nope")
@@ -136,7 +134,7 @@ async def test_scripts_of_clients_need_their_own_switch() -> None:
         assert ids(state) == ([], ["run"])
 
 
-async def test_there_is_room_for_so_many_services_and_checks_and_no_more(
+async def test_the_numbers_of_services_and_checks_are_limited(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(module, "MAX_SERVICES", 1)
@@ -155,7 +153,7 @@ async def test_there_is_room_for_so_many_services_and_checks_and_no_more(
         assert state.stats()["refused"] == 3
 
 
-async def test_every_change_is_to_be_told_to_the_catalog_once() -> None:
+async def test_every_change_is_queued_for_the_catalog_once() -> None:
     async with started() as state:
         await state.register_service(service(Check=TTL))
         assert [(one.kind, one.id) for one in state.changes.pending()] == [
@@ -175,7 +173,7 @@ async def test_every_change_is_to_be_told_to_the_catalog_once() -> None:
         }
 
 
-async def test_tags_that_the_catalog_has_are_taken_over_without_another_change() -> None:
+async def test_adopting_catalog_tags_queues_no_change() -> None:
     async with started() as state:
         await state.register_service(service(Check=TTL, EnableTagOverride=True))
         version = state.changes.version
@@ -189,7 +187,7 @@ async def test_tags_that_the_catalog_has_are_taken_over_without_another_change()
 # Restarts
 
 
-async def test_clients_registrations_are_there_after_a_restart_with_what_ttl_checks_said(
+async def test_registrations_and_ttl_states_survive_a_restart(
     tmp_path: Path,
 ) -> None:
     async with started(folder=tmp_path) as state:
@@ -225,7 +223,7 @@ async def test_the_configuration_wins_over_what_clients_registered_before_the_re
         assert ids(state) == ([], [])
 
 
-async def test_what_ttl_checks_said_too_long_ago_is_removed_by_the_next_start(
+async def test_expired_ttl_states_are_removed_at_startup(
     tmp_path: Path,
 ) -> None:
     folder = tmp_path / Folder.STATES.value
@@ -239,7 +237,7 @@ async def test_what_ttl_checks_said_too_long_ago_is_removed_by_the_next_start(
     assert list(folder.iterdir()) == []
 
 
-async def test_what_cannot_be_restored_is_named_and_dropped(
+async def test_checks_that_cannot_be_restored_are_logged_and_dropped(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with started(config(enable_script_checks=True), tmp_path) as state:
@@ -254,7 +252,7 @@ async def test_what_cannot_be_restored_is_named_and_dropped(
         assert len(caplog.messages) == warnings
 
 
-async def test_a_registration_that_the_disk_does_not_take_is_none(tmp_path: Path) -> None:
+async def test_a_registration_that_cannot_be_saved_has_no_effect(tmp_path: Path) -> None:
     (tmp_path / "services").write_text("in the way")
     async with started(folder=tmp_path) as state:
         with pytest.raises(GossipError, match="cannot save the change to disk"):
@@ -284,7 +282,7 @@ async def test_a_reload_adds_changes_and_removes_and_leaves_the_rest_alone() -> 
         assert state.services["web"].entry.port == 1
 
 
-async def test_a_reload_takes_back_what_a_client_defined_over_it(tmp_path: Path) -> None:
+async def test_a_reload_restores_a_definition_that_a_client_overwrote(tmp_path: Path) -> None:
     defined = config([service(Port=1)])
     async with started(defined, tmp_path) as state:
         await state.register_service(service(Port=2))
@@ -319,9 +317,7 @@ async def test_the_configuration_may_check_a_service_that_a_client_registered(
 # Maintenance
 
 
-async def test_maintenance_is_a_critical_check_with_the_reason_and_twice_is_as_good_as_once() -> (
-    None
-):
+async def test_maintenance_adds_a_critical_check_and_is_idempotent() -> None:
     async with started() as state:
         await state.register_service(service())
         await maintain_node(state, enable=True)
@@ -343,7 +339,7 @@ async def test_maintenance_is_a_critical_check_with_the_reason_and_twice_is_as_g
         assert ids(state)[1] == []
 
 
-async def test_maintenance_of_an_unknown_service_is_a_mistake() -> None:
+async def test_maintenance_of_an_unknown_service_is_an_error() -> None:
     async with started() as state:
         with pytest.raises(UnknownServiceError, match=r'^No service registered with ID "nope"$'):
             await maintain_service(state, "nope", enable=True)
@@ -369,7 +365,7 @@ def test_a_service_that_is_critical_for_too_long_is_deregistered() -> None:
     in_virtual_time(work())
 
 
-def test_a_service_that_the_disk_does_not_let_go_of_is_tried_again_and_counted_once(
+def test_reaping_is_retried_after_a_disk_error_and_counted_once(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def work() -> None:
@@ -393,7 +389,7 @@ def test_a_service_that_the_disk_does_not_let_go_of_is_tried_again_and_counted_o
     in_virtual_time(work())
 
 
-async def test_counts_are_consuls() -> None:
+async def test_counts_use_consuls_names() -> None:
     async with started(config(enable_script_checks=True)) as state:
         await state.register_service(service(Check=TTL))
         await state.register_check(script())
@@ -406,7 +402,7 @@ async def test_counts_are_consuls() -> None:
         }
 
 
-async def test_a_check_of_a_service_that_nobody_has_stops_start_and_reload() -> None:
+async def test_a_check_of_an_unknown_service_fails_start_and_reload() -> None:
     wrong = config([service("web")], [check("up", ServiceID="wbe")])
     message = r'check "up": ServiceID "wbe" does not exist \(known services: web\)'
     with pytest.raises(ConfigError, match=message):

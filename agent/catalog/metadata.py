@@ -1,4 +1,4 @@
-"""Metadata of nodes and services: free text by key, within Consul's bounds."""
+"""Consul's limits on node and service metadata."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _BAD_CHARACTER = re.compile(r"[^a-zA-Z0-9_-]")
 
 
 def meta_problem(meta: Mapping[str, str]) -> str:
-    """Why a catalog does not take this metadata, in Consul's words; empty when it does."""
+    """Return Consul's error message for invalid metadata, or ""."""
     if len(meta) > MAX_META:
         return f"Node metadata cannot contain more than {MAX_META} key/value pairs"
     for key, value in meta.items():

@@ -1,18 +1,17 @@
-"""serfHealth: the leader writes into the catalog what gossip says about the members.
+"""Reconciliation: the leader mirrors gossip membership into the catalog.
 
-    alive     node with its address, `consul` service of a server, serfHealth passing
-    failed    serfHealth critical; services and other checks are left as they are
-    left      the node is removed, with everything on it
-    reaped    likewise
+    alive          node and address, `consul` service of a server, serfHealth passing
+    failed         serfHealth critical; services and other checks are unchanged
+    left, reaped   the node is removed with its services and checks
 
-Member events are acted on as they come. A pass over all members, at the start, where events were lost, and
-then every `RECONCILE_INTERVAL`, repairs what was missed; it writes nothing where the catalog is right already. Nodes
-that gossip does not know any more go with such a pass, but only those that were missing in the one before
-too, and not while we are alone: a leader that starts again finds its pool bit by bit. Nodes that gossip knows
-nothing of and that have no serfHealth check were registered by somebody else, and are never touched.
+Member events are applied as they arrive. A pass over all members repairs any differences at
+startup, after lost events, and every `RECONCILE_INTERVAL`.
 
-Where two members have one name but for its case, the catalog has one of them, and what the other one does
-changes nothing there.
+A node unknown to gossip is removed only after two consecutive passes, and never while the leader is
+isolated, because a restarted leader finds its pool gradually. Unknown nodes without a serfHealth
+check were registered externally and are never touched.
+
+If two members' names differ only in case, the catalog keeps one and ignores the other.
 """
 
 from __future__ import annotations
@@ -64,17 +63,17 @@ log = logging.getLogger(__name__)
 RECONCILE_INTERVAL = 60.0
 """Seconds between passes over all members."""
 TOGETHER = 256
-"""Members compared at a time in a pass; their writes share a sync of the disk."""
+"""Members per batch of a full pass. The writes of a batch share one disk sync."""
 
 MAX_REFUSED = 256
-"""Refusals of names that are remembered, each of which is logged once."""
+"""Limit on the name conflicts that are remembered so as to log each only once."""
 
 ALIVE = "Agent alive and reachable"
 FAILED = "Agent not live or unreachable"
 
 
 def wanted(member: Member, catalog: Catalog, datacenter: str) -> CatalogWrite | None:
-    """What has to be written for the catalog to say what gossip says about a member; None if nothing."""
+    """Return the write that brings a member's catalog entry in line with gossip, if any."""
     if member.tags.get("role") not in {"consul", "node"} or member.tags.get("dc") != datacenter:
         return None
     match member.status:
@@ -110,7 +109,7 @@ def _alive(member: Member, catalog: Catalog) -> CatalogWrite | None:
         if is_right and _has_status(catalog, member.name, Status.PASSING):
             return None
     check = _serf_check(member.name, Status.PASSING, ALIVE)
-    # The rest of the node is told by its own agent, perhaps at this moment.
+    # Keep the details that the node's own agent writes, possibly concurrently.
     return Registration(
         node=node, service=service, checks=(check,), keep_details=True, owns_name=True
     )
@@ -134,9 +133,9 @@ def _gone(member: Member, catalog: Catalog) -> CatalogWrite | None:
 
 
 def _is_of(node: NodeEntry, member: Member) -> bool:
-    """Whether a node of the catalog is a member, and not another one that has its name in any case.
+    """Whether a catalog node is this member, rather than another with the same folded name.
 
-    A node that was renamed has the same ID, and is told from its former self by the spelling.
+    A renamed node keeps its ID, so the exact spelling is compared too.
     """
     node_id = member.tags.get("id", "")
     if not node_id or not node.id:
@@ -179,14 +178,10 @@ _FOLLOWED = (MemberJoined, MemberUpdated, MemberFailed, MemberLeft, MemberReaped
 
 
 class Reconciler:
-    """Keeps the catalog of our datacenter true to its pool.
+    """Keeps the catalog in step with the LAN pool.
 
-    Args:
-        cluster: the LAN pool.
-        store: of the catalog.
-        datacenter: whose members count.
-        is_isolated: tells whether we are alone and should not be.
-        interval: seconds between passes over all members.
+    Members of other datacenters are ignored. `is_isolated` returns True if this agent is cut off
+    from the pool. `interval` is the number of seconds between full passes.
     """
 
     def __init__(
@@ -208,7 +203,7 @@ class Reconciler:
         self._refused: deque[str] = deque(maxlen=MAX_REFUSED)
 
     async def run(self) -> None:
-        """Until the pool is closed."""
+        """Reconcile until the pool is closed."""
         events = self._cluster.subscribe(kinds=_FOLLOWED)
         loop = asyncio.get_running_loop()
         try:
@@ -224,7 +219,7 @@ class Reconciler:
             events.close()
 
     async def _announce_leader(self) -> None:
-        """Have the agents of the pool know that somebody takes their registrations (again)."""
+        """Fire the event that makes all agents sync with the new leader."""
         try:
             await self._cluster.fire(
                 NEW_LEADER, self._own_name.encode("utf-8", "surrogateescape"), coalesce=False
@@ -233,7 +228,7 @@ class Reconciler:
             log.warning("cannot announce the new leader error=%s", Value(error))
 
     async def _follow(self, events: AsyncIterator[object], until: float) -> bool:
-        """Act on one event; True when it is time for a pass over all members."""
+        """Handle one event. Return True when a full pass is due."""
         try:
             async with asyncio.timeout_at(until):
                 event = await anext(events)
@@ -249,12 +244,12 @@ class Reconciler:
         return False
 
     def _wanted(self, name: str) -> CatalogWrite | None:
-        """What is to be written about a member as it is now, which may be newer than an event."""
+        """Return the write for a member's current state, which may be newer than the event."""
         member = self._cluster.member(name)
         if member is None:
             return None
         if name == self._own_name and member.status is not MemberStatus.ALIVE:
-            return None  # we are leaving, and take nothing with us
+            return None  # a leaving leader does not deregister itself
         return wanted(member, self._store.catalog, self._datacenter)
 
     def _reaped(self, member: Member) -> CatalogWrite | None:
@@ -277,14 +272,14 @@ class Reconciler:
             )
 
     async def _compare_members(self) -> None:
-        """Write what the catalog lacks of the members or has otherwise."""
+        """Write the member entries that are missing or outdated."""
         names = [member.name for member in self._cluster.members()]
         for at in range(0, len(names), TOGETHER):
             await self._write(map(self._wanted, names[at : at + TOGETHER]))
-            await asyncio.sleep(0)  # a large pool does not hold the loop
+            await asyncio.sleep(0)  # keep the loop responsive in a large pool
 
     def _without_member(self) -> set[tuple[str, str]]:
-        """Names and IDs of the nodes that an agent had and that are no member's now."""
+        """Return the name and ID of each node that has serfHealth but is no longer a member."""
         members: dict[str, list[Member]] = {}
         for member in self._cluster.members():
             members.setdefault(folded(member.name), []).append(member)
@@ -297,7 +292,7 @@ class Reconciler:
         }
 
     def _look_for_rivals(self) -> None:
-        """Tell of other servers that lead: each has a catalog of its own, and clients ask either."""
+        """Log other leaders. Each has its own catalog, so clients would get conflicting answers."""
         for member in self._cluster.members():
             server = server_of(member)
             is_rival = server is not None and server.bootstrap and not server.follows
@@ -314,7 +309,7 @@ class Reconciler:
                 raise error
             if isinstance(error, NameTakenError):
                 if str(error) in self._refused:
-                    continue  # the next pass tries again, and so on for as long as both are alive
+                    continue  # it recurs on every pass while both members are alive
                 self._refused.append(str(error))
             log.warning("cannot reconcile a member error=%s", Value(error))
 

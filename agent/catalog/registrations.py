@@ -1,6 +1,6 @@
-"""The bodies that change the catalog, read by its leader and written by those who tell it of their node.
+"""Parses and builds the request bodies of catalog registration and deregistration.
 
-A service is read by `agent.catalog.definitions.service_entry`, which knows both of its spellings.
+Services are parsed by `agent.catalog.definitions.service_entry`, which accepts both spellings.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ __all__ = [
 
 
 INDEXES = ("CreateIndex", "ModifyIndex")
-"""Keys that entries have when clients send back what they read."""
+"""Keys that appear when a client sends back an entry it has read."""
 
 
 # Reading
@@ -52,7 +52,7 @@ def node_of(body: Body) -> NodeEntry:
 
 
 def service_of(body: Body, node: str) -> ServiceEntry:
-    """A service; weights by which nobody can balance load are those of a service without any."""
+    """Parse a service. Invalid weights are replaced with the defaults."""
     entry = service_entry(body, node, "Service")
     check_service(entry)
     refuse_unsupported(body, "service")
@@ -61,11 +61,11 @@ def service_of(body: Body, node: str) -> ServiceEntry:
 
 
 def check_of(body: Body, node: str) -> CheckEntry:
-    """A check on a node; its ID is its name unless it has one, and it is critical unless it says more.
+    """Parse a check. The ID defaults to the name, and the status to critical.
 
     Raises:
-        DecodeError: a value is of another kind.
-        DefinitionError: there is no such status.
+        DecodeError: a value has the wrong type.
+        DefinitionError: the status is unknown.
     """
     status = body.text("Status") or Status.CRITICAL
     if status not in set(Status):
@@ -87,7 +87,7 @@ def check_of(body: Body, node: str) -> CheckEntry:
 
 
 def _definition(body: Body) -> dict[str, Any]:
-    """How a check is made, as Consul shows it: only what is there."""
+    """Parse a check's ``Definition``, omitting empty fields as Consul does."""
     durations = {
         key: format_duration(seconds)
         for key in ("Interval", "Timeout", "DeregisterCriticalServiceAfter")
@@ -107,7 +107,7 @@ def _type_of(definition: dict[str, Any]) -> str:
 
 
 def registration_data(write: Registration) -> dict[str, Any]:
-    """What ``/v1/catalog/register`` has to be told."""
+    """Build the body for ``/v1/catalog/register``."""
     node, service = write.node, write.service
     return {
         "ID": node.id,
@@ -122,7 +122,7 @@ def registration_data(write: Registration) -> dict[str, Any]:
 
 
 def deregistration_data(write: Deregistration) -> dict[str, Any]:
-    """What ``/v1/catalog/deregister`` has to be told."""
+    """Build the body for ``/v1/catalog/deregister``."""
     return {
         "Node": write.node,
         "NodeID": write.node_id,
@@ -132,7 +132,7 @@ def deregistration_data(write: Deregistration) -> dict[str, Any]:
 
 
 def service_fields(service: ServiceEntry, name: str) -> dict[str, Any]:
-    """A service in the words that `agent.catalog.definitions` reads; `name` is the key of its name."""
+    """Serialize a service for `agent.catalog.definitions`, with its name under the key `name`."""
     passing, warning = service.weights
     return {
         "ID": service.id,

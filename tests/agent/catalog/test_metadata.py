@@ -22,7 +22,7 @@ from agent.catalog.metadata import meta_problem
         ),
     ],
 )
-def test_keys_and_values_are_those_that_consul_takes(meta: dict[str, str], problem: str) -> None:
+def test_validation_matches_consul(meta: dict[str, str], problem: str) -> None:
     assert meta_problem(meta) == problem
 
 
@@ -34,7 +34,7 @@ def test_keys_and_values_are_those_that_consul_takes(meta: dict[str, str], probl
         ({f"k{n}": "" for n in range(65)}, "cannot contain more than 64 key/value pairs"),
     ],
 )
-def test_what_is_too_much_is_refused_without_being_quoted_in_full(
+def test_oversized_metadata_is_rejected_with_a_truncated_quote(
     meta: dict[str, str], end: str
 ) -> None:
     problem = meta_problem(meta)

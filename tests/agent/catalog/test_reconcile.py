@@ -1,4 +1,4 @@
-"""serfHealth: what gossip says about members, written into the catalog."""
+"""Reconciliation of the catalog with gossip membership."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ async def catalog() -> AsyncIterator[Store]:
 
 
 async def follow(store: Store, one: Member) -> int:
-    """Write what a member asks for; returns the index of the catalog."""
+    """Reconcile one member and return the catalog's index."""
     write = wanted(one, store.catalog, "dc1")
     match write:
         case Registration():
@@ -105,7 +105,7 @@ async def test_a_server_has_the_consul_service_at_its_port() -> None:
         assert one.service.meta["version"] == "1.8.7"
 
 
-async def test_what_the_catalog_says_already_is_not_written_again() -> None:
+async def test_a_current_entry_is_not_written_again() -> None:
     async with catalog() as store:
         for one in (member(tags=SERVER_TAGS), failed(tags=SERVER_TAGS), member(tags=SERVER_TAGS)):
             index = await follow(store, one)
@@ -123,7 +123,7 @@ async def test_a_new_address_or_port_of_a_server_is_written() -> None:
         assert store.catalog.nodes()[0].address == "10.0.0.2"
 
 
-async def test_what_others_registered_about_a_node_stays_while_it_lives_and_when_it_fails() -> None:
+async def test_external_registrations_survive_alive_and_failed_updates() -> None:
     async with catalog() as store:
         node = NodeEntry(
             node="web", address="10.0.0.9", meta={"a": "b"}, tagged_addresses={"wan": "1.1.1.1"}
@@ -163,7 +163,7 @@ async def test_a_member_that_left_is_removed_with_everything_on_it() -> None:
 @pytest.mark.parametrize(
     "tags", [{}, {"role": "node"}, {"role": "node", "dc": "dc2"}, {"role": "other", "dc": "dc1"}]
 )
-async def test_members_that_are_no_agents_of_the_datacenter_do_not_count(tags: Any) -> None:
+async def test_members_that_are_not_agents_of_the_datacenter_are_ignored(tags: Any) -> None:
     async with catalog() as store:
         for status in MemberStatus:
             assert wanted(member(status=status, tags=tags), store.catalog, "dc1") is None
@@ -176,7 +176,7 @@ async def test_a_member_about_to_leave_is_left_alone() -> None:
             assert wanted(member(status=status), store.catalog, "dc1") is None
 
 
-# Two members with one name but for its case
+# Names that differ only in case
 
 OTHER_ID = "aaaaaaaa-0000-0000-0000-000000000002"
 HOLDER = NODE_TAGS | {"id": NODE_ID}
@@ -201,7 +201,7 @@ async def test_the_catalog_keeps_the_first_of_two_members_with_one_name() -> Non
         assert wanted(left("web", tags=HOLDER), store.catalog, "dc1") is None
 
 
-async def test_the_former_self_of_a_node_that_is_respelled_does_not_count() -> None:
+async def test_the_old_spelling_of_a_renamed_node_is_ignored() -> None:
     async with catalog() as store:
         await follow(store, member("web", tags=HOLDER))
         await follow(store, member("WEB", tags=HOLDER))
@@ -215,7 +215,7 @@ async def test_the_former_self_of_a_node_that_is_respelled_does_not_count() -> N
 async def test_an_agent_that_lost_its_data_directory_gets_its_name_back(
     address: str, services: list[str]
 ) -> None:
-    """A pool has one member of an exact name: when its ID is new, the former agent is gone."""
+    """Exact names are unique in a pool, so a new ID means that the former agent is gone."""
     async with catalog() as store:
         await follow(store, member("web", tags=HOLDER))
         db = ServiceEntry(node="web", id="db", service="db")
@@ -271,7 +271,7 @@ async def test_a_refused_member_is_logged_once_and_tried_again(
         assert [node.node for node in store.catalog.nodes()] == ["WEB"]
 
 
-async def test_a_member_that_is_forgotten_takes_its_own_entry_only() -> None:
+async def test_reaping_a_member_removes_only_its_own_entry() -> None:
     async with reconciling(member("WEB", tags=NEWCOMER)) as (pool, store, reconciler):
         running = asyncio.ensure_future(reconciler.run())
         await until(store, {"WEB"})
@@ -311,7 +311,7 @@ async def test_a_node_that_took_the_name_of_a_missing_one_stays() -> None:
 
 
 class FakePool:
-    """As much of a `Cluster` as the reconciler asks for."""
+    """The part of `Cluster` that the reconciler uses."""
 
     def __init__(self, *members: Member) -> None:
         self.fired: list[tuple[str, bytes]] = []
@@ -392,7 +392,7 @@ async def test_a_late_event_does_not_undo_what_came_after_it() -> None:
         await asyncio.gather(running, return_exceptions=True)
 
 
-async def test_events_that_were_lost_are_made_up_for_at_once() -> None:
+async def test_lost_events_trigger_an_immediate_comparison() -> None:
     async with reconciling(member("a")) as (pool, store, reconciler):
         running = asyncio.ensure_future(reconciler.run())
         await until(store, {"a"})
@@ -403,7 +403,7 @@ async def test_events_that_were_lost_are_made_up_for_at_once() -> None:
         await asyncio.gather(running, return_exceptions=True)
 
 
-async def test_a_node_that_gossip_does_not_know_goes_with_the_second_pass() -> None:
+async def test_a_node_unknown_to_gossip_is_removed_by_the_second_pass() -> None:
     async with reconciling(member("a"), member("b")) as (pool, store, reconciler):
         await reconciler.full_pass()
         external = NodeEntry(node="external", address="x")
@@ -427,7 +427,7 @@ async def test_a_node_that_comes_back_between_two_passes_stays() -> None:
         await until(store, {"a", "b"})
 
 
-async def test_nobody_goes_while_we_are_alone_and_should_not_be() -> None:
+async def test_no_node_is_removed_while_the_leader_is_isolated() -> None:
     async with reconciling(member("a"), member("b"), isolated=True) as (pool, store, reconciler):
         await reconciler.full_pass()
         del pool.table["b"]
@@ -448,7 +448,7 @@ async def test_passes_over_a_quiet_pool_move_no_index() -> None:
         assert store.index == index
 
 
-async def test_our_own_leaving_takes_nothing_with_it() -> None:
+async def test_a_leaving_leader_does_not_deregister_itself() -> None:
     async with reconciling(member("lead", tags=SERVER_TAGS)) as (pool, store, reconciler):
         await reconciler.full_pass()
         pool.table["lead"] = left("lead", tags=SERVER_TAGS)
@@ -456,7 +456,7 @@ async def test_our_own_leaving_takes_nothing_with_it() -> None:
         await until(store, {"lead"})
 
 
-async def test_another_server_that_leads_is_told_of(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_rival_leader_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     rival = SERVER_TAGS | {"bootstrap": "1"}
     async with reconciling(
         member("lead", tags=rival), member("gone", MemberStatus.LEFT, tags=rival)

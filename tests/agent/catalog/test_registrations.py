@@ -1,4 +1,4 @@
-"""What is written for the catalog is read there as it was meant."""
+"""Round trips of catalog request bodies."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def sent(data: object) -> Body:
     return Body.parse(json.dumps(data).encode())
 
 
-def test_a_registration_arrives_whole() -> None:
+def test_a_registration_round_trips() -> None:
     write = Registration(node=NODE, service=SERVICE, checks=(CHECK,), keep_node=True)
     body = sent(registration_data(write))
     service = body.object("Service")
@@ -70,7 +70,7 @@ def test_a_node_alone_has_neither_service_nor_checks() -> None:
     assert not body.truth("SkipNodeUpdate")
 
 
-def test_a_deregistration_arrives_whole() -> None:
+def test_a_deregistration_round_trips() -> None:
     write = Deregistration(node="n", service_id="s", check_id="c", node_id="i")
     body = sent(deregistration_data(write))
     keys = ("Node", "ServiceID", "CheckID", "NodeID")

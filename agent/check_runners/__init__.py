@@ -1,1 +1,1 @@
-"""How checks are made: one kind per module, and `agent.check_runners.runners`, which knows them all."""
+"""Check runners: one module per kind of check, selected by `agent.check_runners.runners`."""

@@ -1,7 +1,7 @@
-"""A check that repeats what the checks of a service or of a node say: the worst of them.
+"""The alias check: mirrors the worst status among the checks of a service or node.
 
-Checks of the node count for each of its services. Other alias checks do not, or two could keep each other
-critical for ever.
+Node checks count for each of the node's services. Other alias checks are ignored, because two of
+them could keep each other critical forever.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _FROM_WORST = (Status.CRITICAL, Status.UNKNOWN, Status.WARNING)
 
 
 class Aliased(NamedTuple):
-    """What an alias check looks at of another check."""
+    """The fields of another check that an alias check reads."""
 
     name: str
     status: Status
@@ -39,14 +39,7 @@ class Aliased(NamedTuple):
 def judge(
     check: CheckDefinition, node: str, services: Iterable[str], found: Iterable[Aliased]
 ) -> Result:
-    """What an alias check says.
-
-    Args:
-        check: of the kind ``alias``.
-        node: name of the node that it is about.
-        services: IDs of the services there.
-        found: all checks there.
-    """
+    """Compute an alias check's result from the target node's service IDs and checks."""
     service = check.alias_service
     if service and service not in services:
         return Result(Status.CRITICAL, f"Service {service} could not be found on node {node}")
@@ -66,12 +59,7 @@ def judge(
 async def ask_catalog(
     check: CheckDefinition, ask: Callable[[str, str], Awaitable[Answer]]
 ) -> Result:
-    """The same for another node, as the catalog knows it.
-
-    Args:
-        check: of the kind ``alias``.
-        ask: answers a GET of a path and query, with a token, on behalf of the agent.
-    """
+    """Evaluate an alias of another node. `ask(target, token)` runs a GET inside the agent."""
     node, answers = check.alias_node, []
     for path in ("catalog/node", "health/node"):
         answer = await ask(f"/v1/{path}/{quote(node, safe='')}", check.token)

@@ -1,8 +1,8 @@
-"""A check that sends an HTTP request: 2xx is passing, 429 a warning, all else critical.
+"""The HTTP check: 2xx is passing, 429 is a warning, and anything else is critical.
 
-Redirects are followed as Go's client does. What the check was given to send (headers, a body, a password)
-goes to its own host only, and never from https to http: whoever answers a check must not learn what is meant
-for others. A connection is used once; a check is to find out whether new ones are taken.
+Redirects are followed as in Go's client. To keep secrets from leaking, the configured headers, body
+and password go only to the original host, and never from https to http. Connections are not reused,
+so each run tests that the server accepts new ones.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 __all__ = ["ask"]
 
 MAX_BODY = 1024 * 1024
-"""Bytes of an answer that are read; the status is known before."""
+"""Maximum bytes of a response body to read."""
 MAX_REDIRECTS = 10
 _REDIRECTS = {301, 302, 303, 307, 308}
 _SCHEMES = {"http", "https"}
@@ -35,13 +35,7 @@ _HEADERS = {"User-Agent": "Consul Health Check", "Accept": "text/plain, text/*, 
 
 
 async def ask(check: CheckDefinition, within: float, dialer: Dialer) -> Result:
-    """Send the request of a check once.
-
-    Args:
-        check: of the kind ``http``.
-        within: seconds for all of it, redirects and body included.
-        dialer: connects.
-    """
+    """Run the check once. `within` is the timeout in seconds, including redirects and the body."""
     asked = f'{check.method.capitalize()} "{shown_url(check.url)}"'
     request = _request(check)
     found = _Found(check)
@@ -56,7 +50,7 @@ async def ask(check: CheckDefinition, within: float, dialer: Dialer) -> Result:
                     request = target
             reason = f"stopped after {MAX_REDIRECTS} redirects"
     except TimeoutError:
-        if found.status is not None:  # the status decides, however slow the rest is
+        if found.status is not None:  # the status decides, even if the body is slow
             return found.result()
         reason = f"no answer within {format_duration(within)}"
     except (DialError, AnswerError) as error:
@@ -65,7 +59,7 @@ async def ask(check: CheckDefinition, within: float, dialer: Dialer) -> Result:
 
 
 class _Found:
-    """What is known of an answer, while it comes in."""
+    """The part of a response received so far."""
 
     def __init__(self, check: CheckDefinition) -> None:
         self._check = check
@@ -75,7 +69,7 @@ class _Found:
         self.status: int | None = None
 
     async def read(self, response: Response) -> None:
-        """Take the status, and the end of the body or of as much of it as is read."""
+        """Store the status and the tail of the body, reading up to `MAX_BODY` bytes."""
         self.status, self._reason = response.status, response.reason
         async for piece in response.body():
             self._tail.add(piece)
@@ -83,7 +77,7 @@ class _Found:
                 return
 
     def result(self) -> Result:
-        """What it says about the health of the server."""
+        """Convert the response to a check result."""
         shown = f"{self.status} {hide(self._reason, self._secrets)}".rstrip()
         asked = f"HTTP {self._check.method} {shown_url(self._check.url)}"
         return Result(_status_of(self.status or 0), f"{asked}: {shown} Output: {self._tail.text()}")
@@ -102,7 +96,7 @@ def _request(check: CheckDefinition) -> Request:
 
 
 def _redirect(request: Request, response: Response) -> Request | None:
-    """The request that an answer asks for instead; None when it is the answer."""
+    """Return the redirected request, or None if the response is final."""
     if response.status not in _REDIRECTS or not response.location:
         return None
     try:

@@ -1,7 +1,7 @@
-"""The addresses of the hosts that checks connect to.
+"""Host name resolution for checks.
 
-The system's resolver blocks the thread that asks, for as long as the name servers do not answer. Checks
-ask in threads of their own: a dead name server makes them fail, and takes no thread from anything else.
+The system resolver blocks its thread while name servers do not answer. Checks have their own thread
+pool, so that a dead name server cannot starve the rest of the agent.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Any
 __all__ = ["Names"]
 
 THREADS = 4
-"""Names that are looked up at the same time; the others wait, and may time out meanwhile."""
+"""Limit on concurrent lookups. Further lookups wait and may time out."""
 
 
 class Names:
@@ -27,13 +27,9 @@ class Names:
     async def resolve(
         self, host: str, port: int, family: int = socket.AF_UNSPEC
     ) -> list[tuple[Any, ...]]:
-        """What `socket.getaddrinfo` gives for TCP.
-
-        Raises:
-            OSError: the host has no address.
-        """
+        """Return `socket.getaddrinfo` results for TCP. Raise `OSError` if the lookup fails."""
         with contextlib.suppress(OSError, UnicodeError):
-            return _look_up(host, port, family, socket.AI_NUMERICHOST)  # asks nobody
+            return _look_up(host, port, family, socket.AI_NUMERICHOST)  # never blocks
         if self._threads is None:
             self._threads = ThreadPoolExecutor(THREADS, "check-names")
         try:
@@ -44,7 +40,7 @@ class Names:
             raise OSError(None, "not a host name") from None
 
     def close(self) -> None:
-        """Look up no more. Idempotent."""
+        """Cancel queued lookups and release the threads. Idempotent."""
         if self._threads is not None:
             self._threads.shutdown(wait=False, cancel_futures=True)
 

@@ -1,4 +1,4 @@
-"""What a check keeps of all that a program or a server says: the end of it."""
+"""Truncation of check output."""
 
 from __future__ import annotations
 
@@ -16,14 +16,7 @@ MAX_OUTPUT = 4096
 
 
 class Tail:
-    """The last `MAX_OUTPUT` bytes of a stream.
-
-    Args:
-        secrets: hidden in the text.
-
-    Attributes:
-        total: bytes that went by.
-    """
+    """The last `MAX_OUTPUT` bytes of a stream. `total` counts all bytes received."""
 
     def __init__(self, secrets: Iterable[str] = ()) -> None:
         self._secrets = tuple(secrets)
@@ -31,25 +24,25 @@ class Tail:
         self.total = 0
 
     def add(self, data: bytes) -> None:
-        """Take the next bytes."""
+        """Append data, discarding the oldest bytes beyond the limit."""
         self.total += len(data)
         self._kept += data[-MAX_OUTPUT:]
         del self._kept[:-MAX_OUTPUT]
 
     def text(self) -> str:
-        """What is kept, as text; what is no UTF-8 is replaced."""
+        """Return the text with secrets redacted and invalid UTF-8 replaced."""
         text = self._kept.decode("utf-8", "replace")
         return hide(text, self._secrets, cut=self.total > MAX_OUTPUT)
 
     def captured(self) -> str:
-        """What is kept, with a line before it that says so when that is not all."""
+        """Return the text, preceded by a notice if it was truncated."""
         if self.total <= MAX_OUTPUT:
             return self.text()
         return f"Captured {MAX_OUTPUT} of {self.total} bytes\n...\n{self.text()}"
 
 
 def cut(text: str) -> str:
-    """The beginning of a note, with how much it was when that is not all."""
+    """Keep the first `MAX_OUTPUT` bytes of a note, and append a notice if it was longer."""
     data = text.encode("utf-8", "replace")
     if len(data) <= MAX_OUTPUT:
         return data.decode()

@@ -1,9 +1,7 @@
-"""A probe that is made again and again.
+"""Runs a probe at an interval.
 
-    start --random part of the interval--> run --interval--> run --interval--> ...
-
-The interval counts from the end of one run, so runs of one check never overlap; the random part keeps
-the checks of a restarted agent, or of a thousand agents started together, from running at once.
+The interval starts when a run ends, so runs of one check never overlap. The first run is delayed by
+a random fraction of the interval. This spreads out the checks of agents that start together.
 """
 
 from __future__ import annotations
@@ -22,7 +20,7 @@ __all__ = ["Periodic", "Probe", "Result"]
 
 
 class Result(NamedTuple):
-    """What one run found."""
+    """The result of one run."""
 
     status: Status
     output: str
@@ -32,14 +30,10 @@ Probe: TypeAlias = "Callable[[], Awaitable[Result]]"
 
 
 class Periodic:
-    """Runs one probe until it is stopped.
+    """Runs one probe every `interval` seconds and passes each result to `report`.
 
-    Args:
-        probe: makes one run; it has its own timeout, and never fails.
-        interval: seconds between two runs.
-        report: gets what each run found.
-        tasks: owns the task.
-        chance: the part of the interval before the first run, from 0 to 1.
+    The probe must enforce its own timeout and never raise. `chance` returns the fraction of the
+    interval to wait before the first run.
     """
 
     def __init__(
@@ -57,7 +51,7 @@ class Periodic:
         self._task = tasks.spawn(self._run())
 
     def stop(self) -> None:
-        """Run no more; a run in progress is ended, and nothing is reported any more."""
+        """Cancel the current run and report no further results."""
         self._task.cancel()
 
     async def _run(self) -> None:

@@ -1,4 +1,4 @@
-"""Who makes the checks of an agent, and how many run at the same time."""
+"""Starts the runner for each check and limits how many run at once."""
 
 from __future__ import annotations
 
@@ -31,29 +31,29 @@ __all__ = ["Runner", "Runners"]
 log = logging.getLogger(__name__)
 
 MAX_SCRIPTS = 32
-"""Programs that run at the same time; the other checks wait for their turn."""
+"""Limit on concurrent script checks. Further checks wait."""
 MAX_CONNECTIONS = 256
-"""Likewise for HTTP and TCP checks; each takes a file descriptor."""
+"""Limit on concurrent HTTP and TCP checks. Each uses a file descriptor."""
 ALIAS_INTERVAL = 10.0
-"""Seconds between two looks at the checks of another node."""
+"""Seconds between polls of another node's checks."""
 SCRIPT_TIMEOUT = 30.0
 CONNECT_TIMEOUT = 10.0
-"""Seconds, of checks that say nothing about it; of HTTP checks as well."""
+"""The default timeout of TCP and HTTP checks, in seconds."""
 
 
 class Runner(Protocol):
-    """What makes one check."""
+    """Runs one check."""
 
     def stop(self) -> None:
-        """Make it no more."""
+        """Stop the check."""
 
 
 class Runners:
-    """Makes the checks of one agent.
+    """Runs the checks of one agent.
 
     Attributes:
-        ask_catalog: answers a GET of a path and query, with a token; None until somebody can.
-        stats: ``runs``, ``timeouts`` of scripts, and ``waited``: runs for which there was no place at once.
+        ask_catalog: runs a GET inside the agent; set by `LocalState.use_catalog`.
+        stats: counts ``runs``, script ``timeouts``, and runs that ``waited`` for a free slot.
     """
 
     def __init__(self) -> None:
@@ -66,7 +66,7 @@ class Runners:
         self._tasks = Tasks(log)
 
     async def close(self) -> None:
-        """End all of them, programs that run included. Idempotent."""
+        """Stop the periodic checks and kill their programs. Idempotent."""
         await self._tasks.cancel()
         self._names.close()
 
@@ -76,12 +76,9 @@ class Runners:
         report: Callable[[Result], None],
         expire: Callable[[], None],
     ) -> Runner | None:
-        """Begin to make a check; None when nobody makes one of its kind.
+        """Start a check's runner, or return None if its kind has none.
 
-        Args:
-            check: how it is made.
-            report: gets what each run found.
-            expire: called when a TTL is over.
+        `report` receives each result. `expire` is called when a TTL runs out.
         """
         match check.kind:
             case "ttl":
@@ -108,7 +105,7 @@ class Runners:
     async def _run_safely(self, check: CheckDefinition, within: float) -> Result:
         try:
             return await self._run(check, within)
-        except Exception:  # a mistake of ours must not leave the check as it was for ever
+        except Exception:  # a bug must not freeze the check's status
             log.exception("check crashed id=%s", Value(check.id))
             return Result(Status.CRITICAL, "internal error, see the agent's log")
 

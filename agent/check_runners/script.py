@@ -1,4 +1,4 @@
-"""A check that runs a program: its exit code is the status, what it prints the output."""
+"""The script check: runs a program and maps its exit code to a status."""
 
 from __future__ import annotations
 
@@ -20,13 +20,7 @@ _BY_EXIT_CODE = {0: Status.PASSING, 1: Status.WARNING}
 
 
 async def run_script(args: Sequence[str], within: float, stats: Counter[str]) -> Result:
-    """Run it once.
-
-    Args:
-        args: the program and its arguments; no shell reads them.
-        within: seconds until the whole process group is killed.
-        stats: counts ``timeouts``.
-    """
+    """Run a program once, without a shell. Kill its process group after `within` seconds."""
     tail = Tail()
     try:
         code = await run_program(args, tail, within=within)

@@ -1,4 +1,4 @@
-"""A check that connects to a TCP port, with TLS if it is to, says nothing, and closes."""
+"""The TCP check: connects, optionally completes a TLS handshake, and closes."""
 
 from __future__ import annotations
 
@@ -17,13 +17,9 @@ __all__ = ["connect"]
 
 
 async def connect(target: str, within: float, dialer: Dialer, tls: Tls | None = None) -> Result:
-    """Connect once.
+    """Connect once to ``host:port``. An IPv6 address needs brackets.
 
-    Args:
-        target: ``host:port``; an IPv6 address has brackets.
-        within: seconds for the name and all its addresses together.
-        dialer: connects.
-        tls: how the server has to prove itself; None does not ask it to.
+    `within` is the timeout in seconds for the lookup and all connection attempts together.
     """
     host, _, port = target.rpartition(":")
     try:
@@ -35,5 +31,5 @@ async def connect(target: str, within: float, dialer: Dialer, tls: Tls | None = 
         )
     except DialError as error:
         return Result(Status.CRITICAL, str(error))
-    writer.transport.abort()  # nothing was sent, and no wait for the other side is worth it
+    writer.transport.abort()  # nothing was sent, so skip the orderly shutdown
     return Result(Status.PASSING, f"TCP connect {target}: Success")

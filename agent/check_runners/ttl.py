@@ -1,4 +1,4 @@
-"""A check that somebody else makes, and has to tell of in time: the clock of it."""
+"""The timer of a TTL check, whose status a client must report regularly."""
 
 from __future__ import annotations
 
@@ -12,12 +12,7 @@ __all__ = ["TtlClock"]
 
 
 class TtlClock:
-    """Runs out once when it was not restarted for so long; a restart revives it.
-
-    Args:
-        ttl: seconds; the first of them begin at once.
-        expire: called when they are over.
-    """
+    """Calls `expire` once, `ttl` seconds after creation or the last restart."""
 
     def __init__(self, ttl: float, expire: Callable[[], None]) -> None:
         self._ttl = ttl
@@ -25,10 +20,10 @@ class TtlClock:
         self._timer = asyncio.get_running_loop().call_later(ttl, expire)
 
     def restart(self) -> None:
-        """Begin anew."""
+        """Restart the timer, even if it has expired."""
         self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(self._ttl, self._expire)
 
     def stop(self) -> None:
-        """Never run out."""
+        """Cancel the timer."""
         self._timer.cancel()

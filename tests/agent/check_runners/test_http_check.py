@@ -31,7 +31,7 @@ LONG = 30.0
 
 
 class Site:
-    """Answers every request with the same bytes, or those of its path, and keeps what it was asked."""
+    """Records requests and sends fixed responses, optionally per path."""
 
     def __init__(self, answer: bytes, paths: dict[str, bytes]) -> None:
         self.answer = answer
@@ -51,12 +51,12 @@ class Site:
         writer.write(self.paths.get(head.split(" ")[1], self.answer))
         await writer.drain()
         if not self.answer:
-            await reader.read()  # say nothing until the client has enough
+            await reader.read()  # stay silent until the client closes
 
 
 @asynccontextmanager
 async def serving(converse: Converse) -> AsyncIterator[int]:
-    """A server on the port that it gives; all its conversations end before it does."""
+    """Run a server and yield its port. Connections end before the server stops."""
     conversations: list[asyncio.Task[None]] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -64,7 +64,7 @@ async def serving(converse: Converse) -> AsyncIterator[int]:
         assert task is not None
         conversations.append(task)
         try:
-            with suppress(ConnectionError, asyncio.IncompleteReadError):  # the client has enough
+            with suppress(ConnectionError, asyncio.IncompleteReadError):  # the client closed
                 await converse(reader, writer)
         finally:
             writer.close()
@@ -118,7 +118,7 @@ async def test_the_status_line_decides(line: str, status: Status) -> None:
         assert await ask(web.url) == (status, f"HTTP GET {web.url}: {line} Output: {body.decode()}")
 
 
-async def test_the_request_is_consuls_and_as_it_was_defined() -> None:
+async def test_the_request_has_consuls_defaults_and_the_configured_values() -> None:
     async with site(answer("200 OK")) as web:
         await ask(web.url)
         await ask(
@@ -136,7 +136,7 @@ async def test_the_request_is_consuls_and_as_it_was_defined() -> None:
         assert post.endswith("\r\n\r\nhello")
 
 
-async def test_of_a_long_body_the_end_is_shown_and_of_an_endless_one_what_was_read() -> None:
+async def test_long_and_endless_bodies_are_truncated() -> None:
     async with site(answer("200 OK", b"x" * 100_000 + b"end")) as web:
         _, output = await ask(web.url)
         assert output.endswith("xend")
@@ -147,7 +147,7 @@ async def test_of_a_long_body_the_end_is_shown_and_of_an_endless_one_what_was_re
         assert len(output) < 4300
 
 
-async def test_who_answers_nothing_is_critical_after_the_timeout() -> None:
+async def test_a_silent_server_is_critical_after_the_timeout() -> None:
     async with site() as web:
         assert await ask(web.url, within=0.3) == (
             Status.CRITICAL,
@@ -155,7 +155,7 @@ async def test_who_answers_nothing_is_critical_after_the_timeout() -> None:
         )
 
 
-async def test_who_is_not_there_is_critical() -> None:
+async def test_an_unreachable_server_is_critical() -> None:
     async with site() as web:
         url = web.url
     assert await ask(url) == (
@@ -175,7 +175,7 @@ async def test_who_is_not_there_is_critical() -> None:
     ],
     ids=["no status line", "no status", "cut", "many fields", "an endless field"],
 )
-async def test_an_answer_that_is_none_is_critical(data: bytes) -> None:
+async def test_a_malformed_response_is_critical(data: bytes) -> None:
     async with site(data) as web:
         assert (await ask(web.url)).status is Status.CRITICAL
 
@@ -212,7 +212,7 @@ async def test_the_status_decides_though_the_body_never_ends() -> None:
     assert (found.status, found.output[-12:]) == (Status.PASSING, "more to come")
 
 
-async def test_redirects_are_followed_everywhere_and_secrets_go_nowhere_else() -> None:
+async def test_redirects_to_other_hosts_are_followed_without_secrets() -> None:
     async with site(answer("200 OK", b"there")) as other:
         away = other.url.replace("127.0.0.1", "localhost")
         paths = {
@@ -263,7 +263,7 @@ async def test_a_redirect_after_a_post_is_a_get_unless_it_says_otherwise() -> No
         ]
 
 
-async def test_a_server_that_hangs_up_is_told_in_gos_word_for_it() -> None:
+async def test_a_closed_connection_is_reported_as_eof() -> None:
     async def hang_up(reader: asyncio.StreamReader, _writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
 
@@ -272,10 +272,10 @@ async def test_a_server_that_hangs_up_is_told_in_gos_word_for_it() -> None:
         assert await ask(url) == (Status.CRITICAL, f'Get "{url}": EOF')
 
 
-async def test_a_server_that_speaks_no_tls_is_told_as_that() -> None:
+async def test_a_server_without_tls_is_reported_as_a_tls_error() -> None:
     async def refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(answer("400 Bad Request"))
-        await reader.read()  # until the client has enough
+        await reader.read()  # until the client closes
 
     async with serving(refuse) as port:
         result = await ask(f"https://127.0.0.1:{port}/")
@@ -284,7 +284,7 @@ async def test_a_server_that_speaks_no_tls_is_told_as_that() -> None:
     assert re.search(f"{re.escape(dialled)}[A-Z_]+$", result.output), result.output
 
 
-def test_a_certificate_that_does_not_hold_is_told_with_the_reason() -> None:
+def test_an_invalid_certificate_is_reported_with_the_reason() -> None:
     error = ssl.SSLCertVerificationError(1, "certificate verify failed")
     error.verify_message = "certificate has expired"
     assert why_unreachable(error) == "tls: certificate has expired"
@@ -305,9 +305,7 @@ async def test_neither_passwords_nor_headers_are_shown() -> None:
     assert "Authorization: Basic " in web.requests[0]
 
 
-async def test_values_of_parameters_are_sent_and_not_shown_also_when_the_server_repeats_them() -> (
-    None
-):
+async def test_query_values_are_sent_but_redacted_even_when_echoed() -> None:
     query = "?api_key=s3cret5&format=json"
     async with site(answer("404 s3cret5", b"no json at /?api_key=s3cret5")) as web:
         url = f"{web.url}{query}"

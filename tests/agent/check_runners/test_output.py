@@ -1,4 +1,4 @@
-"""What is kept of long outputs."""
+"""Truncation of long output."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from agent.check_runners.output import MAX_OUTPUT, Tail, cut
 
 
 @given(st.lists(st.integers(0, 9000), max_size=6))
-def test_the_end_of_a_stream_is_kept_in_whatever_pieces_it_comes(sizes: list[int]) -> None:
+def test_the_tail_is_independent_of_chunk_boundaries(sizes: list[int]) -> None:
     data = bytes(index % 95 + 32 for index in range(sum(sizes)))
     tail, at = Tail(), 0
     for size in sizes:
@@ -21,13 +21,13 @@ def test_the_end_of_a_stream_is_kept_in_whatever_pieces_it_comes(sizes: list[int
     assert tail.captured() == prefix + tail.text()
 
 
-def test_bytes_that_are_no_text_become_text() -> None:
+def test_invalid_utf8_is_replaced() -> None:
     tail = Tail()
     tail.add(b"a\xffb")
     assert tail.text() == "a\ufffdb"
 
 
-def test_a_note_keeps_its_beginning_and_no_half_of_a_character() -> None:
+def test_a_note_is_truncated_at_a_character_boundary() -> None:
     assert cut("x" * MAX_OUTPUT) == "x" * MAX_OUTPUT
     assert cut("x" * 5000) == "x" * 4096 + " ... (captured 4096 of 5000 bytes)"
     assert cut("x" + "ä" * 4000).startswith("x" + "ä" * 2047 + " ... (captured 4096 of 8001")

@@ -1,4 +1,4 @@
-"""Probes again and again, in virtual time."""
+"""Periodic probes, in virtual time."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ def taken(found: list[int], number: int, _result: Result) -> None:
     found.append(number)
 
 
-def test_a_mistake_of_ours_is_critical_and_the_check_goes_on(
+def test_an_internal_error_is_critical_and_the_check_keeps_running(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def broken(*_: object) -> Result:
@@ -44,7 +44,7 @@ def test_a_mistake_of_ours_is_critical_and_the_check_goes_on(
     in_virtual_time(work())
 
 
-def test_programs_run_so_many_at_a_time_and_all_get_their_turn(
+def test_script_concurrency_is_limited_and_every_script_runs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     running: list[int] = [0]

@@ -39,7 +39,7 @@ async def test_a_program_that_a_signal_ends_is_critical() -> None:
     assert (await shell("kill -9 $$")).status is Status.CRITICAL
 
 
-async def test_both_outputs_are_shown_together() -> None:
+async def test_stdout_and_stderr_are_combined() -> None:
     assert await shell("echo out; echo err >&2") == (Status.PASSING, "out\nerr\n")
 
 
@@ -47,7 +47,7 @@ async def test_no_shell_reads_the_arguments() -> None:
     assert (await run_script(["echo", "$HOME;", "*"], LONG, Counter())).output == "$HOME; *\n"
 
 
-async def test_of_a_long_output_the_end_is_kept() -> None:
+async def test_long_output_keeps_its_tail() -> None:
     code = "import sys; sys.stdout.write('x' * 1_000_000 + 'end')"
     _, output = await run_script([sys.executable, "-c", code], LONG, Counter())
     assert output.startswith("Captured 4096 of 1000003 bytes\n...\nxxx")
@@ -55,18 +55,18 @@ async def test_of_a_long_output_the_end_is_kept() -> None:
     assert len(output) < 4200
 
 
-async def test_a_program_that_is_not_there_is_critical() -> None:
+async def test_a_missing_program_is_critical() -> None:
     assert await run_script(["/nonexistent/x"], LONG, Counter()) == (
         Status.CRITICAL,
         "cannot run /nonexistent/x: No such file or directory",
     )
 
 
-async def test_a_program_reads_nothing() -> None:
+async def test_stdin_is_empty() -> None:
     assert await shell("cat") == (Status.PASSING, "")
 
 
-async def test_a_timeout_kills_the_whole_group_and_shows_what_was_said(tmp_path: Path) -> None:
+async def test_a_timeout_kills_the_group_and_keeps_the_output(tmp_path: Path) -> None:
     stats: Counter[str] = Counter()
     file = tmp_path / "pid"
     text = f"echo begun; (trap '' TERM; exec sleep 1000) & echo $! >{file}; wait"
@@ -80,7 +80,7 @@ async def test_a_timeout_kills_the_whole_group_and_shows_what_was_said(tmp_path:
     await eventually(lambda: not is_alive(child))
 
 
-async def test_a_check_that_ends_takes_its_program_with_it(tmp_path: Path) -> None:
+async def test_cancelling_a_check_kills_its_program(tmp_path: Path) -> None:
     file = tmp_path / "pid"
     run = asyncio.ensure_future(shell(f"sleep 1000 & echo $! >{file}; wait"))
     child = await pid_in(file)
@@ -89,7 +89,7 @@ async def test_a_check_that_ends_takes_its_program_with_it(tmp_path: Path) -> No
     await eventually(lambda: not is_alive(child))
 
 
-async def test_a_process_outside_of_the_group_holds_nobody_up(tmp_path: Path) -> None:
+async def test_a_process_outside_the_group_does_not_block_the_check(tmp_path: Path) -> None:
     file = tmp_path / "pid"
     found = await shell(f"setsid sleep 1000 & echo $! >{file}; wait", within=2)
     child = await pid_in(file)

@@ -27,9 +27,7 @@ if TYPE_CHECKING:
         (socket.AF_INET6, "::1", "[::1]"),
     ],
 )
-async def test_a_port_that_takes_connections_is_passing(
-    family: socket.AddressFamily, bind: str, host: str
-) -> None:
+async def test_an_open_port_is_passing(family: socket.AddressFamily, bind: str, host: str) -> None:
     with socket.create_server((bind, 0), family=family) as server:
         target = f"{host}:{server.getsockname()[1]}"
         assert await connect(target, 30, Dialer(Names())) == (
@@ -38,7 +36,7 @@ async def test_a_port_that_takes_connections_is_passing(
         )
 
 
-async def test_a_port_that_takes_none_is_critical() -> None:
+async def test_a_closed_port_is_critical() -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         target = f"127.0.0.1:{taken.getsockname()[1]}"
@@ -48,7 +46,7 @@ async def test_a_port_that_takes_none_is_critical() -> None:
         )
 
 
-async def test_a_name_that_is_none_is_critical() -> None:
+async def test_an_invalid_host_name_is_critical() -> None:
     names = Names()
     for host in ("a" * 64, "nonexistent.invalid"):
         status, output = await connect(f"{host}:1", 30, Dialer(names))
@@ -57,9 +55,7 @@ async def test_a_name_that_is_none_is_critical() -> None:
     names.close()
 
 
-async def test_a_resolver_that_does_not_answer_costs_the_timeout_and_no_address_waits_for_it() -> (
-    None
-):
+async def test_a_stalled_resolver_times_out_without_blocking_ip_addresses() -> None:
     class Silent(Names):
         async def resolve(self, host: str, port: int, family: int = 0) -> list[tuple[object, ...]]:
             if host == "silent":
@@ -73,7 +69,7 @@ async def test_a_resolver_that_does_not_answer_costs_the_timeout_and_no_address_
     assert "refused" in (await connect("127.0.0.1:1", 30, Dialer(names))).output
 
 
-async def test_a_port_that_is_to_speak_tls_has_to(tmp_path: Path) -> None:
+async def test_a_tls_check_requires_a_handshake(tmp_path: Path) -> None:
     certificates = Certificates(tmp_path)
     name = certificates.make("web.example")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

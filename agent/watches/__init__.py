@@ -1,5 +1,5 @@
-"""Watches: a handler runs whenever what an agent answers to a question changes.
+"""Watches: run a handler whenever the result of a query changes.
 
-`agent.watches.plan` says what is asked and who is told, `agent.watches.progress` what of the answers is news;
-both serve ``gossip watch`` as well. The agent's own watches are driven by `agent.watches.watcher`.
+`agent.watches.plan` parses definitions and `agent.watches.progress` detects changes. Both are
+shared with ``gossip watch``. `agent.watches.watcher` runs the agent's own watches.
 """

@@ -1,22 +1,22 @@
-"""How soon a blocking query is asked again: at once, unless that would ask for nothing."""
+"""The pause between blocking queries, which prevents busy loops."""
 
 from __future__ import annotations
 
 __all__ = ["pause_after"]
 
 POLL = 1.0
-"""Seconds between looks at an agent that gives no index, and so cannot block."""
+"""Seconds between polls of an endpoint that returns no index and so cannot block."""
 NO_PROGRESS = 0.2
-"""Seconds; bounds the requests when an agent answers at once without news."""
+"""Seconds to pause when a query returns immediately with an unchanged index."""
 
 
 def pause_after(index: int, asked_with: int, elapsed: float) -> float:
-    """Seconds to wait before the next question.
+    """Return the seconds to wait before the next request.
 
     Args:
-        index: of the answer; 0 when it had none.
-        asked_with: the index in the question.
-        elapsed: seconds from the question to the answer.
+        index: the index of the response; 0 if it had none.
+        asked_with: the index of the request.
+        elapsed: the duration of the request in seconds.
     """
     if index == 0:
         return POLL

@@ -1,7 +1,7 @@
-"""Definitions of watches: what is asked of an agent, and what handles the answers.
+"""Watch definitions: what to query, and which handler receives the results.
 
-The keys and the texts about mistakes are Consul's. The types ``members``, with its key ``wan``, and ``query``
-are our own. A plan with filters is about the events of the pool and asks no agent.
+Keys and error messages match Consul's. The types ``members`` (with its key ``wan``) and ``query``
+are extensions. A plan with filters subscribes to pool events instead of querying an endpoint.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ __all__ = [
 ]
 
 MAX_WATCHES = 64
-"""How many one agent has at most: each may have a program running."""
+"""Limit on watches per agent. Each may have a program running."""
 HTTP_TIMEOUT = 10.0
-"""Seconds of an HTTP handler that says nothing about it."""
+"""The default timeout of an HTTP handler, in seconds."""
 EVENT = "event"
 POOL = "pool"
-"""Kind of the plans for Serf's event handlers, queries apart; no watch has this type."""
+"""The internal plan kind for Serf event handlers, excluding queries."""
 KV_TYPES = ("key", "keyprefix")
 """Types for which a 404 is a result: the handler gets ``null``."""
 TYPES = (EVENT, *KV_TYPES, "nodes", "services", "service", "checks", "members")
@@ -47,26 +47,22 @@ _STALE = frozenset({*KV_TYPES, "nodes", "services", "service", "checks"})
 
 
 class PlanError(GossipError, ValueError):
-    """A watch cannot be used as it is defined."""
+    """A watch definition is invalid."""
 
 
 @dataclass(slots=True, frozen=True)
 class ScriptHandler:
-    """A program that gets the news on its stdin; no shell reads its arguments."""
+    """A program that receives results on stdin. No shell is used."""
 
     args: tuple[str, ...]
 
 
 @dataclass(slots=True, frozen=True, kw_only=True)
 class HttpHandler:
-    """A server that gets the news as the body of a request.
+    """An HTTP endpoint that receives results as request bodies.
 
-    Attributes:
-        url: of the server.
-        method: of the request.
-        headers: of the request, name and value; they may hold secrets.
-        timeout: seconds for all of it.
-        skip_verify: its certificate may be anybody's.
+    `url` and `headers` may hold secrets. `timeout` covers the whole request, in seconds.
+    `skip_verify` disables certificate verification.
     """
 
     url: str = field(repr=False)
@@ -84,12 +80,12 @@ class Plan:
     """One watch.
 
     Attributes:
-        kind: one of `TYPES`.
-        path: that is asked for, quoted.
-        query: that goes with it.
-        token: sent along; empty sends the agent's own, if any.
-        filters: the events or queries that are wanted, of the kinds `POOL` and `QUERY`.
-        handler: gets the news; None when whoever asks does.
+        kind: one of `TYPES`, `POOL` or `QUERY`.
+        path: the percent-encoded request path.
+        query: the query parameters.
+        token: the ACL token; empty for the agent's own.
+        filters: the events or queries that a `POOL` or `QUERY` plan selects.
+        handler: None if the caller handles the results itself.
     """
 
     kind: str
@@ -101,18 +97,18 @@ class Plan:
 
 
 def watch_definition(body: Body) -> Plan:
-    """Read a watch with its handler, as configuration files have it.
+    """Parse a watch and its handler from a configuration file.
 
     Raises:
-        DecodeError: a value is of another kind.
-        PlanError: the values make no watch.
+        DecodeError: a value has the wrong type.
+        PlanError: the definition is invalid.
     """
     handler = _handler(body)
     return _query_plan(body, handler) if body.text("Type") == QUERY else watch_plan(body, handler)
 
 
 def _query_plan(body: Body, handler: Handler) -> Plan:
-    """A watch that answers the queries of a name, or all of them."""
+    """Parse a watch that answers queries with a given name, or all queries."""
     if not isinstance(handler, ScriptHandler):
         raise PlanError("Queries are answered by a program: use 'args' or 'handler'")
     filters = (Filter(QUERY, body.text("Name")),)
@@ -122,15 +118,11 @@ def _query_plan(body: Body, handler: Handler) -> Plan:
 
 
 def watch_plan(body: Body, handler: Handler | None = None) -> Plan:
-    """Read what a watch asks for.
-
-    Args:
-        body: its keys; all of them have to mean something.
-        handler: that was read from it already.
+    """Parse the request of a watch, whose handler has been parsed already.
 
     Raises:
-        DecodeError: a value is of another kind.
-        PlanError: the values make no watch.
+        DecodeError: a value has the wrong type.
+        PlanError: the definition is invalid or has unknown keys.
     """
     kind = body.text("Type")
     datacenter, token = body.text("Datacenter"), body.text("Token")
@@ -153,7 +145,7 @@ def watch_plan(body: Body, handler: Handler | None = None) -> Plan:
 
 
 def _request(kind: str, body: Body) -> tuple[str, list[tuple[str, str]]]:
-    """Path and query of a type."""
+    """Return the path and query parameters for a watch type."""
     match kind:
         case "event":
             name = body.text("Name")
@@ -197,12 +189,7 @@ def _tags(body: Body) -> tuple[str, ...]:
 
 
 def _handler(body: Body) -> Handler:
-    """The one handler of a watch.
-
-    Raises:
-        DecodeError: a value is of another kind.
-        PlanError: there is none, or more than one, or it is not usable.
-    """
+    """Parse the handler. Raise `PlanError` unless there is exactly one and it is valid."""
     kind = body.text("HandlerType", "script")
     shell, args, http = body.text("Handler"), body.texts("Args"), body.object("HTTPHandlerConfig")
     if kind not in {"script", "http"}:

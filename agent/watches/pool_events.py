@@ -1,8 +1,8 @@
-"""Handlers for what happens in the pool: Serf's event handlers, and watches of the type ``query``.
+"""Runs Serf event handlers and watches of the type ``query``.
 
-Events reach a handler one after the other, merged as Serf's agent merges them: a burst of joins is one run.
-Queries do not wait for that, because whoever asks does not wait long. What a program prints is the answer;
-without output, or with an exit code other than 0, there is none.
+A handler receives events one at a time, coalesced as in Serf's agent: a burst of joins is one run.
+Queries bypass that queue because their deadlines are short. The program's output is the response.
+No response is sent if the output is empty or the exit code is not 0.
 """
 
 from __future__ import annotations
@@ -34,17 +34,16 @@ __all__ = ["PoolEvents"]
 log = logging.getLogger(__name__)
 
 QUEUE = 4096
-"""Events that the programs of one plan may lag behind."""
+"""Limit on queued events per plan."""
 MAX_ANSWERING = 8
-"""Queries that one plan answers at a time; others wait for their turn."""
+"""Limit on concurrent queries per plan. Further queries wait."""
 
 
 class PoolEvents:
-    """Runs the programs that handle events and queries of an agent's pool.
+    """Runs the programs that handle the events and queries of an agent's pool.
 
-    Args:
-        agent: has been started when the first plan is run.
-        count: awaits the run of a program, which tells whether it succeeded, and counts it.
+    The agent must be started before the first plan runs. `count` awaits a handler and records
+    whether it succeeded.
     """
 
     def __init__(self, agent: Agent, count: Callable[[Awaitable[bool]], Awaitable[None]]) -> None:
@@ -54,11 +53,11 @@ class PoolEvents:
         self._tasks = Tasks(log)
 
     async def close(self) -> None:
-        """Merge no more events. Idempotent."""
+        """Stop merging events. Idempotent."""
         await self._tasks.cancel()
 
     async def run(self, plan: Plan) -> None:
-        """Handle what a plan wants until the cluster is closed. Cancelled, it ends its programs."""
+        """Run a plan until the cluster closes. Cancellation kills its programs."""
         if plan.kind == QUERY:
             await self._answer_all(plan)
         else:
@@ -74,7 +73,7 @@ class PoolEvents:
 
     def _events(self) -> MergedEvents:
         if self._merged is None:
-            # Serf's handlers are told of every member from the start, this node first.
+            # As in Serf, handlers first see a join for every member, starting with this node.
             cluster = self._agent.cluster
             alive = [one for one in cluster.members() if one.status is MemberStatus.ALIVE]
             self._merged = MergedEvents(cluster, lambda: None, known=alive)
@@ -82,7 +81,7 @@ class PoolEvents:
         return self._merged
 
     def _invocation(self, event: Shown) -> Invocation | None:
-        """What handlers are told of an event; None for what is not meant for this node."""
+        """Build the handler input for an event. Return None for queries and filtered events."""
         match event:
             case UserEvent():
                 try:
@@ -131,14 +130,14 @@ class PoolEvents:
         return True
 
     async def _run(self, plan: Plan, call: Invocation, output: Tail) -> bool:
-        """Run the program of a plan; tells whether it succeeded. What it prints goes to the log too."""
+        """Run a plan's program, log its output, and return whether it succeeded."""
         assert isinstance(plan.handler, ScriptHandler)  # noqa: S101 - see `agent.watches.plan`
         args = plan.handler.args
         what = Value(f"{call.kind}:{call.name}" if call.name else call.kind)
         env = call.environment(self._agent.cluster.local_member())
         try:
             code = await run_program(args, output, stdin=call.stdin, env=env)
-        except (OSError, RuntimeError, ValueError) as error:  # no thread; a NUL character in a name
+        except (OSError, RuntimeError, ValueError) as error:  # out of threads, or NUL in a name
             reason = error.strerror if isinstance(error, OSError) else error
             log.error("event handler cannot run event=%s error=%s", what, Value(reason))
             return False
@@ -157,5 +156,5 @@ class _Answer(Tail):
 
     @property
     def data(self) -> bytes:
-        """What is kept, as it was printed."""
+        """The raw output."""
         return bytes(self._kept)

@@ -1,17 +1,14 @@
-"""Which answers of a blocking query are news, and when to ask again.
+"""Detects changes in the results of a blocking query, and schedules the next request.
 
-    ask --> answer --news?--> handle --\
-     ^        '------ nothing new ------+--pause--> ask, with the index of the answer
-     '------ failed: wait 5 s, 20 s, 45 s … 3 min
+A result is news if its content differs from the previous one, whatever its index. The index is
+reset after a failure, and when it goes backwards (a different or restarted agent). Failures are
+retried after 5 s, 20 s, 45 s and so on, up to 3 minutes.
 
-An index that goes backwards is that of another agent, or of one that began anew, and is forgotten; so is the
-index before a failure. An answer is news when it differs from the one before it, whatever its index.
+The index of an event list is unordered and only identifies the last event. The news is everything
+after the last event seen, or the whole list if that event is gone. No event is delivered twice,
+whereas Consul repeats the whole list after a failure.
 
-Events are another matter: the index of a list of them is no number that grows but a mark of its last event.
-News is what follows the last event that we have seen, or all of them when that is not there any more.
-No event is told twice, unlike in Consul, where a failure in between brings the whole list again.
-
-Nothing here has a clock or a connection: `agent.watches.watcher` and ``gossip watch`` drive it.
+This module has no clock and does no I/O. `agent.watches.watcher` and ``gossip watch`` drive it.
 """
 
 from __future__ import annotations
@@ -32,23 +29,23 @@ if TYPE_CHECKING:
 __all__ = ["AnswerError", "News", "Progress"]
 
 RETRY = 5.0
-"""Seconds, times the square of the number of failures in a row."""
+"""The retry delay in seconds, multiplied by the square of the consecutive failures."""
 MAX_RETRY = 180.0
 _ENTRY_FIELDS = ("Key", "CreateIndex", "ModifyIndex", "LockIndex", "Flags", "Value", "Session")
 
 
 class AnswerError(GossipError):
-    """An answer is not what the API says."""
+    """A response does not have the format that the API specifies."""
 
 
 @dataclass(slots=True, frozen=True)
 class News:
-    """What a handler gets.
+    """The input of a handler.
 
     Attributes:
-        index: of the answer; 0 when it had none.
-        value: the answer, of events the new ones.
-        data: the same as JSON in one line, with its end.
+        index: the index of the response; 0 if it had none.
+        value: the decoded result; for event watches, only the new events.
+        data: `value` as one line of JSON, ending in a newline.
     """
 
     index: int
@@ -57,14 +54,10 @@ class News:
 
 
 class Progress:
-    """How far one watch is.
+    """The state of one watch.
 
-    Args:
-        plan: of the watch.
-        wait: seconds of a blocking query.
-
-    Attributes:
-        pause: seconds before the next question, after an answer.
+    `wait` is the timeout of each blocking query. After a response, `pause` holds the delay before
+    the next request. Both are in seconds.
     """
 
     def __init__(self, plan: Plan, *, wait: float) -> None:
@@ -77,7 +70,7 @@ class Progress:
         self.pause = 0.0
 
     def target(self) -> str:
-        """The path and query to ask for."""
+        """Return the path and query of the next request."""
         query = list(self._plan.query)
         if self._index:
             query += [("index", str(self._index)), ("wait", f"{self._wait:g}s")]
@@ -86,15 +79,12 @@ class Progress:
         return f"{self._plan.path}?{urlencode(query, errors='surrogateescape')}"
 
     def answered(self, index: int, body: bytes, elapsed: float) -> News | None:
-        """Take an answer; the news in it, if there is any.
+        """Process a response and return its news, if any.
 
-        Args:
-            index: that came with it; 0 when none did.
-            body: JSON.
-            elapsed: seconds since the question.
+        `index` is 0 if the response had none. `elapsed` is the request's duration in seconds.
 
         Raises:
-            AnswerError: it is not JSON, or not what the plan is about; call `failed`.
+            AnswerError: the body is not the expected JSON. The caller should call `failed`.
         """
         try:
             value = json.loads(body)
@@ -107,7 +97,7 @@ class Progress:
             entries = _entries(value)
             value = entries[0] if self._plan.kind == "key" else entries
         text = json.dumps(value, ensure_ascii=False, separators=(",", ":")) + "\n"
-        data = text.encode("utf-8", "replace")  # halves of surrogate pairs are no text
+        data = text.encode("utf-8", "replace")  # lone surrogates cannot be encoded
         digest = blake2b(data, digest_size=16).digest()
         same = not value if self._plan.kind == EVENT else digest == self._digest
         self._digest = digest
@@ -116,7 +106,7 @@ class Progress:
         return News(index, value, data) if first or not same else None
 
     def failed(self) -> float:
-        """There is no usable answer; gives the seconds until the next attempt."""
+        """Record a failure and return the seconds until the next attempt."""
         self._failures += 1
         if self._plan.kind != EVENT:
             self._index = 0
@@ -136,13 +126,13 @@ class Progress:
         ids = [event["ID"] for event in new]
         if self._last_event in ids:
             del new[: ids.index(self._last_event) + 1]
-        # An empty list is that of an agent that began anew, where a Serf event may get the same ID again.
+        # An empty list means that the agent restarted, so a Serf event's ID may occur again.
         self._last_event = ids[-1] if ids else ""
         return new
 
 
 def _entries(value: Any) -> list[dict[str, Any]]:
-    """Format KV entries as Consul's watches do: fields in this order, an empty Session for a free key."""
+    """Format KV entries as Consul's watches do: fixed field order, empty Session if unlocked."""
     if not isinstance(value, list) or not all(isinstance(entry, dict) for entry in value):
         raise AnswerError("the answer is not a list of keys")
     return [{name: entry.get(name, "") for name in _ENTRY_FIELDS} for entry in value]

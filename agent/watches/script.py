@@ -1,4 +1,4 @@
-"""The handler that is a program: the news on its stdin, their index in ``CONSUL_INDEX``."""
+"""Script handlers: receive the result on stdin and its index in ``CONSUL_INDEX``."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ log = logging.getLogger(__name__)
 
 
 async def run_handler(handler: ScriptHandler, news: News) -> bool:
-    """Run it until it ends; tells whether it succeeded. What it prints goes to the log."""
+    """Run the handler, log its output, and return whether it succeeded."""
     output = Tail()
     program = Value(handler.args[0])
     try:

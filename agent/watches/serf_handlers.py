@@ -1,13 +1,10 @@
-"""Handlers as ``serf agent`` has them: how they are written, and what their programs get.
+"""Serf-compatible event handlers: their syntax and the input of their programs.
 
-A program finds out from its environment what happened, and reads the rest on its stdin:
-
-    SERF_EVENT        member-join, member-leave, member-failed, member-update, member-reap, user or query
-    SERF_SELF_NAME    name of this node; SERF_SELF_ROLE its tag ``role``, SERF_TAG_X any tag ``x``
-    SERF_USER_EVENT   name of a user event; SERF_USER_LTIME its Lamport time
-    SERF_QUERY_NAME   name of a query; SERF_QUERY_LTIME its Lamport time
-
-    stdin             the payload, or a line per member: name, address, role and tags between tabs
+SERF_EVENT        member-{join,leave,failed,update,reap}, user or query
+SERF_SELF_NAME    this node's name; SERF_SELF_ROLE is its ``role`` tag, SERF_TAG_X its tag ``x``
+SERF_USER_EVENT   a user event's name; SERF_USER_LTIME is its Lamport time
+SERF_QUERY_NAME   a query's name; SERF_QUERY_LTIME is its Lamport time
+stdin             the payload, or one tab-separated line per member: name, address, role, tags
 """
 
 from __future__ import annotations
@@ -30,9 +27,9 @@ _NOT_IN_NAMES = re.compile("[^A-Z0-9_]")
 
 
 def event_handler_plans(entry: str) -> tuple[Plan, ...]:
-    """Read one entry of Serf's ``event_handlers``: ``FILTERS=COMMAND``, or a command for everything.
+    """Parse an ``event_handlers`` entry: ``FILTERS=COMMAND``, or a bare command for all events.
 
-    Queries have a plan of their own, because they are answered while other events are handled.
+    Queries get a separate plan, so that they do not wait behind other events.
 
     Raises:
         PlanError: an event is unknown, or there is no command.
@@ -61,13 +58,12 @@ def event_handler_plans(entry: str) -> tuple[Plan, ...]:
 
 @dataclass(slots=True, frozen=True)
 class Invocation:
-    """What a program is told of one event.
+    """The input of a handler for one event.
 
     Attributes:
-        kind: Serf's word for the event.
-        name: of a user event or a query, else empty.
-        env: for the program, besides what it is told of this node.
-        stdin: for the program.
+        kind: Serf's name for the kind of event.
+        name: the name of a user event or query; otherwise empty.
+        env: the variables specific to the event.
     """
 
     kind: str
@@ -76,11 +72,7 @@ class Invocation:
     stdin: bytes
 
     def environment(self, own: Member) -> dict[str, str]:
-        """All variables of the program.
-
-        Args:
-            own: this node.
-        """
+        """Return the variables that describe the event and the local member, `own`."""
         tags = {
             f"SERF_TAG_{_NOT_IN_NAMES.sub('_', tag.upper())}": value
             for tag, value in own.tags.items()
@@ -90,24 +82,24 @@ class Invocation:
 
 
 def user_event(name: str, ltime: int, payload: bytes) -> Invocation:
-    """Tell of a user event."""
+    """Build the handler input for a user event."""
     env = {"SERF_USER_EVENT": name, "SERF_USER_LTIME": str(ltime)}
     return Invocation(USER, name, env, _line(payload))
 
 
 def query(name: str, ltime: int, payload: bytes) -> Invocation:
-    """Tell of a query."""
+    """Build the handler input for a query."""
     env = {"SERF_QUERY_NAME": name, "SERF_QUERY_LTIME": str(ltime)}
     return Invocation(QUERY, name, env, _line(payload))
 
 
 def member_event(kind: str, members: Sequence[Member]) -> Invocation:
-    """Tell what happened to some members."""
+    """Build the handler input for a member event."""
     return Invocation(kind, "", {}, b"".join(map(_member_line, members)))
 
 
 def _line(payload: bytes) -> bytes:
-    """A payload with a line break at its end, which ``read`` of most shells needs."""
+    """End a non-empty payload with a newline, which ``read`` needs in most shells."""
     return payload if not payload or payload.endswith(b"\n") else payload + b"\n"
 
 

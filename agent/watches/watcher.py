@@ -1,7 +1,7 @@
-"""The watches of an agent: they ask the agent's own endpoints, and run their handlers one after the other.
+"""Runs the agent's watches. Each queries an endpoint and calls its handler, one run at a time.
 
-What they ask for passes through the same handlers as a client's request, forwarded to a server where only
-servers know the answer, but over no connection: they work where HTTP listens nowhere.
+Requests are dispatched and forwarded like a client's, but in process. Watches therefore work even
+when the HTTP listener is disabled.
 """
 
 from __future__ import annotations
@@ -35,21 +35,20 @@ __all__ = ["Watches"]
 log = logging.getLogger(__name__)
 
 WAIT = 60.0
-"""Seconds of a blocking query; a server that vanished while it was to answer is noticed after little more."""
+"""Seconds per blocking query. This also bounds the time to notice a vanished server."""
 LARGE = 64 * 1024
-"""Bytes of an answer that is read on another thread."""
+"""Responses of at least this many bytes are parsed in a thread."""
 MAX_DIGITS = 20
-"""Of an index, which has 64 bits."""
+"""The length of the largest 64-bit index."""
 MAX_SHOWN = 200
-"""Characters of a refusal in the log."""
+"""Bytes of an error response to log."""
 
 
 class Watches:
     """Runs the watches of one agent.
 
-    Args:
-        ask: answers a GET of a path and query, with a token, on behalf of the agent.
-        agent: whose pool has the events and queries that some plans are about.
+    `ask(target, token)` runs a GET inside the agent. `agent` is required for plans that handle pool
+    events or queries.
     """
 
     def __init__(
@@ -68,9 +67,10 @@ class Watches:
         self._tasks = Tasks(log)
 
     def follow(self, plans: Iterable[Plan]) -> None:
-        """Run these and no others; one that runs already goes on where it is.
+        """Run exactly these plans. Those already running continue undisturbed.
 
-        The handler of one that is stopped is ended, with all that it started. Once closed, nothing runs.
+        The handler of a removed plan is killed with its child processes. Does nothing after
+        `close`.
         """
         if self._closed:
             return
@@ -85,7 +85,7 @@ class Watches:
         self._running = [*kept, *((plan, self._tasks.spawn(self._run(plan))) for plan in wanted)]
 
     async def close(self) -> None:
-        """End all of them, handlers included. Idempotent."""
+        """Stop all watches and their handlers. Idempotent."""
         self._closed = True
         self._running.clear()
         try:
@@ -96,7 +96,7 @@ class Watches:
             self._names.close()
 
     def stats(self) -> dict[str, int]:
-        """``watching`` and ``handling`` now; ``handled``, ``handlers_failed`` and ``errors`` so far."""
+        """Return the gauges ``watching`` and ``handling``, and the cumulative counters."""
         return {"watching": len(self._running), "handling": self._handling, **self._counts}
 
     def _may_answer(self, name: str) -> bool:
@@ -104,7 +104,7 @@ class Watches:
 
     async def _run(self, plan: Plan) -> None:
         if plan.filters:
-            assert self._pool is not None  # noqa: S101 - who has such plans gives an agent
+            assert self._pool is not None  # noqa: S101 - such plans require an agent
             await self._pool.run(plan)
             return
         progress = Progress(plan, wait=WAIT)
@@ -122,11 +122,7 @@ class Watches:
             await asyncio.sleep(progress.pause)
 
     async def _next(self, progress: Progress, plan: Plan) -> News | None:
-        """Ask once.
-
-        Raises:
-            GossipError: there is no usable answer.
-        """
+        """Send one request. Raise `GossipError` if the response is unusable."""
         clock = asyncio.get_running_loop().time
         started = clock()
         answer = await self._ask(progress.target(), plan.token)
@@ -153,7 +149,7 @@ class Watches:
                 assert_never(plan.handler)
 
     async def _count(self, handling: Awaitable[bool]) -> None:
-        """Await a handler, which tells whether it succeeded."""
+        """Await a handler and count its outcome."""
         self._counts["handled"] += 1
         self._handling += 1
         try:

@@ -1,6 +1,6 @@
-"""The handler that is a server: the news as the body of a request, their index in ``X-Consul-Index``.
+"""HTTP handlers: receive the result as a request body and its index in ``X-Consul-Index``.
 
-Redirects are not followed: the body and the headers are for the server that was named.
+Redirects are not followed, because the body and headers are meant for the configured server only.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ __all__ = ["call_handler"]
 log = logging.getLogger(__name__)
 
 MAX_BODY = 1024 * 1024
-"""Bytes of an answer that are read; the status is known before."""
+"""Maximum bytes of a response body to read."""
 
 
 async def call_handler(dialer: Dialer, handler: HttpHandler, news: News) -> bool:
-    """Send the news; tells whether they were taken. What the server says goes to the log."""
+    """Send the result, log the response, and return whether its status was 2xx."""
     where = Value(urlsplit(handler.url).hostname)  # the rest of a URL may hold secrets
     try:
         async with asyncio.timeout(handler.timeout):

@@ -32,13 +32,13 @@ if TYPE_CHECKING:
 
 @pytest.fixture(autouse=True)
 def _soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Members need not be quiet for a second before handlers are told."""
+    """Shorten the coalescing delay."""
     monkeypatch.setattr(merged, "QUIET", 0.05)
 
 
 @asynccontextmanager
 async def handling(one: TestAgent, *plans: Plan | str) -> AsyncIterator[Watches]:
-    """Plans, or entries of Serf's event handlers, that an agent has while it runs."""
+    """Run an agent's watches with these plans or Serf handler entries."""
     watches = Watches(one.http.ask, one.agent)
     watches.follow(
         [
@@ -59,13 +59,13 @@ def query_watch(**keys: Any) -> Plan:
 
 
 async def answers(one: TestAgent, name: str, payload: bytes = b"", count: int = 1) -> list[bytes]:
-    """The first so many answers to a query."""
+    """Collect the first responses to a query."""
     async with asyncio.timeout(10), one.agent.cluster.query(name, payload, timeout=10) as replies:
         got = [await anext(replies) for _ in range(count)]
     return [reply.payload for reply in got if isinstance(reply, QueryAnswer)]
 
 
-async def test_what_a_program_prints_answers_a_query(one: TestAgent) -> None:
+async def test_the_programs_output_is_the_query_response(one: TestAgent) -> None:
     watch = query_watch(name="load", args=["sh", "-c", "echo $SERF_QUERY_NAME; cat; echo e >&2"])
     async with handling(one, watch) as watches:
         assert await answers(one, "load", b"now") == [b"load\nnow\ne\n"]
@@ -111,7 +111,7 @@ async def test_queries_are_answered_while_an_event_is_handled(
         await asyncio.to_thread(gate.write_text, "go")
 
 
-async def test_handlers_are_told_of_events_in_order_under_their_plain_names(
+async def test_handlers_receive_events_in_order_under_their_plain_names(
     one: TestAgent, tmp_path: Path
 ) -> None:
     file = tmp_path / "told"
@@ -126,7 +126,7 @@ async def test_handlers_are_told_of_events_in_order_under_their_plain_names(
     assert file.read_text() == "plain 1\nv1\nconsuls 2\nv2\nlast 5\n"
 
 
-async def test_of_events_that_may_be_coalesced_the_last_is_handled(
+async def test_only_the_last_coalesced_event_is_handled(
     one: TestAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(merged, "QUIET", 1.0)  # more than it takes to fire them
@@ -152,7 +152,7 @@ async def test_a_name_that_no_environment_can_hold_is_logged_and_the_next_event_
     assert "event handler cannot run event=" in caplog.text
 
 
-async def test_joins_are_told_from_the_start_this_node_first(tmp_path: Path) -> None:
+async def test_existing_members_are_reported_as_joins_with_this_node_first(tmp_path: Path) -> None:
     file = tmp_path / "told"
     entry = f"member-join,member-leave=(echo $SERF_EVENT; cut -f1) >>{file}"
     async with running("a") as a, running("b") as b, handling(a, entry):
@@ -164,9 +164,7 @@ async def test_joins_are_told_from_the_start_this_node_first(tmp_path: Path) -> 
     assert file.read_text() == "member-join\na\nmember-join\nb\nmember-leave\nb\n"
 
 
-async def test_a_handler_that_is_taken_away_ends_with_its_program(
-    one: TestAgent, tmp_path: Path
-) -> None:
+async def test_removing_a_handler_kills_its_program(one: TestAgent, tmp_path: Path) -> None:
     file = tmp_path / "pid"
     async with handling(one, f"query=echo $$ >{file}; sleep 1000") as watches:
         one.agent.cluster.query("x", timeout=10)
@@ -227,7 +225,7 @@ def test_handlers_of_a_process_come_from_files_and_flags_and_change_with_a_reloa
         assert [asked(agent, name) for name in ("file", "entry", "flag")] == ["new", "new", "web-1"]
 
 
-def test_a_mistake_in_an_event_handler_is_named(tmp_path: Path) -> None:
+def test_an_invalid_event_handler_is_reported(tmp_path: Path) -> None:
     with started(*client(tmp_path, "-event-handler=deploy=./x")) as agent:
         code, _, err = agent.end()
     assert code == 1

@@ -1,4 +1,4 @@
-"""Definitions of watches: what they ask for, who handles them, and Consul's words about mistakes."""
+"""Parsing of watch definitions, with Consul's error messages."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def target(**keys: Any) -> str:
         ({"type": "members", "wan": True}, "/v1/agent/members?wan=1"),
     ],
 )
-def test_each_type_asks_for_its_list(keys: dict[str, Any], asked: str) -> None:
+def test_each_type_maps_to_its_endpoint(keys: dict[str, Any], asked: str) -> None:
     assert target(**keys) == asked
 
 
@@ -68,7 +68,7 @@ def test_each_type_asks_for_its_list(keys: dict[str, Any], asked: str) -> None:
         ({"type": "nodes", "token": "a\nb"}, "The token has characters that no token has"),
     ],
 )
-def test_what_makes_no_watch_is_refused_in_consuls_words(
+def test_an_invalid_watch_is_rejected_with_consuls_message(
     keys: dict[str, Any], problem: str
 ) -> None:
     with pytest.raises(PlanError) as caught:
@@ -90,7 +90,7 @@ def test_a_program_is_a_list_of_arguments_or_a_line_for_the_shell() -> None:
     assert handler(handler_type="script", args=["a"]) == ScriptHandler(("a",))
 
 
-def test_a_server_is_told_by_post_within_ten_seconds_unless_it_says_otherwise() -> None:
+def test_an_http_handler_defaults_to_post_and_ten_seconds() -> None:
     assert http() == HttpHandler(url=URL)
     assert (http().method, http().timeout, http().skip_verify) == ("POST", 10.0, False)
     assert http(
@@ -143,7 +143,7 @@ def test_a_watch_has_one_handler_and_no_other_keys(keys: dict[str, Any], problem
         ({"header": {"X Y": ["s3cret"]}}, "a 'header' cannot be sent"),
     ],
 )
-def test_what_cannot_be_sent_is_refused_and_not_quoted(
+def test_an_invalid_http_handler_is_rejected_without_quoting_it(
     config: dict[str, Any], problem: str
 ) -> None:
     with pytest.raises(PlanError) as caught:
@@ -162,7 +162,7 @@ def test_what_cannot_be_sent_is_refused_and_not_quoted(
         {"args": ["a"], "tag": 1, "service": "x", "type": "service"},
     ],
 )
-def test_values_of_another_kind_are_refused(keys: dict[str, Any]) -> None:
+def test_values_of_the_wrong_type_are_rejected(keys: dict[str, Any]) -> None:
     with pytest.raises(DecodeError):
         handler(**keys)
 

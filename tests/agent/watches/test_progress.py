@@ -1,4 +1,4 @@
-"""Which answers are news, and what is asked next."""
+"""Change detection and request pacing of watches."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_the_first_answer_is_news_even_when_it_is_empty() -> None:
     assert one.target() == "/v1/catalog/nodes?index=7&wait=60s"
 
 
-def test_only_another_answer_is_news_whatever_its_index() -> None:
+def test_only_changed_content_is_news_regardless_of_the_index() -> None:
     one = progress()
     assert take(one, 7, [1]) == [1]
     assert take(one, 7, [1]) is None
@@ -64,7 +64,7 @@ def test_an_index_that_goes_backwards_is_forgotten() -> None:
     assert one.target().endswith("index=5&wait=60s")
 
 
-def test_a_failure_forgets_the_index_and_the_same_answer_after_it_is_no_news() -> None:
+def test_a_failure_resets_the_index_without_repeating_the_result() -> None:
     one = progress()
     take(one, 70, [1])
     one.failed()
@@ -73,7 +73,7 @@ def test_a_failure_forgets_the_index_and_the_same_answer_after_it_is_no_news() -
     assert take(one, 4, [2]) == [2]
 
 
-def test_attempts_after_failures_are_further_and_further_apart() -> None:
+def test_retries_back_off() -> None:
     one = progress()
     assert [one.failed() for _ in range(7)] == [5, 20, 45, 80, 125, MAX_RETRY, MAX_RETRY]
     take(one, 1, [])
@@ -87,7 +87,7 @@ def test_an_agent_without_an_index_is_asked_every_second() -> None:
     assert take(one, 0, [1]) is None
 
 
-def test_answers_at_once_without_a_new_index_are_slowed_down() -> None:
+def test_immediate_responses_without_a_new_index_are_throttled() -> None:
     one = progress()
     take(one, 7, [1], elapsed=0)
     assert one.pause == 0
@@ -101,7 +101,7 @@ def test_answers_at_once_without_a_new_index_are_slowed_down() -> None:
 
 @pytest.mark.parametrize("kind", ["nodes", "event"])
 @pytest.mark.parametrize("body", [b"", b"<html>", b"[" * 100_000, b"\xff"])
-def test_what_is_no_json_is_an_error(kind: str, body: bytes) -> None:
+def test_invalid_json_is_an_error(kind: str, body: bytes) -> None:
     with pytest.raises(AnswerError, match="not JSON"):
         progress(kind).answered(1, body, SLOW)
 
@@ -109,14 +109,14 @@ def test_what_is_no_json_is_an_error(kind: str, body: bytes) -> None:
 # Events
 
 
-def test_of_events_the_new_ones_are_news() -> None:
+def test_only_new_events_are_delivered() -> None:
     one = progress("event")
     assert take(one, 2, [event(1), event(2)]) == [event(1), event(2)]
     assert take(one, 4, [event(1), event(2), event(3), event(4)]) == [event(3), event(4)]
     assert take(one, 4, [event(1), event(2), event(3), event(4)]) is None
 
 
-def test_no_events_are_news_only_at_first() -> None:
+def test_an_empty_event_list_is_delivered_only_initially() -> None:
     one = progress("event")
     assert take(one, 1, []) == []
     assert take(one, 1, None) is None
@@ -130,7 +130,7 @@ def test_a_lower_index_of_events_is_as_good_as_a_higher_one() -> None:
     assert one.target() == "/v1/event/list?index=5&wait=60s"
 
 
-def test_after_a_failure_no_event_is_told_twice() -> None:
+def test_no_event_is_delivered_twice_after_a_failure() -> None:
     one = progress("event")
     take(one, 70, [event(1)])
     one.failed()
@@ -138,21 +138,21 @@ def test_after_a_failure_no_event_is_told_twice() -> None:
     assert take(one, 71, [event(1), event(2)]) == [event(2)]
 
 
-def test_events_of_an_agent_that_began_anew_are_all_news() -> None:
+def test_all_events_of_a_restarted_agent_are_delivered() -> None:
     one = progress("event")
     take(one, 70, [event(1), event(2)])
     assert take(one, 1, []) is None
     assert take(one, 9, [event(3)]) == [event(3)]
 
 
-def test_when_the_last_event_is_not_there_any_more_all_are_news() -> None:
+def test_all_events_are_delivered_when_the_last_seen_one_is_gone() -> None:
     one = progress("event")
     take(one, 70, [event(1)])
     assert take(one, 9, [event(8), event(9)]) == [event(8), event(9)]
 
 
 @pytest.mark.parametrize("value", [{}, 1, [1], [{}], [{"ID": 1}]])
-def test_what_is_no_list_of_events_is_an_error(value: Any) -> None:
+def test_a_malformed_event_list_is_an_error(value: Any) -> None:
     with pytest.raises(AnswerError, match="not a list of events"):
         take(progress("event"), 1, value)
 

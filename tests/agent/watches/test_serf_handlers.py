@@ -1,4 +1,4 @@
-"""Serf's event handlers: how entries are read, and what programs are told."""
+"""The syntax and input of Serf event handlers."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def member(name: str, addr: str = "10.0.0.1", **tags: str) -> Member:
         ("query,user=x", "x", {POOL: [Filter("user")], QUERY: [Filter("query")]}),
     ],
 )
-def test_an_entry_is_a_command_for_what_its_filters_name(
+def test_an_entry_is_parsed_into_filters_and_a_command(
     entry: str, command: str, filters: dict[str, list[Filter]]
 ) -> None:
     plans = event_handler_plans(entry)
@@ -50,13 +50,13 @@ def test_an_entry_is_a_command_for_what_its_filters_name(
         ("user=a\0b", "a command cannot have a NUL character"),
     ],
 )
-def test_an_entry_that_means_nothing_is_refused(entry: str, text: str) -> None:
+def test_an_invalid_entry_is_rejected(entry: str, text: str) -> None:
     with pytest.raises(PlanError) as caught:
         event_handler_plans(entry)
     assert str(caught.value).startswith(text)
 
 
-def test_a_program_knows_its_node_by_name_role_and_tags() -> None:
+def test_the_environment_has_the_nodes_name_role_and_tags() -> None:
     own = member("web-1", role="web", **{"a-b.ü": "1", "Key": "x=y"})
 
     assert user_event("deploy", 7, b"").environment(own) == {

@@ -1,4 +1,4 @@
-"""The driver of an agent's watches, in virtual time: what is asked when, and that errors are waited out."""
+"""Request timing and retries of the agent's watches, in virtual time."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ NODES = watch_definition(Body({"type": "nodes", "token": "t", "args": ["/nonexis
 
 
 class Endpoints:
-    """Gives the answers of a list, one each; then it never answers."""
+    """Returns the listed responses in order, then blocks forever."""
 
     def __init__(self, *answers: Answer) -> None:
         self.answers = list(answers)
@@ -53,7 +53,7 @@ def ok(index: int, value: Any) -> Answer:
 def run(
     endpoints: Endpoints, monkeypatch: pytest.MonkeyPatch, seconds: float = 1000
 ) -> tuple[list[Any], dict[str, int]]:
-    """What the handler was told in so many seconds, and the counts at their end."""
+    """Run a watch for a while. Return the handler's input and the final counters."""
     told: list[Any] = []
 
     async def handle(_handler: ScriptHandler, news: News) -> bool:
@@ -75,7 +75,7 @@ def run(
     return told, in_virtual_time(work())
 
 
-def test_it_asks_again_with_the_index_once_the_handler_is_done(
+def test_the_next_request_uses_the_index_and_waits_for_the_handler(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     endpoints = Endpoints(ok(7, [1]), ok(8, [1]), ok(9, [2]))
@@ -91,7 +91,7 @@ def test_it_asks_again_with_the_index_once_the_handler_is_done(
     }
 
 
-def test_errors_are_waited_out_longer_and_longer_and_then_forgotten(
+def test_backoff_grows_with_errors_and_resets_on_success(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     refused = Answer(500, b"No cluster leader")
@@ -104,15 +104,13 @@ def test_errors_are_waited_out_longer_and_longer_and_then_forgotten(
 
 
 @pytest.mark.parametrize("index", ["x", "-1", "1" * 21, "\u0661", ""])
-def test_an_index_that_is_no_number_is_an_error(
-    index: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_non_numeric_index_is_an_error(index: str, monkeypatch: pytest.MonkeyPatch) -> None:
     answer = Answer(200, b"[]", {"X-Consul-Index": index})
     told, stats = run(Endpoints(answer, ok(7, [1])), monkeypatch)
     assert (told, stats["errors"]) == ([[1]], 1)
 
 
-async def test_a_large_answer_is_read_away_from_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_large_response_is_parsed_in_a_thread(monkeypatch: pytest.MonkeyPatch) -> None:
     readers: list[bool] = []
     read = Progress.answered
 
@@ -128,13 +126,13 @@ async def test_a_large_answer_is_read_away_from_the_loop(monkeypatch: pytest.Mon
     assert readers == [False]
 
 
-def test_a_watch_that_is_closed_ends_whatever_it_does(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_close_stops_a_watch_in_any_state(monkeypatch: pytest.MonkeyPatch) -> None:
     assert run(Endpoints(), monkeypatch, seconds=5)[1]["handling"] == 0
     assert run(Endpoints(ok(7, [1])), monkeypatch, seconds=5)[1]["handling"] == 1
     assert run(Endpoints(Answer(500)), monkeypatch, seconds=5)[1]["errors"] == 1
 
 
-def test_what_is_followed_after_the_end_does_not_begin() -> None:
+def test_follow_after_close_starts_nothing() -> None:
     endpoints = Endpoints(ok(1, []))
 
     async def work() -> None:

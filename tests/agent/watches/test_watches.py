@@ -1,4 +1,4 @@
-"""The watches of an agent: its own endpoints, handlers one after the other, reload and the end."""
+"""The agent's watches: endpoints, handlers, reload and shutdown."""
 
 from __future__ import annotations
 
@@ -48,14 +48,14 @@ async def watching(one: TestAgent, *plans: Plan) -> AsyncIterator[Watches]:
 
 
 def told(file: Path) -> list[Any]:
-    """What a handler got that appends its stdin to a file."""
+    """Read the input that a handler appended to a file."""
     return [json.loads(line) for line in file.read_text().splitlines()] if file.exists() else []
 
 
-# Handlers that are programs
+# Script handlers
 
 
-async def test_a_program_gets_what_is_there_and_then_each_new_event_once(tmp_path: Path) -> None:
+async def test_a_program_gets_existing_events_and_then_each_new_one_once(tmp_path: Path) -> None:
     file, indexes = tmp_path / "told", tmp_path / "indexes"
     async with running() as one:
         await one.agent.fire("deploy", b"v0")
@@ -95,7 +95,7 @@ async def test_key_watches_report_absence_creation_and_deletion(tmp_path: Path) 
     assert (told(key), told(tree)) == ([None, entry, None], [None, [entry], None])
 
 
-async def test_runs_never_overlap_and_what_happens_meanwhile_is_told_together(
+async def test_runs_never_overlap_and_changes_in_between_are_batched(
     tmp_path: Path,
 ) -> None:
     log, file, gate = tmp_path / "log", tmp_path / "told", tmp_path / "gate"
@@ -140,7 +140,7 @@ async def test_a_program_that_fails_is_counted_and_logged_and_runs_the_next_time
     assert len(said) < 5000
 
 
-async def test_the_end_of_the_agent_ends_the_whole_group_of_a_program(tmp_path: Path) -> None:
+async def test_stopping_the_agent_kills_a_handlers_process_group(tmp_path: Path) -> None:
     file = tmp_path / "pid"
     async with running() as one:
         async with watching(one, shell(f"sleep 1000 & echo $! >{file}; wait")):
@@ -148,7 +148,7 @@ async def test_the_end_of_the_agent_ends_the_whole_group_of_a_program(tmp_path: 
         await eventually(lambda: not is_alive(child))
 
 
-# Handlers that are servers
+# HTTP handlers
 
 
 class Receiver:
@@ -171,7 +171,7 @@ class Receiver:
             await writer.drain()
             writer.close()
         else:
-            await reader.read()  # until the other side has had enough
+            await reader.read()  # until the client closes
             writer.close()
 
     def plan(self, **config: Any) -> Plan:
@@ -190,7 +190,7 @@ async def receiving(*answers: bytes) -> AsyncIterator[Receiver]:
         server.close()
 
 
-async def test_a_server_gets_the_same_as_a_request() -> None:
+async def test_an_http_handler_receives_the_result_as_a_request() -> None:
     async with running() as one, receiving() as receiver:
         header = {"X-A": ["b", "c"], "content-type": ["text/plain"]}
         async with watching(one, receiver.plan(header=header)) as watches:
@@ -207,7 +207,7 @@ async def test_a_server_gets_the_same_as_a_request() -> None:
     assert (headers["content-type"], headers["x-a"]) == ("text/plain", "c")
 
 
-async def test_a_server_that_refuses_or_redirects_or_sleeps_has_failed(
+async def test_an_http_handler_fails_on_errors_redirects_and_timeouts(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.DEBUG, "agent.watches")
@@ -231,7 +231,7 @@ async def test_a_server_that_refuses_or_redirects_or_sleeps_has_failed(
     assert "s3cret" not in caplog.text
 
 
-async def test_a_server_that_is_not_there_has_failed(caplog: pytest.LogCaptureFixture) -> None:
+async def test_an_unreachable_http_handler_fails(caplog: pytest.LogCaptureFixture) -> None:
     gone = {"path": "http://127.0.0.1:1/hook"}
     refused = plan(handler_type="http", http_handler_config=gone)
     async with running() as one, watching(one, refused) as watches:
@@ -242,7 +242,7 @@ async def test_a_server_that_is_not_there_has_failed(caplog: pytest.LogCaptureFi
 # What is watched
 
 
-async def test_members_nodes_services_and_checks_are_watched_over_no_connection(
+async def test_members_nodes_services_and_checks_are_watched_in_process(
     leader: TestAgent, tmp_path: Path
 ) -> None:
     kinds: dict[str, dict[str, Any]] = {
@@ -295,7 +295,7 @@ async def test_on_a_client_the_leader_answers_when_something_changes(
         assert stats(leader)["served"] <= 4  # the leader waits instead of being asked every second
 
 
-async def test_what_only_a_leader_knows_is_asked_again_later_where_there_is_none(
+async def test_a_catalog_watch_retries_while_there_is_no_leader(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with running() as one, watching(one, shell("true", "nodes")) as watches:
@@ -305,7 +305,7 @@ async def test_what_only_a_leader_knows_is_asked_again_later_where_there_is_none
     assert "retry=5s" in caplog.text
 
 
-async def test_a_watch_needs_no_listener_and_passes_no_rule_about_clients(tmp_path: Path) -> None:
+async def test_a_watch_needs_no_listener_and_is_exempt_from_client_rules(tmp_path: Path) -> None:
     file = tmp_path / "told"
     rules = {"block_endpoints": ("/v1/",)}
     async with running(http_config=rules) as one:
@@ -342,7 +342,7 @@ async def test_a_reload_starts_and_stops_watches_and_leaves_the_others_alone(
         await eventually(lambda: watches.stats()["handling"] == 3)
 
 
-def test_watches_of_a_process_come_from_its_files_change_with_them_and_end_with_it(
+def test_configured_watches_start_reload_and_stop_with_the_process(
     tmp_path: Path,
 ) -> None:
     settings = tmp_path / "settings.json"
@@ -369,7 +369,7 @@ def test_watches_of_a_process_come_from_its_files_change_with_them_and_end_with_
     assert (code, err) == (0, "")
 
 
-def test_a_mistake_in_a_watch_is_named_and_no_token_shown(tmp_path: Path) -> None:
+def test_an_invalid_watch_is_reported_without_its_token(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     watches = [{"type": "event", "args": ["x"]}, {"type": "nodes", "token": "s3cret"}]
     settings.write_text(json.dumps({"watches": watches}))

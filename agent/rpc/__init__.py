@@ -1,1 +1,1 @@
-"""Serf's RPC as an interface of the agent: the genuine ``serf`` command line works with it."""
+"""The agent's Serf RPC interface, compatible with the genuine ``serf`` command."""

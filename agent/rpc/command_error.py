@@ -1,4 +1,4 @@
-"""What a command of Serf's RPC ends with when it cannot do what was asked."""
+"""The error of a failed Serf RPC command."""
 
 from __future__ import annotations
 
@@ -13,10 +13,9 @@ __all__ = ["RpcError"]
 
 
 class RpcError(GossipError):
-    """A command failed; the text goes to the client.
+    """A command failed. The message is sent to the client.
 
-    Attributes:
-        body: of the answer, for commands that have one: clients read it behind an error too.
+    `body` is the response body of commands that have one. Clients read it even after an error.
     """
 
     def __init__(self, text: str, body: Mapping[str, Any] | None = None) -> None:

@@ -1,7 +1,7 @@
-"""The commands of Serf's RPC that have one answer: read the body, ask the agent, make the answer's body.
+"""Serf RPC commands with a single response.
 
-Answers have Serf's keys in its order, which is the alphabet's. A `GossipError` becomes the error of the
-answer.
+Responses have Serf's keys in Serf's alphabetical order. A `GossipError` becomes the response's
+error.
 """
 
 from __future__ import annotations
@@ -52,12 +52,12 @@ def render_member(member: Member) -> dict[str, Any]:
 
 
 async def members(session: Session, _request: Request) -> Body:
-    """Everybody known."""
+    """List all known members."""
     return {"Members": [render_member(member) for member in session.agent.cluster.members()]}
 
 
 async def members_filtered(session: Session, request: Request) -> Body:
-    """Those whose name, status and tags match; Serf anchors each expression at both ends."""
+    """List the members whose name, status and tags match. Patterns are anchored, as in Serf."""
     body = request.body
     try:
         tags = {tag: _anchored(expr) for tag, expr in text_map(body, b"Tags").items()}
@@ -92,7 +92,7 @@ def _bad_pattern(what: str, error: PatternError) -> RpcError:
 
 
 async def join(session: Session, request: Request) -> Body:
-    """Join by any of the addresses; the answer tells how many nodes were reached."""
+    """Join the given addresses and return how many nodes were reached."""
     addresses = texts(request.body, b"Existing")
     replay = boolean(request.body, b"Replay")
     try:
@@ -109,7 +109,7 @@ async def leave(session: Session, _request: Request) -> Body:
 
 
 async def force_leave(session: Session, request: Request) -> Body:
-    """Declare that a failed member left, or forget it; one that nobody knows is no error."""
+    """Mark a failed member as left, or prune it. An unknown name is not an error."""
     name, prune = text(request.body, b"Node"), boolean(request.body, b"Prune")
     await session.agent.force_leave(name, prune=prune)
     return None
@@ -124,10 +124,10 @@ async def event(session: Session, request: Request) -> Body:
 
 
 async def tags(session: Session, request: Request) -> Body:
-    """Set and delete tags of this node, until it is restarted or takes over other configured ones.
+    """Set and delete this node's tags, until a restart or a reload that changes the tags.
 
-    Those by which Consul's agents recognise one another are not for clients to change: without its
-    ``dc``, for example, a member is of no datacenter and refused by none.
+    The tags that identify Consul agents are protected. Without ``dc``, for example, a member would
+    be admitted to any datacenter.
     """
     agent = session.agent
     wanted, deleted = text_map(request.body, b"Tags"), texts(request.body, b"DeleteTags")
@@ -144,7 +144,7 @@ def _list(names: Sequence[str] | Mapping[str, str]) -> str:
 
 
 async def stats(session: Session, _request: Request) -> Body:
-    """Counters by section, all of them text."""
+    """Return the counters by section, as strings."""
     member = session.agent.cluster.local_member()
     return {
         "agent": {"name": member.name} | {k: str(v) for k, v in sorted(session.stats.items())},
@@ -156,7 +156,7 @@ async def stats(session: Session, _request: Request) -> Body:
 
 
 async def get_coordinate(session: Session, request: Request) -> Body:
-    """The network coordinate of a member, as far as it is known here."""
+    """Return a member's network coordinate, if it is known."""
     coordinate = session.agent.cluster.coordinate_of(text(request.body, b"Node"))
     if coordinate is None:
         nothing = {"Adjustment": 0.0, "Error": 0.0, "Height": 0.0, "Vec": None}

@@ -1,4 +1,4 @@
-"""The keyring commands of Serf's RPC: every member of the LAN pool changes or lists its keys."""
+"""Serf RPC commands that change or list the keys of all members of the LAN pool."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ __all__ = ["COMMANDS"]
 
 
 def _change(operation: KeyOperation) -> _Command:
-    """The command that has everybody add, use or drop a key."""
+    """Build the command that installs, uses or removes a key."""
 
     async def run(session: Session, request: Request) -> Mapping[str, Any]:
         return _answer(await session.agent.cluster.keys.operate(operation, _key(request)))
@@ -31,7 +31,7 @@ def _change(operation: KeyOperation) -> _Command:
 
 
 async def list_keys(session: Session, _request: Request) -> Mapping[str, Any]:
-    """Who has which keys."""
+    """List the keys and how many members have each."""
     result = await session.agent.cluster.keys.list()
     return _answer(result, {"Keys": result.keys, "PrimaryKeys": result.primary_keys})
 
@@ -44,11 +44,7 @@ def _key(request: Request) -> bytes:
 
 
 def _answer(result: KeyResult, keys: Mapping[str, Any] | None = None) -> Mapping[str, Any]:
-    """The body of an answer, which comes with an error too.
-
-    Raises:
-        RpcError: a member refused, or did not answer, in Serf's words.
-    """
+    """Build the response body. Raise `RpcError` with it if a member failed or did not answer."""
     body = _body(result) | dict(keys or {})
     if result.summary:
         raise RpcError(result.summary, body)

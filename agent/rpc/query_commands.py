@@ -1,4 +1,4 @@
-"""Queries over Serf's RPC: those of a client, with the replies as records, and its answers to others'."""
+"""Serf RPC commands that send queries and respond to them."""
 
 from __future__ import annotations
 
@@ -20,21 +20,21 @@ if TYPE_CHECKING:
 __all__ = ["COMMANDS", "PendingQueries"]
 
 MAX_PENDING = 512
-"""Queries that one client may still answer; the oldest is forgotten for one more."""
+"""Limit on unanswered queries per client. Beyond it the oldest is dropped."""
 PING = f"{INTERNAL_PREFIX}ping"
-"""The one query of the protocol's own that clients may send: ``serf reachability``."""
+"""The only internal query that clients may send. ``serf reachability`` uses it."""
 ID_UNKNOWN = "No pending queries matching ID"
 
 
 class PendingQueries:
-    """The queries that a client was told about and has not answered, by the ids it knows them by."""
+    """The unanswered queries delivered to one client, by their per-client IDs."""
 
     def __init__(self) -> None:
         self._queries: dict[int, QueryReceived] = {}
         self._last = 0
 
     def add(self, query: QueryReceived) -> int:
-        """Keep a query; returns its id for this client."""
+        """Store a query and return its ID for this client."""
         if len(self._queries) >= MAX_PENDING:
             del self._queries[next(iter(self._queries))]
         self._last += 1
@@ -42,11 +42,7 @@ class PendingQueries:
         return self._last
 
     def take(self, id: int) -> QueryReceived:  # noqa: A002 - Serf's word
-        """The query of an id, once.
-
-        Raises:
-            RpcError: there is none.
-        """
+        """Remove and return a query. Raise `RpcError` if the ID is unknown."""
         query = self._queries.pop(id, None)
         if query is None:
             raise RpcError(ID_UNKNOWN)
@@ -54,7 +50,7 @@ class PendingQueries:
 
 
 async def query(session: Session, request: Request) -> None:
-    """Ask the members; the replies follow as records, the last of which says that it is over."""
+    """Send a query and stream the replies, ending with a ``done`` record."""
     body = request.body
     name, payload = text(body, b"Name"), raw(body, b"Payload")
     if name.startswith(INTERNAL_PREFIX) and (name != PING or payload):
@@ -85,7 +81,7 @@ def _record(reply: QueryReply) -> Mapping[str, Any]:
 
 
 async def respond(session: Session, request: Request) -> None:
-    """Answer a query that a stream of this client has told of."""
+    """Respond to a query that this client received on a stream."""
     query = session.pending.take(u64(request.body, b"ID"))
     await session.agent.cluster.respond(query, raw(request.body, b"Payload"))
 

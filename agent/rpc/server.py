@@ -1,7 +1,7 @@
-"""Serf's RPC: connections from the listener to a `Session`, counted and with deadlines.
+"""The Serf RPC listener: enforces limits and deadlines, and gives each connection a `Session`.
 
-A client has a few seconds to shake hands and show its key, and as long for each request that it has begun;
-one that has nothing to ask or waits for records may stay for ever, and read as slowly as it likes.
+The handshake, authentication and each started request must complete within a few seconds. An
+admitted client may stay idle indefinitely and may read as slowly as it likes.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ __all__ = ["RpcLimits", "RpcServer"]
 log = logging.getLogger(__name__)
 
 READ_SIZE = 16 * 1024
-_LINGER = 1.0  # seconds for an answer that is on its way when its connection or the server ends
+_LINGER = 1.0  # seconds allowed to flush a response on close
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -44,8 +44,10 @@ class RpcLimits:
     """Bounds on clients. Times are seconds."""
 
     connections: int = 256
-    """Clients at a time; each may hold about 200 KiB, and more with many streams. There are fewer where
-    the share of open files is smaller, see `agent.process.file_limit`."""
+    """Concurrent clients. Each may use about 200 KiB, or more with many streams.
+
+    A low limit on open files reduces this number; see `agent.process.file_limit`.
+    """
     admission: float = 5.0
     """From the connection to the end of handshake and authentication."""
     request: float = 10.0
@@ -53,11 +55,11 @@ class RpcLimits:
 
 
 class RpcServer:
-    """Serves one agent, which has an ``rpc_addr``.
+    """Serves Serf RPC on an agent's ``rpc_addr``.
 
     Attributes:
-        address: where it listens, once it is started: ``ip:port`` or a path.
-        stats: what was refused or dropped.
+        address: the bound ``ip:port`` or socket path; set by `start`.
+        stats: counters of rejected and dropped connections, requests and records.
     """
 
     def __init__(self, agent: Agent, *, limits: RpcLimits | None = None) -> None:
@@ -68,7 +70,7 @@ class RpcServer:
         self._events: MergedEvents | None = None
         self._tasks = Tasks(log)
         self._connections: dict[_Connection, None] = {}
-        # Who has not shown yet that it may be here goes at once when another one comes.
+        # At the limit, a new connection immediately displaces one that is not yet admitted.
         bounds = Bounds(total=min(self._limits.connections, rpc_share()), grace=0)
         self._places = Places[_Connection](bounds, self._displace)
         agent.connections["rpc"] = self._places.counts
@@ -79,15 +81,11 @@ class RpcServer:
         self.stats: Counter[str] = Counter()
 
     async def start(self) -> None:
-        """Listen, for an agent that has been started.
-
-        Raises:
-            OSError: the address cannot be bound.
-        """
+        """Listen, once the agent has started. Raise `OSError` if binding fails."""
         self._events = MergedEvents(self._agent.cluster, self._count_missed)
         self._tasks.spawn(self._events.run())
         bind = self._agent.config.rpc_bind
-        assert bind is not None  # noqa: S101 - who starts it has looked
+        assert bind is not None  # noqa: S101 - checked by the caller
         if isinstance(bind, Path):
             self._listener = await serve(self._make_protocol, listen_unix(bind))
             self._path, self.address = bind, str(bind)
@@ -97,7 +95,7 @@ class RpcServer:
         self._listener = await serve(self._make_protocol, sock)
 
     async def close(self) -> None:
-        """Stop listening, let answers in progress out for a moment, cut what is left. Idempotent."""
+        """Stop listening, wait briefly for running requests, then disconnect. Idempotent."""
         if self._listener is None:
             await self._tasks.cancel()
             return
@@ -158,11 +156,7 @@ class RpcServer:
 
 
 class _Connection:
-    """One client's bytes.
-
-    Attributes:
-        idle: set while no request is being carried out.
-    """
+    """One client's connection. `idle` is set while no request is running."""
 
     def __init__(
         self,
@@ -190,11 +184,11 @@ class _Connection:
         self.idle.set()
 
     def abort(self) -> None:
-        """Cut the connection at once."""
+        """Close the connection immediately."""
         self._writer.transport.abort()
 
     async def serve(self) -> None:
-        """Carry out requests until the client goes or breaks the rules."""
+        """Handle requests until the client disconnects or violates the protocol."""
         log.debug("client connected from=%s", self._peer)
         try:
             await self._converse()
@@ -205,7 +199,7 @@ class _Connection:
             self._stats["rpc_requests_refused"] += 1
             log.warning("client dropped from=%s error=%s", self._peer, Value(error))
         except OSError:
-            pass  # it has gone
+            pass  # the client disconnected
         finally:
             self._writer.close()
             try:
@@ -237,8 +231,8 @@ class _Connection:
                     timer.reschedule(deadline := loop.time() + self._limits.request)
 
     async def _last_answer(self) -> None:
-        """Let what is written out, but wait for nobody who does not read."""
-        with contextlib.suppress(OSError):  # TimeoutError is one of them
+        """Flush buffered output for up to `_LINGER` seconds."""
+        with contextlib.suppress(OSError):  # includes TimeoutError
             async with asyncio.timeout(_LINGER):
                 await self._writer.wait_closed()
 

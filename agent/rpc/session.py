@@ -1,10 +1,9 @@
-"""One client of Serf's RPC: what it may do, its requests in their order, and the streams it has open.
+"""A Serf RPC session: one client's handshake, requests and open streams.
 
-    connected --handshake--> greeted --auth--> admitted
-                   `-- where no key is asked for --'
+    connected --handshake--> greeted --auth (if a key is configured)--> admitted
 
-A stream is a task that sends records until it is stopped or the client goes. It waits for the client to
-read while what it follows goes on: the queue between the two is bounded.
+A stream is a task that sends records until it is stopped or the client disconnects. A bounded queue
+separates it from its source, so a slow client blocks only its own streams.
 """
 
 from __future__ import annotations
@@ -52,7 +51,7 @@ COMMANDS: Mapping[str, Callable[[Session, Request], Awaitable[Mapping[str, Any] 
     **queries.COMMANDS,
     **streams.COMMANDS,
 }
-"""What an admitted client may ask for."""
+"""The commands available to an admitted client."""
 
 
 class _Stage(enum.Enum):
@@ -62,18 +61,18 @@ class _Stage(enum.Enum):
 
 
 class Session:
-    """A client, fed with its requests one after the other.
+    """Handles one client's requests in order.
 
     Args:
-        agent: whom the commands ask.
-        events: what its streams show.
-        write: sends bytes, and waits while the client does not take them.
-        stats: where drops are counted.
-        peer: who it is, for the log.
+        agent: the target of the commands.
+        events: the source of event streams.
+        write: sends bytes, waiting while the client does not read.
+        stats: the server's counters.
+        peer: the client's address, for the log.
 
     Attributes:
-        streams: what runs for a request, by its number.
-        monitor: the number of the request that watches the log.
+        streams: the stream tasks, by request sequence number.
+        monitor: the sequence number of the log stream, if any.
         pending: the queries that the client may answer.
     """
 
@@ -99,7 +98,7 @@ class Session:
 
     @property
     def admitted(self) -> bool:
-        """Whether the client may command the agent."""
+        """Whether the client has completed the handshake and any authentication."""
         return self._stage is _Stage.ADMITTED
 
     async def close(self) -> None:
@@ -107,11 +106,11 @@ class Session:
         await self._tasks.cancel()
 
     async def handle(self, request: Request) -> bool:
-        """Carry out a request and answer it; False when the connection is to be closed.
+        """Run a request and respond. Return False if the connection must be closed.
 
         Raises:
-            WireError: a field has a value that its type does not allow.
-            OSError: the client has gone.
+            WireError: a field has an invalid value.
+            OSError: the client disconnected.
         """
         try:
             if request.command == "handshake":
@@ -133,15 +132,11 @@ class Session:
     async def send(
         self, seq: int, body: Mapping[str, Any] | None = None, *, error: str = ""
     ) -> None:
-        """Send an answer or a record; waits while the client does not read.
-
-        Raises:
-            OSError: the client has gone.
-        """
+        """Send a response or record, with backpressure. Raise `OSError` if the client is gone."""
         await self._write(encode_answer(seq, body, error=error))
 
     def counter(self, name: str) -> Callable[[], None]:
-        """A function that counts one more of something in `stats`."""
+        """Return a function that increments a counter in `stats`."""
 
         def count() -> None:
             self.stats[name] += 1
@@ -154,15 +149,15 @@ class Session:
         records: Coroutine[object, object, None],
         release: Callable[[], None] | None = None,
     ) -> None:
-        """Run what sends the records of a request; it starts after the request is answered.
+        """Start a stream, which runs after the response to its request is written.
 
         Args:
-            seq: the number of the request.
-            records: sends them; may be stopped before it has begun.
-            release: gives back what it takes them from, however this ends.
+            seq: the request's sequence number.
+            records: sends the records; may be closed before it starts.
+            release: frees the source of the records, however the stream ends.
 
         Raises:
-            RpcError: the number has a stream already, or there are too many.
+            RpcError: `seq` already has a stream, or there are too many streams.
         """
 
         def ended(_task: object = None) -> None:

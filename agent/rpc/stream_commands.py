@@ -1,7 +1,7 @@
-"""The commands of Serf's RPC that go on: events and the log, and what stops them.
+"""Serf RPC commands that start and stop event and log streams.
 
-A client that does not read holds up nothing: what it would have been sent beyond its queue is dropped
-and counted, and a watcher of the log is told how much it was.
+A slow client never blocks the agent. Records that overflow its queue are dropped and counted. A log
+stream also reports how many lines were lost.
 """
 
 from __future__ import annotations
@@ -32,17 +32,13 @@ __all__ = ["COMMANDS", "Filter", "parse_filters"]
 log = logging.getLogger(__name__)
 
 QUEUE = 512
-"""Events that a client may lag behind, as in Serf."""
+"""Limit on queued events per stream, as in Serf."""
 MONITOR_EXISTS = "Monitor already exists"
 FILTER_INVALID = "Invalid event filter"
 
 
 def parse_filters(expression: str) -> list[Filter]:
-    """Filters from Serf's form, such as ``member-join,user:deploy``; empty wants everything.
-
-    Raises:
-        RpcError: a kind is unknown.
-    """
+    """Parse event filters. Raise `RpcError` with Serf's message if one is invalid."""
     try:
         return parse_event_filters(expression)
     except FilterError:
@@ -50,7 +46,7 @@ def parse_filters(expression: str) -> list[Filter]:
 
 
 async def stream(session: Session, request: Request) -> None:
-    """Send the events to come that pass the filter, merged as `agent.pools.merged_events` tells."""
+    """Stream the events that match the filter, coalesced by `agent.pools.merged_events`."""
     filters = parse_filters(text(request.body, b"Type"))
     subscription = session.events.subscribe(QUEUE, session.counter("rpc_events_dropped"))
     records = _send_events(session, request.seq, subscription, filters)
@@ -70,7 +66,7 @@ async def _send_events(
 
 
 def _kind_of(event: Shown) -> tuple[str, str]:
-    """Serf's word for what an event is, and its name if it has one."""
+    """Return an event's Serf kind and its name, if it has one."""
     match event:
         case UserEvent():
             return "user", event.name
@@ -81,7 +77,7 @@ def _kind_of(event: Shown) -> tuple[str, str]:
 
 
 def _record(event: Shown, kind: str, session: Session) -> Mapping[str, Any]:
-    """What a client is sent of an event."""
+    """Render an event for the client."""
     match event:
         case UserEvent():
             return {
@@ -104,7 +100,7 @@ def _record(event: Shown, kind: str, session: Session) -> Mapping[str, Any]:
 
 
 async def monitor(session: Session, request: Request) -> None:
-    """Send the recent lines of the log, and those to come, from a level up."""
+    """Stream recent and future log lines at or above a level."""
     try:
         level = level_of(text(request.body, b"LogLevel").upper())
     except ValueError as error:
@@ -127,7 +123,7 @@ async def _send_log(session: Session, seq: int, level: int) -> None:
 
 
 async def stop(session: Session, request: Request) -> None:
-    """End a stream of this client; to end none is no error."""
+    """Stop one of this client's streams. An unknown stream is not an error."""
     session.stop(u64(request.body, b"Stop"))
 
 

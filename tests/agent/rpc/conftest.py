@@ -1,4 +1,4 @@
-"""Agents on loopback with Serf's RPC; every coroutine test runs on asyncio's own loop and on uvloop."""
+"""Agents with Serf RPC on loopback. Async tests run on both asyncio and uvloop."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class RpcAgent:
         return SerfRpc(self.address, **settings)
 
     async def raw(self) -> Raw:
-        """A connection that says what it is told, closed with the test."""
+        """Open a raw connection, which is closed after the test."""
         raw = Raw(*await asyncio.open_connection(*self.address))
         self.raws.append(raw)
         return raw
@@ -70,7 +70,7 @@ class RpcAgent:
 
 
 class Raw:
-    """Bytes to an agent, and the values that come back."""
+    """Sends raw bytes to an agent and decodes the responses."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader = reader
@@ -99,7 +99,7 @@ class Raw:
             return await self.reader.readexactly(count)
 
     async def ended(self) -> bytes:
-        """What comes until the agent hangs up."""
+        """Read until the agent closes the connection."""
         async with asyncio.timeout(10):
             try:
                 return await self.reader.read()
@@ -112,7 +112,7 @@ class Raw:
 
 @pytest.fixture(autouse=True)
 def _soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Events are merged as in Serf, and held back a fifth of its time."""
+    """Coalesce events with a fifth of Serf's delays."""
     monkeypatch.setattr(merged, "QUIET", 0.2)
 
 

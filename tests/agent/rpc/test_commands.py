@@ -72,7 +72,7 @@ async def test_filters_match_whole_values(one: RpcAgent, body: dict[str, Any], f
         ({"Name": "x" * 600}, "Failed to compile name regex: 602 bytes exceed the limit of 512"),
     ],
 )
-async def test_a_filter_that_does_not_compile_is_an_error_and_no_end(
+async def test_an_invalid_filter_is_an_error_that_keeps_the_connection_open(
     one: RpcAgent, body: dict[str, Any], error: str
 ) -> None:
     async with one.client() as client:
@@ -89,7 +89,7 @@ async def test_join_counts_the_nodes_reached(one: RpcAgent, start_agent: StartAg
     await eventually(lambda: len(two.agent.cluster.members()) == 2)
 
 
-async def test_a_join_in_vain_has_a_count_and_a_line_per_address(one: RpcAgent) -> None:
+async def test_a_failed_join_returns_a_count_and_a_line_per_address(one: RpcAgent) -> None:
     raw = await one.raw()
     raw.send(
         ("handshake", 0, {"Version": 1}),
@@ -124,7 +124,7 @@ async def test_a_join_replays_older_events_only_when_asked(
     assert names == (["older", "newer"] if replay else ["newer"])
 
 
-async def test_an_event_is_serfs_own_and_listed_as_such(one: RpcAgent) -> None:
+async def test_event_fires_and_lists_a_plain_serf_event(one: RpcAgent) -> None:
     events = one.agent.cluster.subscribe()
     async with one.client() as client:
         await client.fire("deploy", b"v1", coalesce=True)
@@ -140,7 +140,7 @@ async def test_an_event_that_is_too_large_is_refused(one: RpcAgent) -> None:
             await client.fire("x", bytes(600))
 
 
-async def test_force_leave_buries_a_failed_member_and_forgets_it_when_pruned(
+async def test_force_leave_marks_a_failed_member_left_or_prunes_it(
     one: RpcAgent, start_agent: StartAgent
 ) -> None:
     two = await start_agent("two")
@@ -181,7 +181,7 @@ async def test_tags_are_set_and_deleted(one: RpcAgent) -> None:
         ({"long": "x" * 600}, [], "exceed the limit of 512"),
     ],
 )
-async def test_tags_that_cannot_be_changed_change_nothing(
+async def test_rejected_tag_changes_have_no_effect(
     one: RpcAgent, tags: dict[str, str], delete: list[str], error: str
 ) -> None:
     own = dict(one.agent.cluster.local_member().tags)

@@ -1,4 +1,4 @@
-"""Queries over Serf's RPC, and the keys of the pool, which are queries too."""
+"""Queries and key operations over Serf RPC."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ async def test_a_query_is_serfs_records_byte_for_byte(one: RpcAgent) -> None:
     opened = b"".join(RECORDED[f"ipc_{name}_response"] for name in ("handshake", "stream"))
     assert await raw.exactly(len(opened)) == opened
 
-    # Recorded from an agent of another name, whose Lamport time was as young. First the answer; the
-    # record of the ack and that of the event are of two streams and come in any order.
+    # Recorded from an agent with another name and the same Lamport time. The response comes first.
+    # The ack and the event belong to different streams and may come in either order.
     expected = RECORDED["ipc_query_response"].replace(b"\xa3srv", b"\xa3one")
     header, ack = len(encode_answer(4)), expected.rindex(encode_answer(4))
     raw.send(RECORDED["ipc_query_request"])
@@ -197,7 +197,7 @@ async def test_keys_are_installed_used_listed_and_removed(start_agent: StartAgen
         assert (await client.keys("list-keys"))["Keys"] == {OTHER: 2}
 
 
-async def test_a_refusal_comes_with_the_words_of_each_member(start_agent: StartAgent) -> None:
+async def test_a_key_error_includes_each_members_message(start_agent: StartAgent) -> None:
     one = await start_agent("one", encrypt=KEY)
     raw = await one.raw()
     raw.send(HANDSHAKE, ("use-key", 1, {"Key": OTHER}))
@@ -209,7 +209,7 @@ async def test_a_refusal_comes_with_the_words_of_each_member(start_agent: StartA
 
 
 @pytest.mark.parametrize("key", ["xx", "", "no key!", KEY[:-4]])
-async def test_a_text_that_is_no_key_is_refused_without_repeating_it(
+async def test_an_invalid_key_is_rejected_without_being_echoed(
     start_agent: StartAgent, key: str
 ) -> None:
     one = await start_agent("one", encrypt=KEY)

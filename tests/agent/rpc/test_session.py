@@ -1,4 +1,4 @@
-"""A client of Serf's RPC from its handshake on, in Serf's words."""
+"""Serf RPC sessions: handshake, authentication and limits."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ async def test_a_request_may_come_byte_by_byte(one: RpcAgent) -> None:
 # The key
 
 
-async def test_with_a_key_nothing_else_is_answered_before_it(start_agent: StartAgent) -> None:
+async def test_commands_require_authentication_when_a_key_is_set(start_agent: StartAgent) -> None:
     one = await start_agent(rpc_auth=KEY)
     raw = await one.raw()
     raw.send(HANDSHAKE, ("members", 1), ("event", 2, {"Name": "x"}))
@@ -107,15 +107,15 @@ async def test_a_wrong_key_is_refused_in_serfs_words(
     ]
     assert one.rpc.stats["rpc_auth_failed"] == 1
     for text in ("sent a wrong key", "has not authenticated"):
-        assert f"a client {text} from=127.0.0.1:" in caplog.text  # who is trying keys
+        assert f"a client {text} from=127.0.0.1:" in caplog.text  # logs the source
 
 
-async def test_a_key_where_none_is_asked_for_is_wrong_as_in_serf(one: RpcAgent) -> None:
+async def test_auth_fails_when_no_key_is_configured_as_in_serf(one: RpcAgent) -> None:
     with pytest.raises(RpcError, match="Invalid authentication token"):
         await one.client(auth_key=KEY).connect()
 
 
-async def test_another_key_is_asked_of_those_who_come_later(start_agent: StartAgent) -> None:
+async def test_a_changed_key_applies_to_new_clients(start_agent: StartAgent) -> None:
     one = await start_agent(rpc_auth=KEY)
     async with one.client(auth_key=KEY) as earlier:
         await take_over(one.agent, one.agent.config.replace(rpc_auth="another"))
@@ -140,7 +140,7 @@ async def test_the_key_appears_nowhere(
     assert KEY not in f"{stats}{shown.text}{caplog.text}{one.agent.config!r}"
 
 
-# What is not a request
+# Malformed requests
 
 
 @pytest.mark.parametrize(
@@ -156,7 +156,7 @@ async def test_the_key_appears_nowhere(
         b"\x81\xa7Command\xdb\xff\xff\xff\xff" + bytes(100_000),
     ],
 )
-async def test_bytes_that_are_no_request_end_the_connection(one: RpcAgent, data: bytes) -> None:
+async def test_a_malformed_request_closes_the_connection(one: RpcAgent, data: bytes) -> None:
     raw = await one.raw()
     raw.send(data)
 
@@ -205,7 +205,7 @@ async def test_a_browser_cannot_command_the_agent_by_the_body_of_a_request(
         ("respond", {"ID": "x"}),
     ],
 )
-async def test_a_field_of_another_type_ends_the_connection(
+async def test_a_field_of_the_wrong_type_closes_the_connection(
     one: RpcAgent, command: str, body: dict[str, Any]
 ) -> None:
     raw = await one.raw()
@@ -226,7 +226,7 @@ async def test_unknown_fields_are_skipped_and_missing_ones_empty(one: RpcAgent) 
 # Bounds
 
 
-async def test_h10_a_client_that_does_not_introduce_itself_is_cut(start_agent: StartAgent) -> None:
+async def test_h10_a_client_without_a_handshake_is_disconnected(start_agent: StartAgent) -> None:
     one = await start_agent(limits=RpcLimits(admission=0.1), rpc_auth=KEY)
     silent, greeting = await one.raw(), await one.raw()
     greeting.send(HANDSHAKE)
@@ -237,7 +237,7 @@ async def test_h10_a_client_that_does_not_introduce_itself_is_cut(start_agent: S
     assert one.rpc.stats["rpc_timed_out"] == 2
 
 
-async def test_h10_a_request_that_does_not_end_is_cut(start_agent: StartAgent) -> None:
+async def test_h10_an_incomplete_request_times_out(start_agent: StartAgent) -> None:
     one = await start_agent(limits=RpcLimits(request=0.1))
     raw = await one.raw()
     raw.send(HANDSHAKE)
@@ -248,7 +248,7 @@ async def test_h10_a_request_that_does_not_end_is_cut(start_agent: StartAgent) -
     assert one.rpc.stats["rpc_timed_out"] == 1
 
 
-async def test_a_client_with_nothing_to_ask_may_stay(start_agent: StartAgent) -> None:
+async def test_an_idle_client_stays_connected(start_agent: StartAgent) -> None:
     one = await start_agent(limits=RpcLimits(admission=0.05, request=0.05))
     async with one.client() as client:
         async with one.client() as other:
@@ -288,7 +288,7 @@ async def test_streams_of_one_client_have_a_bound(one: RpcAgent) -> None:
     assert one.streams == 0
 
 
-async def test_a_client_that_does_not_read_its_answers_is_not_read_either(one: RpcAgent) -> None:
+async def test_unread_responses_apply_backpressure(one: RpcAgent) -> None:
     raw = await one.raw()
     raw.send(HANDSHAKE)
     await raw.values(1)
@@ -313,7 +313,7 @@ async def test_a_client_that_does_not_read_its_answers_is_not_read_either(one: R
 # Where it listens
 
 
-async def test_a_unix_socket_is_for_its_owner(start_agent: StartAgent, tmp_path: Path) -> None:
+async def test_the_unix_socket_is_private(start_agent: StartAgent, tmp_path: Path) -> None:
     path = tmp_path / "rpc"
     one = await start_agent(rpc_addr=f"unix://{path}")
     assert path.stat().st_mode & 0o777 == 0o600
@@ -327,7 +327,7 @@ async def test_a_unix_socket_is_for_its_owner(start_agent: StartAgent, tmp_path:
     assert not path.exists()
 
 
-async def test_the_answer_to_leave_comes_before_the_end(one: RpcAgent) -> None:
+async def test_leave_is_answered_before_shutdown(one: RpcAgent) -> None:
     async with one.client() as client:
         leaving = asyncio.create_task(client.leave())
         await one.agent.finished

@@ -66,7 +66,7 @@ def test_an_unknown_kind_is_refused_in_serfs_words(expression: str) -> None:
 
 
 def besides_own_join(seen: list[Any]) -> Callable[[Any], None]:
-    """Takes records but that of the agent itself, which has just become a member."""
+    """Reads records, skipping the agent's own join."""
 
     def take(record: Any) -> None:
         if [member["Name"] for member in record.get("Members", [])] != ["one"]:
@@ -123,11 +123,11 @@ async def test_a_burst_is_one_record_per_kind_for_all_streams(one: RpcAgent) -> 
     assert second == [e for e in first if e["Event"] == "member-failed"]
 
 
-async def test_of_user_events_that_may_be_merged_the_last_is_shown(one: RpcAgent) -> None:
+async def test_only_the_last_coalesced_user_event_is_streamed(one: RpcAgent) -> None:
     seen: list[Any] = []
     async with one.client() as client:
         await client.subscribe("stream", {"Type": "user"}, seen.append)
-        # In order, and without a pause between them that could be taken for the end.
+        # Fire in order, without a pause that could end the coalescing period.
         fires = [
             fire
             for number in (b"0", b"1", b"2")
@@ -157,7 +157,7 @@ async def test_only_what_passes_the_filter_is_sent(one: RpcAgent, start_agent: S
     assert [(e["Event"], e["Name"], e["Payload"]) for e in seen] == [("user", "deploy", None)]
 
 
-async def test_streams_are_told_apart_by_their_number_and_stop_alone(one: RpcAgent) -> None:
+async def test_streams_are_identified_and_stopped_by_sequence_number(one: RpcAgent) -> None:
     first: list[Any] = []
     second: list[Any] = []
     async with one.client() as client:
@@ -168,12 +168,12 @@ async def test_streams_are_told_apart_by_their_number_and_stop_alone(one: RpcAge
         await client.request("stop", {"Stop": number})
         await client.fire("b")
         await eventually(lambda: len(second) == 2)
-        await client.request("stop", {"Stop": 4711})  # to end none is no error
+        await client.request("stop", {"Stop": 4711})  # an unknown stream is not an error
 
     assert len(first) == 1
 
 
-async def test_a_number_has_one_stream(one: RpcAgent) -> None:
+async def test_a_sequence_number_has_at_most_one_stream(one: RpcAgent) -> None:
     raw = await one.raw()
     stream = ("stream", 5, {"Type": "*"})
     raw.send(HANDSHAKE, stream, stream, ("stop", 6, {"Stop": 5}), stream)
@@ -274,7 +274,7 @@ async def test_r42_a_client_that_does_not_read_events_loses_some_and_goes_on_lat
     numbers = iter(range(10**9))
 
     def publish() -> None:
-        # As many as go at once: real ones keep a pace.
+        # Publish in bursts, because real events are rate limited.
         event = UserEvent(next(numbers), "x", bytes(400), coalesce=False)
         for subscription in cluster._subscriptions:
             subscription.publish(event)
@@ -292,7 +292,7 @@ async def test_r42_a_client_that_does_not_read_events_loses_some_and_goes_on_lat
     assert got >= QUEUE
 
 
-async def test_r42_a_watcher_that_does_not_read_is_told_what_it_lost(one: RpcAgent) -> None:
+async def test_r42_a_slow_log_watcher_is_notified_of_lost_lines(one: RpcAgent) -> None:
     line = entry("x" * 400)
     raw = await stuck(one, "monitor", {"LogLevel": "INFO"}, lambda: one.agent.logs.publish(line))
     assert backlog(one) < 256 * 1024

@@ -1,7 +1,7 @@
-"""The log in files: ``-log-file=/var/log/gossip.log`` writes ``gossip-<nanoseconds since 1970>.log``.
+"""Log files, rotated by size and age.
 
-A new file is started when the current one is full or old enough. Names and modes are Consul's, so that what
-collects the logs of Consul finds these too.
+``-log-file=/var/log/gossip.log`` writes ``gossip-<nanoseconds since 1970>.log``. Names and modes
+match Consul's, so existing log collectors keep working.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ __all__ = ["LogFile"]
 
 
 class LogFile:
-    """Takes lines; every call may block as long as the disk does.
+    """A rotating log file. Any call may block on the disk.
 
     Args:
-        path: of the files, without the time in their names; one that ends in ``/`` is their directory.
-        max_bytes: of one file; 0 sets no bound.
-        max_seconds: for which one file is written.
-        max_files: that are kept besides the current one; 0 keeps all, less none.
+        path: the file name without the timestamp, or a directory if it ends in ``/``.
+        max_bytes: rotate at this size; 0 for no limit.
+        max_seconds: rotate at this age.
+        max_files: how many old files to keep; 0 keeps all, and a negative number none.
 
     Raises:
-        ConfigError: the first file cannot be made.
+        ConfigError: the first file cannot be created.
     """
 
     def __init__(
@@ -52,7 +52,7 @@ class LogFile:
 
     @classmethod
     def of(cls, config: AgentConfig) -> LogFile:
-        """The one that `log_file` of a configuration asks for."""
+        """Open the configured log file."""
         return cls(
             config.log_file,
             max_bytes=config.log_rotate_bytes,
@@ -61,7 +61,7 @@ class LogFile:
         )
 
     def write(self, line: str) -> None:
-        """Write a line, in a new file if it is time. A full disk is no reason to stop working."""
+        """Write a line, rotating first if due. Errors such as a full disk are ignored."""
         data = f"{line}\n".encode("utf-8", "replace")
         try:
             full = self._max_bytes and self._written and self._written + len(data) > self._max_bytes
@@ -74,7 +74,7 @@ class LogFile:
             pass
 
     def close(self) -> None:
-        """End the current file."""
+        """Close the current file."""
         if self._file is not None:
             self._file.close()
             self._file = None

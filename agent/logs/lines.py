@@ -1,11 +1,11 @@
-"""The agent's log: one line per record, ``key=value`` pairs in it, no secrets, no floods.
+"""The agent's log: one line per record, with secrets redacted and repeats limited.
 
 A line looks like Consul's::
 
     2026-05-04T10:31:35.239Z [WARN]  agent.agent: join failed address=10.0.0.9 error="timed out"
 
-What comes from the network cannot break out of its line. A message that repeats is written a few times
-and then counted; the next one that is written tells how many were not.
+Control characters are escaped, so network input cannot forge a line. A repeated warning is written
+a few times and then suppressed. Its next line reports the suppressed count.
 """
 
 from __future__ import annotations
@@ -38,11 +38,7 @@ MAX_BUFFERED = 512
 
 
 def level_of(name: str) -> int:
-    """The level of a name such as ``info``.
-
-    Raises:
-        ValueError: Consul has no such level.
-    """
+    """Convert a level name such as ``info``. Raise `ValueError` if it is unknown."""
     try:
         return LEVELS[name.upper()]
     except KeyError:
@@ -50,7 +46,7 @@ def level_of(name: str) -> int:
 
 
 class Value:
-    """Text for the right side of ``key=%s``: quoted where it is more than a word."""
+    """Formats the value in ``key=%s``, quoting it unless it is a single word."""
 
     __slots__ = ("_value",)
 
@@ -66,10 +62,9 @@ class Value:
 
 
 class RepeatFilter(logging.Filter):
-    """Lets a warning through `burst` times in `period` seconds, then counts it.
+    """Passes each warning `burst` times per `period` seconds, and counts the rest.
 
-    Warnings are told apart by the text before their values are filled in; at most `TEXTS` of them
-    are remembered.
+    Warnings are identified by logger and format string. At most `TEXTS` of them are tracked.
     """
 
     TEXTS = 256
@@ -82,7 +77,7 @@ class RepeatFilter(logging.Filter):
         self._seen: dict[tuple[str, str], list[float]] = {}  # [window's start, written, suppressed]
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Decide, and add what was suppressed to the record that is let through again."""
+        """Drop repeats, and append their count to the next record that passes."""
         if record.levelno < logging.WARNING:
             return True
         now = self._clock()
@@ -104,12 +99,12 @@ class RepeatFilter(logging.Filter):
 
 
 class LogHandler(logging.Handler):
-    """Writes records to a stream; holds them back until `open`, so that the banner comes first.
+    """Writes records to a stream. Buffers them until `open`, so that the banner comes first.
 
     Attributes:
-        watched: gets every record too, also those below the level that is written.
-        as_json: whether records are written as JSON, an object a line.
-        file: gets what is written too, and at once; None is none.
+        watched: receives every record, including those below the configured level.
+        as_json: write one JSON object per line.
+        file: an optional log file, which is written even before `open`.
     """
 
     def __init__(self, stream: IO[str] | None = None, *, secrets: Iterable[str] = ()) -> None:
@@ -122,22 +117,18 @@ class LogHandler(logging.Handler):
         self.file: LogFile | None = None
 
     def hide(self, secrets: Iterable[str]) -> None:
-        """Show these values nowhere from now on; what was hidden before is not."""
+        """Replace the set of secrets to redact."""
         long_enough = {secret for secret in secrets if len(secret) >= MIN_SECRET}
-        # The longest first: a secret may contain another, whose replacement would leave the rest visible.
+        # Longest first: replacing a secret contained in another would leave the rest visible.
         self._secrets = tuple(sorted(long_enough, key=len, reverse=True))
 
     def set_level(self, level: str) -> None:
-        """Write this level and above from now on.
-
-        Raises:
-            ValueError: Consul has no such level.
-        """
+        """Set the minimum level to write. Raise `ValueError` if it is unknown."""
         logging.getLogger().setLevel(level_of(level))
         self.watched.adjust()
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Write one record. A reader that has gone away is no reason to stop working."""
+        """Write one record. Errors such as a closed pipe are ignored."""
         entry = self._entry(record)
         self.watched.publish(entry)
         if record.levelno < logging.getLogger().level:
@@ -151,7 +142,7 @@ class LogHandler(logging.Handler):
             self._buffered.append(line)
 
     def open(self, banner: Iterable[str] = ()) -> None:
-        """Write the banner, what was held back, and from now on everything at once."""
+        """Write the banner and the buffered lines, and stop buffering."""
         buffered, self._buffered = self._buffered or [], None
         for line in (*banner, *buffered):
             self._write(line)
@@ -190,10 +181,9 @@ def _one_line(text: str) -> str:
 
 
 def set_up(level: str, *, secrets: Iterable[str] = (), stream: IO[str] | None = None) -> LogHandler:
-    """Send the log of the whole process to `stream`, standard output by default.
+    """Send the process's log to `stream`, standard output by default.
 
-    Returns:
-        The handler, which holds everything back until it is opened.
+    The returned handler buffers its output until it is opened.
     """
     handler = LogHandler(stream, secrets=secrets)
     handler.addFilter(RepeatFilter())
@@ -202,14 +192,14 @@ def set_up(level: str, *, secrets: Iterable[str] = (), stream: IO[str] | None = 
         root.removeHandler(old)
     root.addHandler(handler)
     handler.set_level(level)
-    # asyncio tells at DEBUG which selector it uses, and aiohttp repeats what we log ourselves.
+    # asyncio logs its selector at DEBUG, and aiohttp duplicates our own lines.
     logging.getLogger("asyncio").setLevel(logging.WARNING)
     logging.getLogger("aiohttp").setLevel(logging.WARNING)
     return handler
 
 
 def quiet_loop(loop: Any, context: dict[str, Any]) -> None:  # noqa: ARG001 - asyncio's signature
-    """Report what asyncio found unhandled as a line of the log instead of a page on stderr."""
+    """Log an unhandled loop exception instead of printing it to stderr."""
     error = context.get("exception")
     logging.getLogger("agent").error(
         "unhandled: %s error=%s", context.get("message", ""), Value(repr(error)), exc_info=error

@@ -1,9 +1,8 @@
-"""Those who watch the log from outside: ``monitor`` of Serf's RPC and ``/v1/agent/monitor``.
+"""The live log stream behind Serf's ``monitor`` command and ``/v1/agent/monitor``.
 
-The log's handler hands over entries that have no secrets in them any more. The last of them are kept
-for whoever attaches; each watcher has a queue of its own, and one that lags behind finds a `Gap` where
-entries were lost. A watcher may want more than the agent itself writes: our loggers then let that
-through while it is there.
+Entries arrive with secrets already redacted. Recent entries are kept for new watchers. Each watcher
+has its own queue, and a slow one receives a `Gap` in place of lost entries. While a watcher wants
+more detail than the configured level, our loggers are lowered to its level.
 """
 
 from __future__ import annotations
@@ -27,9 +26,9 @@ if TYPE_CHECKING:
 __all__ = ["TRACE", "LogEntry", "LogStream", "lost"]
 
 TRACE = 5
-"""Level of what is below DEBUG."""
+"""The level below DEBUG."""
 KEPT = 512
-"""Entries kept for who attaches, and for a watcher that lags behind (both as in Serf and Consul)."""
+"""The size of the history and of each watcher's queue, as in Serf and Consul."""
 _OURS = ("agent", "gossip")  # the roots of our loggers
 _NAMES = {
     TRACE: "TRACE",
@@ -43,14 +42,13 @@ _NAMES = {
 
 @dataclass(slots=True, frozen=True)
 class LogEntry:
-    """One record of the log, formatted, in one line, without secrets.
+    """A log record, formatted as one line with secrets redacted.
 
     Attributes:
         created: seconds since 1970.
-        level: as in `logging`, or `TRACE`.
-        name: of the logger.
-        message: what it says.
-        trace: the traceback of an error, of several lines; mostly empty.
+        level: a `logging` level or `TRACE`.
+        name: the logger's name.
+        trace: a multi-line traceback, if any.
     """
 
     created: float
@@ -96,16 +94,16 @@ class LogEntry:
 
 
 class LogStream:
-    """The recent entries of the log, and the queues of those who watch it.
+    """Recent log entries and the queues of their watchers.
 
-    `publish` may be called from any thread, everything else from loops.
+    `publish` may be called from any thread. Other methods must run on an event loop.
     """
 
     def __init__(self) -> None:
         self._recent: deque[LogEntry] = deque(maxlen=KEPT)
         self._watchers: dict[
             Subscription[LogEntry], tuple[int, asyncio.AbstractEventLoop]
-        ] = {}  # the least level wanted, and the loop it runs on
+        ] = {}  # each watcher's minimum level and loop
 
     def publish(self, entry: LogEntry) -> None:
         """Keep an entry, and queue it for every watcher that wants its level."""
@@ -126,16 +124,16 @@ class LogStream:
                     loop.call_soon_threadsafe(watcher.publish, entry)
 
     def recent(self, level: int) -> list[LogEntry]:
-        """The entries kept that have at least this level, oldest first."""
+        """Return the stored entries at or above `level`, oldest first."""
         return [entry for entry in self._recent if entry.level >= level]
 
     @contextlib.contextmanager
     def watch(
         self, level: int, *, on_missed: Callable[[], None] | None = None
     ) -> Iterator[Subscription[LogEntry]]:
-        """The entries to come that have at least this level, while the block lasts.
+        """Subscribe to future entries at or above `level`.
 
-        `on_missed` is called for each that is lost because too many wait to be read.
+        `on_missed` is called for each entry dropped from a full queue.
         """
         watcher: Subscription[LogEntry] = Subscription(KEPT, self._forget, on_missed)
         self._watchers[watcher] = (level, asyncio.get_running_loop())
@@ -146,7 +144,7 @@ class LogStream:
             watcher.close()
 
     def adjust(self) -> None:
-        """Let our loggers pass what the most curious watcher wants; call it when the root's level changes."""
+        """Set our loggers to the lowest watched level. Call this when the root level changes."""
         wanted = min((level for level, _ in self._watchers.values()), default=logging.CRITICAL)
         level = wanted if wanted < logging.getLogger().level else logging.NOTSET
         for name in _OURS:
@@ -158,6 +156,6 @@ class LogStream:
 
 
 def lost(gap: Gap, show: Callable[[LogEntry], str]) -> str:
-    """The line that stands where a watcher lost some."""
+    """Format the line that reports lost entries to a watcher."""
     message = f"the watcher is too slow lines_lost={gap.missed}"
     return show(LogEntry(time.time(), logging.WARNING, __name__, message))

@@ -1,4 +1,4 @@
-"""The log in files, and when a new one is started."""
+"""Log files and their rotation."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def contents(folder: Path) -> list[str]:
     return [path.read_text() for path in sorted(folder.iterdir())]
 
 
-def test_the_time_stands_in_the_name(tmp_path: Path, log_file: MakeLogFile) -> None:
+def test_the_file_name_contains_a_timestamp(tmp_path: Path, log_file: MakeLogFile) -> None:
     for given, name in (
         ("a.txt", r"a-\d{19}\.txt"),
         ("b", r"b-\d{19}\.log"),
@@ -44,14 +44,14 @@ def test_the_time_stands_in_the_name(tmp_path: Path, log_file: MakeLogFile) -> N
         path.unlink()
 
 
-def test_a_full_file_is_followed_by_another(tmp_path: Path, log_file: MakeLogFile) -> None:
+def test_files_rotate_by_size(tmp_path: Path, log_file: MakeLogFile) -> None:
     file = log_file(f"{tmp_path}/a.log", max_bytes=8)
     for line in ("one", "two", "three", "longer than a file", "4"):
         file.write(line)
     assert contents(tmp_path) == ["one\ntwo\n", "three\n", "longer than a file\n", "4\n"]
 
 
-def test_an_old_file_is_followed_by_another(tmp_path: Path, log_file: MakeLogFile) -> None:
+def test_files_rotate_by_age(tmp_path: Path, log_file: MakeLogFile) -> None:
     file = log_file(f"{tmp_path}/a.log", max_seconds=10)
     now = file._clock()
     for later, line in ((0, "one"), (9, "two"), (11, "three"), (20, "four"), (22, "five")):
@@ -61,7 +61,7 @@ def test_an_old_file_is_followed_by_another(tmp_path: Path, log_file: MakeLogFil
 
 
 @pytest.mark.parametrize(("kept", "left"), [(0, "12345"), (2, "345"), (-1, "5")])
-def test_only_so_many_old_files_are_kept_and_nothing_else_is_removed(
+def test_rotation_removes_only_excess_log_files(
     tmp_path: Path, log_file: MakeLogFile, kept: int, left: str
 ) -> None:
     for name in ("a.log", "a-b.log", "ab-1797707068476954208.log"):
@@ -73,7 +73,7 @@ def test_only_so_many_old_files_are_kept_and_nothing_else_is_removed(
     assert contents(tmp_path).count("other") == 3
 
 
-def test_a_folder_that_is_missing_is_told_at_the_start(tmp_path: Path) -> None:
+def test_a_missing_folder_fails_at_startup(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"cannot write log_file .*: No such file or directory"):
         LogFile(f"{tmp_path}/nothing/a.log")
 

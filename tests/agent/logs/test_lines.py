@@ -62,7 +62,7 @@ def test_values_are_quoted_where_they_are_more_than_a_word(value: object, shown:
     assert str(Value(value)) == shown
 
 
-def test_what_comes_from_the_network_stays_in_its_line(stream: io.StringIO) -> None:
+def test_network_input_cannot_break_a_line(stream: io.StringIO) -> None:
     log = logger_to(stream)
     log.info("member=%s", "x\n2026-01-01T00:00:00.000Z [ERROR] fake: line\x1b[2J\x00\u2028")
     log.info("member=%s", "bad\udcff")
@@ -91,7 +91,7 @@ def test_a_secret_that_contains_another_is_hidden_as_a_whole(stream: io.StringIO
     assert stream.getvalue().endswith("value=<hidden>\n")
 
 
-def test_other_values_may_be_hidden_from_some_moment_on(stream: io.StringIO) -> None:
+def test_the_set_of_secrets_can_be_replaced(stream: io.StringIO) -> None:
     handler = LogHandler(stream, secrets=["earlier"])
     handler.open()
     handler.hide(["later"])
@@ -109,7 +109,7 @@ def test_a_record_that_does_not_format_is_written_all_the_same(stream: io.String
     assert "count=%d ('x',)" in stream.getvalue()
 
 
-def test_a_reader_that_has_gone_away_is_survived() -> None:
+def test_a_closed_output_stream_is_ignored() -> None:
     class Broken(io.StringIO):
         def write(self, _text: str) -> int:
             raise BrokenPipeError
@@ -119,7 +119,7 @@ def test_a_reader_that_has_gone_away_is_survived() -> None:
     handler.emit(logging.LogRecord("x", logging.INFO, "", 0, "text", (), None))
 
 
-def test_what_is_logged_before_the_banner_follows_it(stream: io.StringIO) -> None:
+def test_early_lines_follow_the_banner(stream: io.StringIO) -> None:
     handler = set_up("INFO", stream=stream)
     logging.getLogger("agent").info("early")
     assert stream.getvalue() == ""
@@ -131,7 +131,7 @@ def test_what_is_logged_before_the_banner_follows_it(stream: io.StringIO) -> Non
     assert [line.rpartition(" ")[2] for line in lines[1:]] == ["early", "late"]
 
 
-def test_what_is_held_back_has_a_bound(stream: io.StringIO) -> None:
+def test_the_startup_buffer_is_bounded(stream: io.StringIO) -> None:
     handler = set_up("INFO", stream=stream)
     for number in range(2000):
         logging.getLogger("agent").info("%d", number)
@@ -139,7 +139,7 @@ def test_what_is_held_back_has_a_bound(stream: io.StringIO) -> None:
     assert len(stream.getvalue().splitlines()) == 512
 
 
-def test_the_level_is_consuls() -> None:
+def test_level_names_match_consul() -> None:
     assert level_of("trace") == TRACE
     assert [level_of(name) for name in ("DEBUG", "info", "Warn", "ERR", "error")] == [
         10,
@@ -156,7 +156,7 @@ def record(message: str, level: int = logging.WARNING) -> logging.LogRecord:
     return logging.LogRecord("agent", level, "", 0, message, (), None)
 
 
-def test_a_warning_that_repeats_is_counted_and_the_count_is_told() -> None:
+def test_a_repeated_warning_is_suppressed_and_its_count_reported() -> None:
     now = 0.0
     repeat = RepeatFilter(burst=2, period=30)
     repeat._clock = lambda: now
@@ -172,7 +172,7 @@ def test_a_warning_that_repeats_is_counted_and_the_count_is_told() -> None:
     assert again.getMessage() == "full"
 
 
-def test_what_is_no_warning_is_never_held_back() -> None:
+def test_records_below_warning_are_never_suppressed() -> None:
     repeat = RepeatFilter(burst=1)
     assert all(repeat.filter(record("x", logging.INFO)) for _ in range(10))
 
@@ -184,7 +184,7 @@ def test_remembered_warnings_have_a_bound() -> None:
     assert len(repeat._seen) == RepeatFilter.TEXTS
 
 
-def test_every_step_of_a_key_rotation_is_written_and_what_repeats_is_not(
+def test_each_key_rotation_step_is_logged_without_repeats(
     stream: io.StringIO,
 ) -> None:
     logger_to(stream)
@@ -195,7 +195,7 @@ def test_every_step_of_a_key_rotation_is_written_and_what_repeats_is_not(
     assert [line.partition("notices: ")[2] for line in written] == steps + steps[:1] * 4
 
 
-def test_a_notice_of_something_that_went_well_is_no_warning(stream: io.StringIO) -> None:
+def test_a_success_notice_is_not_a_warning(stream: io.StringIO) -> None:
     logger_to(stream)
     NoticeLog(lambda: 0.0, Counter()).write([Routine("done"), "refused"])
     assert [line.split()[1] for line in stream.getvalue().splitlines()] == ["[INFO]", "[WARN]"]

@@ -1,4 +1,4 @@
-"""Who watches the log from outside."""
+"""The live log stream."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def test_an_entry_in_json_has_consuls_keys() -> None:
     assert json.loads(entry(trace="Traceback\n  x").json_line())["stacktrace"] == "Traceback\n  x"
 
 
-def test_the_last_entries_are_kept_for_who_attaches() -> None:
+def test_recent_entries_are_kept_for_new_watchers() -> None:
     logs = LogStream()
     for number in range(2000):
         logs.publish(entry(str(number)))
@@ -98,7 +98,7 @@ def test_recent_entries_below_the_level_are_left_out() -> None:
     assert [e.message for e in logs.recent(logging.INFO)] == ["loud"]
 
 
-async def test_a_watcher_gets_what_the_agent_itself_does_not_write(handler: LogHandler) -> None:
+async def test_a_watcher_receives_entries_below_the_agents_level(handler: LogHandler) -> None:
     log = logging.getLogger("gossip.aio")
     log.debug("before")
     with handler.watched.watch(logging.DEBUG) as watcher:
@@ -123,7 +123,7 @@ async def test_a_watcher_changes_nothing_in_what_the_agent_writes(handler: LogHa
     assert "no more" not in written(handler)
 
 
-async def test_the_level_of_a_watcher_is_its_own(handler: LogHandler) -> None:
+async def test_each_watcher_has_its_own_level(handler: LogHandler) -> None:
     with handler.watched.watch(logging.DEBUG), handler.watched.watch(logging.WARNING) as other:
         logging.getLogger("agent").debug("detail")
         logging.getLogger("agent").warning("alarm")
@@ -131,7 +131,7 @@ async def test_the_level_of_a_watcher_is_its_own(handler: LogHandler) -> None:
     assert [e.message for e in [e async for e in other] if isinstance(e, LogEntry)] == ["alarm"]
 
 
-async def test_no_secret_reaches_a_watcher_or_what_is_kept(handler: LogHandler) -> None:
+async def test_secrets_reach_neither_watchers_nor_the_history(handler: LogHandler) -> None:
     with handler.watched.watch(logging.INFO) as watcher:
         logging.getLogger("agent").info("key=%s", "hush-hush")
         try:
@@ -161,7 +161,7 @@ async def test_r42_a_watcher_that_does_not_read_costs_no_more_than_its_queue() -
     assert later.message == "later"
 
 
-def test_what_was_lost_is_a_line_of_its_own() -> None:
+def test_lost_entries_are_reported_in_a_line() -> None:
     assert re.fullmatch(
         r"....-..-..T..:..:..\....Z \[WARN\]  agent\.log_stream: .* lines_lost=7",
         lost(Gap(7), LogEntry.line),

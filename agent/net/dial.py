@@ -1,4 +1,4 @@
-"""TCP connections to others' servers, with TLS or without: for checks and for handlers of watches."""
+"""Outgoing TCP and TLS connections for checks and watch handlers."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ if TYPE_CHECKING:
 __all__ = ["DialError", "Dialer", "Tls"]
 
 BUFFER = 64 * 1024
-"""Bytes that a connection reads ahead, about twice as many at most."""
+"""The stream reader's limit in bytes. It buffers up to about twice as much."""
 
 
 class DialError(GossipError):
-    """There is no connection; the text says to whom and why."""
+    """A connection failed. The message gives the address and the reason."""
 
 
 @dataclass(frozen=True, slots=True)
 class Tls:
-    """How a server has to prove itself.
+    """How to verify a server.
 
     Attributes:
-        verify: by a certificate that this machine trusts; otherwise any will do.
-        name: that the certificate has to be for; empty is for the host's.
+        verify: require a certificate that this machine trusts.
+        name: the name expected in the certificate; defaults to the host.
     """
 
     verify: bool = True
@@ -37,11 +37,7 @@ class Tls:
 
 
 class Dialer:
-    """Opens connections.
-
-    Args:
-        names: looks hosts up.
-    """
+    """Opens connections, resolving hosts with `names`."""
 
     def __init__(self, names: Names) -> None:
         self._names = names
@@ -50,15 +46,12 @@ class Dialer:
     async def connect(
         self, host: str, port: int, tls: Tls | None = None
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Connect to the first address of a host that takes connections.
+        """Connect to the first reachable address of a host, with TLS if `tls` is given.
 
-        Args:
-            host: a name, or an address without brackets.
-            port: of the server.
-            tls: None speaks in the clear.
+        `host` is a name or an IP address without brackets.
 
         Raises:
-            DialError: none does, or the server did not prove itself.
+            DialError: the lookup, the connection or the TLS handshake failed.
         """
         failure = OSError("no address")
         try:
@@ -76,13 +69,13 @@ class Dialer:
                     ssl=context,
                     server_hostname=(tls.name or host) if tls else None,
                 )
-            except (OSError, ValueError) as error:  # ValueError: no certificate has such a name
+            except (OSError, ValueError) as error:  # ValueError: invalid server name
                 failure = error if isinstance(error, OSError) else OSError(str(error))
         target = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         raise DialError(f"dial tcp {target}: {why_unreachable(failure)}")
 
     async def _context(self, *, verify: bool) -> ssl.SSLContext:
-        """The context, made in a thread: reading the certificates of this machine takes a while."""
+        """Return the TLS context. Loading the system's CAs is slow, so it runs in a thread."""
         if verify not in self._contexts:
             make = ssl.create_default_context if verify else _trusting
             self._contexts[verify] = await asyncio.to_thread(make)

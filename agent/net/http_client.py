@@ -1,7 +1,7 @@
-"""One HTTP request on a connection of its own, and as much of the answer as can be understood.
+"""A lenient HTTP client that uses one connection per request.
 
-Checks ask whatever servers people run. The status line decides about their health, so mistakes in header
-fields and bodies, which Go's client tolerates or reports after the status, are passed over here.
+Checks talk to arbitrary servers, and only the status line decides their health. Malformed headers
+and bodies are therefore ignored; Go's client tolerates them or reports them after the status.
 """
 
 from __future__ import annotations
@@ -25,31 +25,27 @@ if TYPE_CHECKING:
 __all__ = ["AnswerError", "Request", "Response", "send"]
 
 MAX_HEAD = 1024 * 1024
-"""Bytes of a status line and header fields."""
+"""Maximum size of the status line and headers, in bytes."""
 MAX_FIELD = 16 * 1024
-"""Bytes of a header field that are kept."""
+"""Header lines are truncated to this many bytes."""
 PIECE = 64 * 1024
 
 _STATUS = re.compile(rb"HTTP/[0-9.]+[ \t]+([0-9]{3})(?:[ \t]+(.*))?")
 _WANTED = (b"content-length", b"transfer-encoding", b"location")
 _PLAIN = "/:@!$&'()*+,;=~%?[]"
-"""What stays as it is in a path with its query, besides letters and digits."""
+"""Punctuation that is not percent-encoded in a path or query."""
 
 
 class AnswerError(GossipError):
-    """What a server sent is no answer; the text quotes none of it."""
+    """The server sent no valid response. The message never quotes the server's data."""
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """What is sent.
+    """An HTTP request.
 
-    Attributes:
-        url: an http or https URL; a user and a password in it are sent as Basic authentication.
-        method: one of HTTP's.
-        headers: fields in order; a repeated name is sent as often.
-        body: empty sends none.
-        tls: how an https server has to prove itself.
+    Credentials in `url` are sent as Basic authentication. `headers` are sent in order and may
+    repeat a name. `tls` applies to https URLs.
     """
 
     url: str = field(repr=False)
@@ -61,13 +57,7 @@ class Request:
 
 @dataclass(slots=True)
 class Response:
-    """The beginning of an answer.
-
-    Attributes:
-        status: its number.
-        reason: its text.
-        location: where a redirect leads; empty when there is none.
-    """
+    """A response whose body has not been read yet. `location` is its redirect target, if any."""
 
     status: int
     reason: str
@@ -77,7 +67,7 @@ class Response:
     """Bytes of the body; None when it ends with the connection, -1 when it comes in chunks."""
 
     async def body(self) -> AsyncIterator[bytes]:
-        """The body piece by piece, up to where the connection or the sense of it ends."""
+        """Yield the body in pieces. Stop silently at a connection or framing error."""
         try:
             if self._length != -1:
                 async for piece in self._read(self._length):
@@ -101,11 +91,11 @@ class Response:
 
 @asynccontextmanager
 async def send(dialer: Dialer, request: Request) -> AsyncGenerator[Response]:
-    """Send a request, and give its answer once the status is known.
+    """Send a request and yield the response once its headers are read.
 
     Raises:
-        DialError: there is no connection.
-        AnswerError: there is no answer.
+        DialError: the connection failed.
+        AnswerError: the response is missing or malformed.
     """
     url = urlsplit(request.url)
     secure = url.scheme == "https"
@@ -122,7 +112,7 @@ async def send(dialer: Dialer, request: Request) -> AsyncGenerator[Response]:
         location = fields.get(b"location", b"").decode("utf-8", "replace")
         yield Response(status, reason, location, reader, length)
     finally:
-        writer.transport.abort()  # nothing is sent that could be lost
+        writer.transport.abort()  # no unsent data matters now
 
 
 def _head(request: Request) -> bytes:
@@ -145,7 +135,7 @@ def _head(request: Request) -> bytes:
 
 
 async def _answer(reader: asyncio.StreamReader) -> tuple[int, str, dict[bytes, bytes]]:
-    """Status, reason and the header fields that matter, after what only says that there will be one."""
+    """Read the status, the reason and the relevant headers, skipping interim responses."""
     left = MAX_HEAD
     while True:
         line = await _line(reader)
@@ -166,7 +156,7 @@ async def _answer(reader: asyncio.StreamReader) -> tuple[int, str, dict[bytes, b
 
 
 async def _line(reader: asyncio.StreamReader) -> bytes:
-    """A line without its end, of which `MAX_FIELD` bytes are kept; the end of the stream ends one, too."""
+    """Read up to a newline or end of stream. Truncate the line to `MAX_FIELD` bytes."""
     kept = b""
     for _ in range(MAX_HEAD // PIECE):
         try:

@@ -1,4 +1,4 @@
-"""Sockets that listen: TCP ones whose connections keep little in the kernel, Unix ones for us alone."""
+"""Listening sockets: TCP with small kernel buffers, and Unix with owner-only access."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ if TYPE_CHECKING:
 __all__ = ["listen_tcp", "listen_unix", "remove_socket", "serve"]
 
 SEND_BUFFER = 64 * 1024
-"""Bytes that the kernel takes of what is sent; the rest stays where we see whether it is read."""
+"""The kernel's send buffer in bytes. It is small so that we notice clients that stop reading."""
 
 
 def listen_tcp(ip: str, port: int, *, v6_only: bool = False) -> socket.socket:
-    """A socket on an address, see `gossip.sockets.bound_socket`; port 0 lets the system choose.
+    """Listen on a TCP address; see `gossip.sockets.bound_socket`. Port 0 picks a free port.
 
     Raises:
-        OSError: it cannot be bound; the text names the address.
+        OSError: binding failed. The message names the address.
     """
     sock = bound_socket(socket.SOCK_STREAM, ip, port, v6_only=v6_only)
     try:
@@ -36,14 +36,10 @@ def listen_tcp(ip: str, port: int, *, v6_only: bool = False) -> socket.socket:
 
 
 def listen_unix(path: Path) -> socket.socket:
-    """A socket at a path, with mode 0600; what a process that was killed left there is replaced.
-
-    Raises:
-        OSError: it cannot be bound.
-    """
+    """Listen on a Unix socket with mode 0600, replacing a stale one. May raise `OSError`."""
     remove_socket(path)
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    mask = os.umask(0o177)  # the socket is never, not for a moment, open to others
+    mask = os.umask(0o177)  # a later chmod would leave the socket briefly open to others
     try:
         sock.bind(str(path))
         sock.listen(BACKLOG)
@@ -69,6 +65,6 @@ async def serve(
 
 
 def remove_socket(path: Path) -> None:
-    """Take away what was left at a path, and nothing but a socket."""
+    """Remove the file at `path` if it is a socket."""
     if path.is_socket():
         path.unlink()

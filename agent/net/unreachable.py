@@ -1,4 +1,4 @@
-"""Why there is no connection: for logs, outputs of checks and answers of the agent alike."""
+"""Descriptions of connection errors for logs, check output and HTTP responses."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ __all__ = ["why_unreachable"]
 
 
 def why_unreachable(error: OSError) -> str:
-    """Why there is no connection, in the words of the system's own list where it has one."""
-    if isinstance(error, ssl.SSLError):  # its number is OpenSSL's
+    """Describe a connection error, using the system's message where there is one."""
+    if isinstance(error, ssl.SSLError):  # its errno is an OpenSSL code
         reasons = (getattr(error, name, "") for name in ("verify_message", "reason", "strerror"))
         return f"tls: {next(filter(None, reasons), error)}"
     if isinstance(error, socket.gaierror):

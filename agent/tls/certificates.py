@@ -1,8 +1,8 @@
-"""Certificates for TLS between agents: a CA of one's own, and what it signs.
+"""Creates a CA and certificates for TLS between agents.
 
-They have the form that ``consul tls`` gives its own, so either tool continues the work of the other: ECDSA
-keys on P-256, and the name ``server.<datacenter>.<domain>`` only for servers, since that name is what
-proves a server (`agent.tls.settings`).
+The output is interchangeable with that of ``consul tls``. Keys are ECDSA on P-256. Only servers get
+the name ``server.<datacenter>.<domain>``, because that name authenticates a server (see
+`agent.tls.settings`).
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ __all__ = ["MAX_DAYS", "Authority", "Pair", "make_authority", "make_certificate"
 
 MAX_DAYS = 100 * 365
 BACKDATED = dt.timedelta(minutes=10)
-"""Certificates are valid from a little earlier, because the clocks of other machines may be behind."""
+"""Certificates are backdated because other machines' clocks may be behind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,11 +48,7 @@ class Pair:
 
 
 class Authority:
-    """A CA that can sign.
-
-    Args:
-        ca: file with its certificate.
-        key: file with its private key.
+    """A CA, loaded from its certificate file and private key file.
 
     Raises:
         GossipError: a file cannot be read or used, or the key belongs to another certificate.
@@ -75,14 +71,10 @@ class Authority:
 
 
 def make_authority(days: int) -> Pair:
-    """Make a CA that is valid for so many days.
-
-    Raises:
-        GossipError: the number of days is out of range.
-    """
+    """Create a CA that is valid for `days`. Raise `GossipError` if that is out of range."""
     key = ec.generate_private_key(ec.SECP256R1())
     serial = x509.random_serial_number()
-    # The name is unique, because a chain is looked up by it: two CAs with one name hide each other.
+    # Chains are looked up by name, so two CAs with the same name would shadow each other.
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"Agent CA {serial}")])
     builder = _builder(name, name, key.public_key(), serial, days)
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
@@ -100,17 +92,13 @@ def make_certificate(
     dns_names: Sequence[str] = (),
     ip_addresses: Sequence[str] = (),
 ) -> Pair:
-    """Make a certificate that serves at both ends of a connection.
+    """Create a certificate for both client and server authentication, valid for `days`.
 
-    Args:
-        authority: signs it.
-        name: what it is for, ``server.<datacenter>.<domain>`` for a server.
-        days: for which it is valid.
-        dns_names: that it is also for, besides localhost.
-        ip_addresses: likewise, besides 127.0.0.1.
+    A server's `name` is ``server.<datacenter>.<domain>``. The certificate also covers `dns_names`,
+    `ip_addresses`, localhost and 127.0.0.1.
 
     Raises:
-        GossipError: a name, an address or the number of days cannot be used.
+        GossipError: a name, an address or the number of days is invalid.
     """
     names = dict.fromkeys([name, *dns_names, "localhost"])
     addresses = dict.fromkeys([*ip_addresses, "127.0.0.1"])
@@ -131,11 +119,11 @@ def make_certificate(
 
 
 def save_new(pair: Pair, certificate: Path, key: Path) -> None:
-    """Write both files, or neither. The key is readable for us alone from the moment it exists.
+    """Write both files or neither. The key file is created with mode 0600.
 
     Raises:
-        FileExistsError: one of them is there already; it is never overwritten.
-        OSError: one of them cannot be written.
+        FileExistsError: a file already exists. It is never overwritten.
+        OSError: a file cannot be written.
     """
     _create(key, pair.key, 0o600)
     try:
@@ -176,7 +164,7 @@ def _builder(
 
 
 def _issuer_id(issuer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
-    """The CA's own name for its key, which need not be the hash that we would take."""
+    """Return the CA's own key identifier, which may differ from the hash we would compute."""
     try:
         found = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier)
     except x509.ExtensionNotFound:

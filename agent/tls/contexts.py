@@ -1,9 +1,8 @@
-"""Certificates of an agent: read from their files, judged, and made into contexts for connections.
+"""Loads and checks the agent's certificates, and builds TLS contexts from them.
 
-Files are read when the agent starts and at each reload. What OpenSSL cannot load is an error, and then
-nothing changes. A certificate that loads and that others will refuse (expired, signed by another CA, made
-for another name) is logged as an error instead: gossip and checks work without it, and an agent that does
-not start after a reboot would help nobody.
+Files are read at startup and on each reload. If OpenSSL cannot load one, loading fails and nothing
+changes. A certificate that peers will reject (expired, wrong CA, wrong name) is only logged as an
+error. Gossip and checks work without it, so it should not keep the agent from starting.
 """
 
 from __future__ import annotations
@@ -31,27 +30,26 @@ __all__ = ["Tls", "load_tls"]
 log = logging.getLogger(__name__)
 
 SOON = dt.timedelta(days=30)
-"""A certificate that expires within this time is warned about."""
+"""Warn about certificates that expire within this time."""
 EXPIRY_CHECK_INTERVAL = 24 * 3600.0
-"""Seconds between two looks at the dates of certificates in use."""
+"""Seconds between expiry checks."""
 MAX_FILE = 1024 * 1024
-"""Bytes; the certificates of all public CAs together have a quarter of this."""
+"""Maximum file size in bytes, about four times the bundle of all public CAs."""
 MAX_FLIGHTS = 10
-"""Of a handshake with ourselves, which takes three."""
+"""Limit on the rounds of the in-memory handshake, which needs three."""
 
 
 @dataclass(frozen=True, slots=True)
 class Tls:
-    """The certificates of an agent, as they were last read.
+    """The agent's loaded certificates.
 
     Attributes:
-        incoming: for connections to our server port; None takes no TLS.
-        outgoing: for ours to other servers; None connects without TLS.
-        settings: that they were read with.
-        domain: part of the names of servers.
-        ends: of validity, by the file that it was read from.
-        doubt: why others will refuse our certificate; empty when they will not.
-        key_is_public: whether every user of this machine may read our private key.
+        incoming: the context for our server port; None if it does not accept TLS.
+        outgoing: the context for connections to servers; None for plain TCP.
+        domain: the suffix of server names.
+        ends: expiry times, by file.
+        doubt: why peers will reject our certificate; empty if they will accept it.
+        key_is_public: whether the private key is world-readable.
     """
 
     incoming: ssl.SSLContext | None
@@ -64,16 +62,16 @@ class Tls:
 
     @property
     def proves_servers(self) -> bool:
-        """Whether a connection of ours that stands leads to a server of the datacenter asked for."""
+        """Whether outgoing connections verify that the peer is a server of its datacenter."""
         return self.outgoing is not None and self.outgoing.check_hostname
 
     @property
     def checked_with(self) -> str:
-        """Where the CAs are."""
+        """The path of the CA file or directory."""
         return self.settings.ca_file or self.settings.ca_path
 
     def remarks(self, now: dt.datetime) -> Iterator[tuple[int, str]]:
-        """What is wrong with the certificates or soon will be, with the level for the log."""
+        """Yield a log level and a message for each current or imminent certificate problem."""
         if self.doubt:
             yield logging.ERROR, f"agents that verify certificates refuse {self.doubt}"
         if self.key_is_public:
@@ -86,7 +84,7 @@ class Tls:
                 yield logging.WARNING, f"{path} expires on {end:%Y-%m-%d}, in {days} days"
 
     async def watch(self) -> None:
-        """Write the remarks to the log, now and once a day."""
+        """Log certificate problems now and once a day."""
         while True:
             for level, text in self.remarks(dt.datetime.now(dt.UTC)):
                 log.log(level, "tls: %s", text)
@@ -94,11 +92,7 @@ class Tls:
 
 
 def load_tls(config: AgentConfig) -> Tls:
-    """Read the certificates that a configuration names. It blocks.
-
-    Raises:
-        ConfigError: one cannot be used; the text names the file and the reason.
-    """
+    """Load the configured certificates. Blocks, and raises `ConfigError` for an unusable file."""
     settings = config.tls
     authorities = list(_authorities(settings))
     outgoing = incoming = None
@@ -107,7 +101,7 @@ def load_tls(config: AgentConfig) -> Tls:
         outgoing.check_hostname = settings.verify_server_hostname
     ends, doubt, key_is_public = {}, "", False
     if authorities:
-        # Of several CAs, as there are while one replaces another, the last one to expire counts.
+        # During a CA rotation there are several CAs. The latest expiry counts.
         ends[settings.ca_file or settings.ca_path] = max(_end(*one) for one in authorities)
     if settings.cert_file:
         incoming = _context(ssl.PROTOCOL_TLS_SERVER, settings, authorities)
@@ -128,7 +122,7 @@ def load_tls(config: AgentConfig) -> Tls:
 
 
 def _authorities(settings: TlsSettings) -> Iterator[tuple[Path, str]]:
-    """The files with CAs, and what they hold."""
+    """Yield the path and contents of each CA file."""
     if settings.ca_file:
         path = Path(settings.ca_file)
         yield path, _read(path)
@@ -157,11 +151,11 @@ def _read(path: Path) -> str:
 def _context(
     protocol: ssl._SSLMethod, settings: TlsSettings, authorities: list[tuple[Path, str]]
 ) -> ssl.SSLContext:
-    """One side of a connection, with our certificate if there is one."""
+    """Build a client or server context, with our certificate if there is one."""
     context = ssl.SSLContext(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.hostname_checks_common_name = False  # as in Go
-    context.options |= ssl.OP_NO_RENEGOTIATION  # each costs a handshake, which no limit counts
+    context.options |= ssl.OP_NO_RENEGOTIATION  # such handshakes would bypass our limits
     for path, text in authorities:
         try:
             context.load_verify_locations(cadata=text)
@@ -187,7 +181,7 @@ def _load_pair(context: ssl.SSLContext, certificate: str, key: str) -> None:
 
 def _end(path: Path, text: str) -> dt.datetime:
     """When the first certificate of a file expires."""
-    from cryptography import x509  # noqa: PLC0415 - agents without TLS save the memory and the time
+    from cryptography import x509  # noqa: PLC0415 - large and slow to import
 
     try:
         return x509.load_pem_x509_certificate(text.encode()).not_valid_after_utc
@@ -196,15 +190,15 @@ def _end(path: Path, text: str) -> dt.datetime:
 
 
 def _doubt(config: AgentConfig, authorities: list[tuple[Path, str]]) -> str:
-    """Why others will refuse our certificate, found by connecting to ourselves in memory.
+    """Return why peers will reject our certificate, or "".
 
-    So the judge is OpenSSL, with the rules that it applies to real connections.
+    An in-memory handshake with ourselves applies the same OpenSSL rules as a real connection.
     """
     settings = config.tls
     server = _context(ssl.PROTOCOL_TLS_SERVER, settings, authorities)
     client = _context(ssl.PROTOCOL_TLS_CLIENT, settings, authorities)
     name = server_name(config.datacenter, config.domain)
-    if not config.server:  # it is shown to servers only, which look at the signature
+    if not config.server:  # servers check a client's signature, not its name
         server.verify_mode = ssl.CERT_REQUIRED
         client.check_hostname, client.verify_mode = False, ssl.CERT_NONE
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -217,7 +211,7 @@ def _doubt(config: AgentConfig, authorities: list[tuple[Path, str]]) -> str:
             ends = [end for end in ends if not _shakes_hands(end)]
     except ssl.SSLCertVerificationError as error:
         return f"{settings.cert_file}: {error.verify_message.rstrip('.')}"
-    except (ssl.SSLError, ValueError) as error:  # ValueError: a name that no host can have
+    except (ssl.SSLError, ValueError) as error:  # ValueError: invalid host name
         return f"{settings.cert_file}: {getattr(error, 'reason', '') or error}"
     return ""
 

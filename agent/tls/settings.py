@@ -1,10 +1,10 @@
-"""TLS between agents: its settings, and the name by which a server is proved.
+"""Settings for TLS between agents.
 
-Servers take requests of other agents on one port (`agent.forward`). A server is proved when its certificate
-is signed by the configured CA and names ``server.<datacenter>.<domain>``, which is Consul's rule for
-``verify_server_hostname``. Only a proved server is sent tokens, see `agent.forward.trust`.
+Servers accept forwarded requests on one port (`agent.forward`). A server is verified if the
+configured CA signed its certificate for ``server.<datacenter>.<domain>``. This is Consul's rule for
+``verify_server_hostname``. Tokens are sent only to verified servers; see `agent.forward.trust`.
 
-`agent.tls.contexts` reads the certificates; it is imported only where some are configured.
+`agent.tls.contexts` loads the certificates, and is imported only if some are configured.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 __all__ = ["TLS_ONLY", "TlsSettings", "server_name", "tls_problems", "token_warnings"]
 
 TLS_ONLY = "This server takes TLS only: set verify_outgoing"
-"""What a client without TLS is told where it is required."""
+"""The response to a plain connection when TLS is required."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -32,15 +32,18 @@ class TlsSettings:
     ca_path: str = ""
     """Directory of such files; `ca_file` takes precedence."""
     cert_file: str = ""
-    """PEM file with our certificate, followed by those between it and the CA."""
+    """PEM file with our certificate, followed by any intermediate certificates."""
     key_file: str = ""
     """PEM file with its private key, without a password."""
     verify_incoming: bool = False
-    """Take only connections with TLS and a certificate of the CA; otherwise plain ones are taken too."""
+    """Require TLS and a certificate signed by the CA. Otherwise plain TCP is accepted too."""
     verify_outgoing: bool = False
     """Connect to servers with TLS only, and check that the CA signed their certificate."""
     verify_server_hostname: bool = False
-    """Check also that the certificate names a server of its datacenter; implies `verify_outgoing`."""
+    """Also check that the certificate names a server of its datacenter.
+
+    Implies `verify_outgoing`.
+    """
 
     @property
     def calls(self) -> bool:
@@ -49,7 +52,7 @@ class TlsSettings:
 
     @property
     def has_ca(self) -> bool:
-        """Whether a CA is named."""
+        """Whether a CA is configured."""
         return bool(self.ca_file or self.ca_path)
 
     @property
@@ -59,7 +62,7 @@ class TlsSettings:
 
 
 def tls_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
-    """Settings that need others, as their keys and a reason. No file is read."""
+    """Yield the key and a reason for each setting that lacks a prerequisite. Reads no files."""
     tls = config.tls
     if tls.cert_file and not tls.key_file:
         yield "tls.cert_file", "needs key_file"
@@ -73,7 +76,7 @@ def tls_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
 
 
 def token_warnings(config: AgentConfig) -> Iterator[str]:
-    """Say that tokens of the configuration are not sent, and which settings would allow it."""
+    """Warn if configured tokens will not be sent because servers are not verified."""
     tokens = [config.acl_token, config.acl_agent_token]
     tokens += [service.token for service in config.services]
     tokens += [check.token for check in config.checks]
@@ -86,5 +89,5 @@ def token_warnings(config: AgentConfig) -> Iterator[str]:
 
 
 def server_name(datacenter: str, domain: str) -> str:
-    """The name that the certificate of a datacenter's servers has."""
+    """Return the name required in the certificate of a datacenter's servers."""
     return f"server.{datacenter}.{domain.strip('.')}"

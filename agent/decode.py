@@ -1,8 +1,8 @@
-"""JSON objects whose keys come in any case, with underscores or without: bodies of requests, and files.
+"""Typed access to JSON objects from requests and files, ignoring case and underscores in keys.
 
-Consul's API says ``ServiceID``, its configuration files ``service_id``, and clients send either. Text is what Go makes of it: bytes that are no
-UTF-8, and halves of surrogate pairs, become the replacement character, so whatever comes out of here can be
-stored and shown.
+Consul's API uses ``ServiceID``, its configuration files use ``service_id``, and clients send
+either. As in Go, invalid UTF-8 and lone surrogates become the replacement character, so every
+returned string can be stored and displayed.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ _ZERO: tuple[Any, ...] = (None, False, 0, "", "0s", [], {})
 
 
 class DecodeError(GossipError, ValueError):
-    """What was sent has another form than it should; the text says where and what was expected."""
+    """The input is malformed. The message gives the location and the expected type."""
 
 
 class Body:
     """One JSON object.
 
-    Each getter takes a key in CamelCase and gives its default when the key is missing or null. All raise
-    `DecodeError` when the value is of another kind.
+    Each getter takes a CamelCase key and returns its default if the key is missing or null. It
+    raises `DecodeError` if the value has the wrong type.
     """
 
     def __init__(self, values: Mapping[str, Any], path: str = "") -> None:
@@ -46,7 +46,7 @@ class Body:
 
     @classmethod
     def parse(cls, data: bytes) -> Body:
-        """Read a body; null is an object without keys, as it is for Go."""
+        """Parse a JSON object. As in Go, null is an empty object."""
         value = _load(data)
         if not isinstance(value, dict | None):
             raise _failed("the body is not an object")
@@ -71,15 +71,15 @@ class Body:
 
     @property
     def filled(self) -> bool:
-        """Whether any key has a value besides those that Go gives to what is missing."""
+        """Whether any value differs from Go's zero values."""
         return any(value not in _ZERO for value in self._values.values())
 
     def is_set(self, key: str) -> bool:
-        """Whether a key has a value besides those that Go gives to what is missing, also inside objects."""
+        """Whether a key, or any key nested in it, differs from Go's zero values."""
         return not _is_zero(self._get(key, None))
 
     def known(self, *keys: str) -> None:
-        """Accept keys whose values change nothing here."""
+        """Accept and ignore these keys."""
         self._asked.update(map(_folded, keys))
 
     def known_all(self) -> None:
@@ -87,16 +87,12 @@ class Body:
         self._asked.update(self._names)
 
     def refuse_unknown(self) -> None:
-        """Refuse what `unknown` finds, as Consul does: a key with a typo would change nothing.
-
-        Raises:
-            DecodeError: it names the first of them.
-        """
+        """Raise `DecodeError` for the first unknown key, as Consul does, to expose typos."""
         if found := self.unknown():
             raise _failed(f'json: unknown field "{found[0].rpartition(".")[2]}"')
 
     def unknown(self) -> list[str]:
-        """The keys that nobody has asked for, here and in the objects that were given out."""
+        """Return the keys that were never read, including those of opened nested objects."""
         own = [name for key, name in self._names.items() if key not in self._asked]
         inside = [name for body in self._inside for name in body.unknown()]
         return [f"{self._path}{name}" for name in own] + inside
@@ -116,14 +112,14 @@ class Body:
         return tuple(map(_clean, value))
 
     def number(self, key: str, default: int = 0) -> int:
-        """A whole number of 64 bits."""
+        """A signed 64-bit integer."""
         value = self._get(key, default)
         if type(value) is not int or not -_MAX_NUMBER <= value < _MAX_NUMBER:
             raise self._wrong(key, "a whole number")
         return value
 
     def unsigned(self, key: str) -> int:
-        """An unsigned number of 64 bits; 0 when there is none."""
+        """An unsigned 64-bit integer; 0 by default."""
         value = self._get(key, 0)
         if type(value) is not int or value >> 64:
             raise self._wrong(key, "an unsigned 64-bit number")
@@ -164,11 +160,11 @@ class Body:
         return value
 
     def duration(self, key: str) -> float:
-        """Seconds, from a duration such as ``10s`` or a number of nanoseconds; 0 when there is none."""
+        """Seconds, parsed from a string such as ``10s`` or from nanoseconds; 0 by default."""
         value = self._get(key, 0)
         wrong = self._wrong(key, 'a duration such as "10s"')
         if not isinstance(value, str):
-            # Some clients know but one kind of number, and write ten seconds as 1e+10.
+            # Some clients have only floats, and write ten seconds as 1e+10.
             seconds = (value if isinstance(value, float) else self.number(key)) / 1e9
             if not is_duration(seconds):
                 raise wrong
@@ -179,14 +175,14 @@ class Body:
             raise _failed(f"{wrong}: {error}") from None
 
     def mapping(self, key: str) -> dict[str, str]:
-        """An object whose values are strings, in order of its keys, as Go shows it."""
+        """An object of strings, sorted by key as in Go's output."""
         value = self._get(key, {})
         if not isinstance(value, dict) or not all(isinstance(v, str) for v in value.values()):
             raise self._wrong(key, "an object of strings")
         return {_clean(name): _clean(text) for name, text in sorted(value.items())}
 
     def lists(self, key: str) -> dict[str, list[str]]:
-        """An object whose values are lists of strings, as of HTTP headers; likewise."""
+        """An object of string lists, such as HTTP headers, sorted by key."""
         value = self._get(key, {})
         if not isinstance(value, dict) or not all(
             isinstance(texts, list) and all(isinstance(text, str) for text in texts)
@@ -212,7 +208,7 @@ class Body:
         return [self._open(one, f"{self._name(key)}[{at}].") for at, one in enumerate(value)]
 
     def by_name(self, key: str) -> dict[str, Body]:
-        """An object whose values are objects; likewise."""
+        """An object of objects, sorted by key."""
         value = self._get(key, {})
         if not isinstance(value, dict) or not all(isinstance(v, dict) for v in value.values()):
             raise self._wrong(key, "an object of objects")

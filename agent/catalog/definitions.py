@@ -1,7 +1,7 @@
-"""Definitions of services and checks, as bodies of requests, configuration files and our own files have them.
+"""Parses service and check definitions from requests, configuration files and saved files.
 
-There is one reader for all three, `service_definition` and `check_definition`. What is allowed and yet worth
-a line in the log is listed in `warnings`.
+All three use `service_definition` and `check_definition`. Values that are accepted but worth
+logging are listed in the definition's `warnings`.
 """
 
 from __future__ import annotations
@@ -41,13 +41,13 @@ __all__ = [
 
 MAX_SERVICES = 4096
 MAX_CHECKS = 8192
-"""How many one agent has at most; a check that is made takes about 4 KiB."""
+"""Limits per agent. A running check takes about 4 KiB."""
 MIN_INTERVAL = 1.0
-"""Seconds between two runs of a check; less is raised to this."""
+"""Shorter check intervals are raised to this many seconds."""
 MIN_DEREGISTER_AFTER = 60.0
-"""Seconds that a service stays although it is critical; less is raised to this."""
+"""A shorter ``DeregisterCriticalServiceAfter`` is raised to this many seconds."""
 MAX_WEIGHT = 65535
-"""The largest that DNS has."""
+"""The largest weight that DNS can represent."""
 MAINTENANCE = "maintenance"
 CONSUL_SERVICE = "consul"
 """The service by which gossip registers servers in the catalog."""
@@ -61,46 +61,41 @@ _UNSUPPORTED_SERVICE = (
     *("Kind", "Proxy", "Connect", "SocketPath", "Ports", "Locality"),
     *("Namespace", "Partition", "EnterpriseMeta"),
 )
-"""Keys that Consul knows. They are refused by name, or somebody would rely on them."""
+"""Consul keys that are rejected by name, so that users do not assume they work."""
 _SETTLED = (Status.PASSING, Status.WARNING, Status.CRITICAL)
 
 
 class DefinitionError(GossipError, ValueError):
-    """A definition cannot be used; the text is Consul's where it has one."""
+    """A definition is invalid. The message matches Consul's where there is one."""
 
 
 @dataclass(slots=True, frozen=True, kw_only=True)
 class CheckDefinition:
-    """How one check is made. Durations are seconds, 0 where there is none.
+    """The definition of a check. Durations are in seconds, and 0 if unset.
+
+    Script arguments, all parts of an HTTP request, and the token may hold secrets.
 
     Attributes:
         id: unique on the agent.
-        name: for people.
-        kind: ``ttl``, ``http``, ``tcp``, ``script``, ``alias``, or ``maintenance``, which is made by nobody.
-        notes: for people.
-        service_id: of the service that it is about; empty when it is about the node.
-        status: before it has run.
-        ttl: how long it keeps what it was told.
-        interval: between two runs.
-        timeout: of one run; 0 takes the default of its kind.
-        args: program and arguments of a script; these and all of a request may hold secrets.
-        url: that an HTTP check asks for.
-        method: of that request.
-        headers: of that request.
-        body: of that request.
-        follow_redirects: to other servers, too, which get none of the headers.
-        skip_verify: the certificate of a server may be anybody's.
-        tls_server_name: that the certificate has to be for; empty is for the host's.
-        tcp: ``host:port`` that a TCP check connects to.
-        tcp_tls: it speaks TLS there.
-        alias_service: ID of the service whose checks an alias check repeats; empty repeats those of the node.
-        alias_node: name of its node; empty is ours.
-        deregister_after: a service that is critical for so long is deregistered; 0 never does.
-        passing_after: successes in a row until it is not critical any more, if more than one.
-        warning_after: failures in a row until it is a warning; 0 goes by `critical_after` alone.
-        critical_after: failures in a row until it is critical, if more than one.
-        token: stands in for the agent's when the catalog is told; a secret.
-        warnings: a sentence each.
+        kind: ``ttl``, ``http``, ``tcp``, ``script``, ``alias``, or ``maintenance`` (never run).
+        service_id: empty for a node check.
+        status: the initial status.
+        ttl: how long a client's update stays valid.
+        timeout: the limit per run; 0 selects the default for the kind.
+        args: the program and arguments of a script check.
+        follow_redirects: includes redirects to other hosts, which do not receive the headers.
+        skip_verify: accept any server certificate.
+        tls_server_name: the name expected in the certificate; defaults to the host.
+        tcp: the ``host:port`` of a TCP check.
+        tcp_tls: the TCP check also performs a TLS handshake.
+        alias_service: the ID of the service that an alias check mirrors; empty for the whole node.
+        alias_node: the node that an alias check mirrors; empty for this node.
+        deregister_after: deregister the service once it has been critical this long.
+        passing_after: consecutive successes required to recover.
+        warning_after: consecutive failures before a warning; 0 skips that stage.
+        critical_after: consecutive failures before the check is critical.
+        token: replaces the agent's token for catalog writes.
+        warnings: messages to log on registration.
     """
 
     id: str
@@ -134,13 +129,10 @@ class CheckDefinition:
 
 @dataclass(slots=True, frozen=True, kw_only=True)
 class ServiceDefinition:
-    """A service and the checks that come with it.
+    """A service and its checks.
 
-    Attributes:
-        service: as the catalog knows it, on a node without a name.
-        checks: of it.
-        token: as of a check.
-        warnings: a sentence each.
+    `service` is the catalog entry, with an empty node name. `token` and `warnings` are as in
+    `CheckDefinition`.
     """
 
     service: ServiceEntry
@@ -150,12 +142,7 @@ class ServiceDefinition:
 
 
 def service_definition(body: Body) -> ServiceDefinition:
-    """Read the definition of a service.
-
-    Raises:
-        DecodeError: a value is of another kind.
-        DefinitionError: the values make no service.
-    """
+    """Parse a service definition. Raise `DecodeError` or `DefinitionError` if it is invalid."""
     if not body.text("Name"):
         raise DefinitionError("Missing service name")
     service = service_entry(body, "", "Name")
@@ -169,7 +156,7 @@ def service_definition(body: Body) -> ServiceDefinition:
         service = replace(service, tagged_addresses=dict(sorted(tagged.items())))
     _check_own_service(service, body)
     single = body.object("Check")
-    if single is not None and not single.filled:  # some clients send a check without any values
+    if single is not None and not single.filled:  # some clients send an empty check
         single.known_all()
         single = None
     bodies = [*([] if single is None else [single]), *body.objects("Checks")]
@@ -194,12 +181,7 @@ def service_definition(body: Body) -> ServiceDefinition:
 
 
 def check_definition(body: Body) -> CheckDefinition:
-    """Read the definition of a check that stands for itself.
-
-    Raises:
-        DecodeError: a value is of another kind.
-        DefinitionError: the values make no check.
-    """
+    """Parse a standalone check. Raise `DecodeError` or `DefinitionError` if it is invalid."""
     name = body.text("Name")
     if not name:
         raise DefinitionError("Missing check name")
@@ -208,12 +190,9 @@ def check_definition(body: Body) -> CheckDefinition:
 
 
 def service_entry(body: Body, node: str, name_key: str) -> ServiceEntry:
-    """A service on a node; its ID is its name unless it has one.
+    """Parse a service on a node. The ID defaults to the name.
 
-    Args:
-        body: the service.
-        node: name of the node.
-        name_key: under which it has its name: agents and the catalog differ.
+    `name_key` is ``Name`` in the agent API and ``Service`` in the catalog API.
     """
     weights = body.object("Weights")
     return ServiceEntry(
@@ -236,26 +215,14 @@ def service_entry(body: Body, node: str, name_key: str) -> ServiceEntry:
 
 
 def status_of(text: str, problem: str) -> Status:
-    """The status that a check is told to have.
-
-    Args:
-        text: its name.
-        problem: what is said when there is none of that name that a check can have.
-
-    Raises:
-        DefinitionError: it is none of the three.
-    """
+    """Parse passing, warning or critical. Otherwise raise `DefinitionError(problem)`."""
     if text not in _SETTLED:
         raise DefinitionError(problem)
     return Status(text)
 
 
 def check_service(service: ServiceEntry) -> None:
-    """Refuse what no catalog takes, in Consul's words.
-
-    Raises:
-        DefinitionError: its address is nobody's in particular, or its metadata is out of bounds.
-    """
+    """Raise `DefinitionError` with Consul's message for a wildcard address or bad metadata."""
     ip = _ip(service.address.strip("[]"))
     if ip is not None and ip.is_unspecified:
         raise DefinitionError("Invalid service address")
@@ -264,7 +231,7 @@ def check_service(service: ServiceEntry) -> None:
 
 
 def weights_problem(weights: tuple[int, int]) -> str:
-    """Why nobody can balance load by these weights; empty when they can."""
+    """Return Consul's error message for invalid weights, or ""."""
     passing, warning = weights
     if passing < 1:
         return "Passing must be greater than 0"
@@ -285,7 +252,7 @@ def _check_own_service(service: ServiceEntry, body: Body) -> None:
 
 
 def _ip(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    """The address that this is; None for a name, or nothing."""
+    """Parse an IP address, or return None."""
     try:
         return ipaddress.ip_address(text)
     except ValueError:
@@ -300,15 +267,7 @@ def _unlike_dns(service: ServiceEntry) -> Iterator[str]:
 
 
 def refuse_unsupported(body: Body, what: str) -> None:
-    """Refuse the definition of a service or a check that asks for what this agent does not do.
-
-    Args:
-        body: the definition.
-        what: ``service`` or ``check``.
-
-    Raises:
-        DefinitionError: it names the key.
-    """
+    """Raise `DefinitionError` for an unsupported key. `what` is ``service`` or ``check``."""
     for key in _UNSUPPORTED_SERVICE if what == "service" else _UNSUPPORTED_CHECK:
         if body.is_set(key):
             raise DefinitionError(f"Invalid {what}: {key} is not supported")
@@ -381,7 +340,7 @@ def _definition(
 
 
 def _raised(body: Body, key: str, least: float, warnings: list[str]) -> float:
-    """A duration that is raised to the least that there is, unless it is 0 or below."""
+    """Read a duration. Raise a positive one to at least `least`, and a negative one to 0."""
     seconds = body.duration(key)
     if 0 < seconds < least:
         warnings.append(f"{key} is raised to {format_duration(least)}")
@@ -389,7 +348,7 @@ def _raised(body: Body, key: str, least: float, warnings: list[str]) -> float:
 
 
 def _check_kind(check: CheckDefinition) -> None:
-    """Refuse what cannot be run; nothing of it is quoted, as it may hold secrets."""
+    """Reject a check that cannot run. Errors never quote values, which may be secret."""
     match check.kind:
         case "":
             raise DefinitionError("Invalid check: TTL must be > 0 for TTL checks")

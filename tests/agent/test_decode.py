@@ -47,11 +47,11 @@ def test_keys_are_found_however_they_are_spelled(key: str) -> None:
     assert found.text("ServiceID") == "x"
 
 
-def test_of_two_spellings_the_last_counts_as_it_does_for_go() -> None:
+def test_the_last_spelling_of_a_key_wins_as_in_go() -> None:
     assert Body.parse(b'{"ServiceID":"1","service_id":"2"}').text("ServiceID") == "2"
 
 
-def test_what_is_missing_or_null_is_the_default() -> None:
+def test_missing_and_null_values_give_the_default() -> None:
     for empty in (body({}), body({"Key": None}), Body.parse(b"null")):
         assert "Key" not in empty
         defaults = {name: get(empty) for name, get in GETTERS.items()}
@@ -112,7 +112,7 @@ def test_values_come_in_their_types() -> None:
         ({"a": 1}, "by_name", "Key is not an object of objects"),
     ],
 )
-def test_a_value_of_another_kind_is_named_with_what_was_expected(
+def test_a_type_error_names_the_key_and_the_expected_type(
     value: Any, getter: str, text: str
 ) -> None:
     with pytest.raises(DecodeError) as caught:
@@ -120,7 +120,7 @@ def test_a_value_of_another_kind_is_named_with_what_was_expected(
     assert str(caught.value) == text
 
 
-def test_a_mistake_inside_is_named_with_its_place() -> None:
+def test_a_nested_error_names_its_path() -> None:
     inner = body({"outer": [{}, {"inner": {"port": "x"}}]}).objects("Outer")[1].object("Inner")
     assert inner is not None
     with pytest.raises(DecodeError, match=r"Outer\[1\]\.Inner\.Port is not a whole number"):
@@ -133,21 +133,19 @@ def read_or_refused(read: Callable[[], Any]) -> None:
 
 
 @given(st.binary(max_size=200) | JSON.map(lambda value: json.dumps(value).encode()))
-def test_any_bytes_are_a_body_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_are_parsed_or_rejected(data: bytes) -> None:
     read_or_refused(lambda: Body.parse(data))
 
 
 @given(JSON, st.sampled_from(sorted(GETTERS)))
-def test_any_value_is_read_or_refused_and_comes_out_as_text_that_can_be_stored(
-    value: Any, getter: str
-) -> None:
+def test_any_value_is_rejected_or_decoded_to_storable_text(value: Any, getter: str) -> None:
     found: list[Any] = []
     read_or_refused(lambda: found.append(GETTERS[getter](body({"Key": value}))))
     if getter in {"text", "texts", "mapping", "lists"}:
         json.dumps(found, ensure_ascii=False).encode()
 
 
-def test_keys_that_nobody_asked_for_are_named_with_their_place() -> None:
+def test_unknown_keys_are_reported_with_their_path() -> None:
     outer = body({"Name": "x", "intervall": 1, "inner": {"a": 1, "b_c": 2}, "list": [{"d": 1}]})
     outer.text("Name")
     inner, (one,) = outer.object("Inner"), outer.objects("List")

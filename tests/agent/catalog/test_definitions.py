@@ -1,4 +1,4 @@
-"""Definitions of services and checks, from whatever has them."""
+"""Parsing of service and check definitions."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_a_ttl_check_has_its_name_for_an_id_and_begins_critical() -> None:
         ({"HTTP": "http://x/", "GRPC": "", "GRPCUseTLS": False} | RUN, "http"),
     ],
 )
-def test_a_check_is_made_in_the_way_that_is_given(values: dict[str, Any], kind: str) -> None:
+def test_the_kind_of_a_check_follows_from_its_keys(values: dict[str, Any], kind: str) -> None:
     assert check(**values).kind == kind
 
 
@@ -70,7 +70,7 @@ def test_a_check_is_made_in_the_way_that_is_given(values: dict[str, Any], kind: 
         ({"AliasService": "web", "TTL": "1s"}, "AliasService and TTL"),
     ],
 )
-def test_two_ways_to_make_a_check_are_refused(values: dict[str, Any], both: str) -> None:
+def test_a_check_with_two_kinds_is_rejected(values: dict[str, Any], both: str) -> None:
     with pytest.raises(DefinitionError) as caught:
         check(**values)
     assert str(caught.value) == f"Invalid check: {both} cannot both be specified"
@@ -89,16 +89,16 @@ def test_two_ways_to_make_a_check_are_refused(values: dict[str, Any], both: str)
         "Namespace",
     ],
 )
-def test_what_only_consul_does_is_refused_by_name(key: str) -> None:
+def test_unsupported_consul_keys_are_rejected_by_name(key: str) -> None:
     with pytest.raises(DefinitionError, match=f"^Invalid check: {key} is not supported$"):
         check(HTTP="http://x/", **{key: "x"}, **RUN)
 
 
-def test_a_script_of_the_first_api_is_run_by_a_shell() -> None:
+def test_a_legacy_script_is_run_by_a_shell() -> None:
     assert check(Script="a | b", **RUN).args == ("sh", "-c", "a | b")
 
 
-def test_keys_of_files_mean_the_same() -> None:
+def test_config_file_keys_are_equivalent_to_api_keys() -> None:
     found = check_definition(
         Body(
             {
@@ -121,7 +121,7 @@ def test_keys_of_files_mean_the_same() -> None:
     assert (found.passing_after, found.critical_after, found.headers) == (2, 3, {"a": ["b"]})
 
 
-def test_what_is_too_often_or_too_soon_is_raised_with_a_warning() -> None:
+def test_durations_below_the_minimum_are_raised_with_a_warning() -> None:
     found = check(TCP="x:1", Interval="1ms", DeregisterCriticalServiceAfter="1s")
     assert (found.interval, found.deregister_after) == (1.0, 60.0)
     assert found.warnings == (
@@ -169,7 +169,7 @@ def test_what_is_too_often_or_too_soon_is_raised_with_a_warning() -> None:
         ({"Args": ["a\0"]} | RUN, "Invalid check: an argument has a NUL character"),
     ],
 )
-def test_a_check_that_cannot_be_made_is_refused(values: dict[str, Any], problem: str) -> None:
+def test_an_invalid_check_is_rejected(values: dict[str, Any], problem: str) -> None:
     with pytest.raises(DefinitionError) as caught:
         check(**values)
     assert str(caught.value) == problem
@@ -183,7 +183,7 @@ def test_secrets_of_a_check_are_not_in_its_repr() -> None:
 # Services
 
 
-def test_a_service_has_its_name_for_an_id_and_what_is_not_said_is_empty() -> None:
+def test_a_service_id_defaults_to_its_name_and_other_fields_to_empty() -> None:
     found = service().service
     assert (found.id, found.service, found.tags, found.port) == ("web", "web", (), 0)
     assert (found.address, found.meta, found.weights) == ("", {}, (1, 1))
@@ -192,7 +192,9 @@ def test_a_service_has_its_name_for_an_id_and_what_is_not_said_is_empty() -> Non
 @pytest.mark.parametrize(
     ("address", "family"), [("10.0.0.1", "ipv4"), ("::5", "ipv6"), ("host", ""), ("", "")]
 )
-def test_an_address_of_a_family_is_also_a_tagged_one_of_it(address: str, family: str) -> None:
+def test_an_ip_address_is_added_to_the_tagged_addresses_of_its_family(
+    address: str, family: str
+) -> None:
     found = service(Address=address, Port=7).service.tagged_addresses
     expected = {f"{pool}_{family}": (address, 7) for pool in ("lan", "wan")} if family else {}
     assert found == expected
@@ -210,7 +212,7 @@ def test_the_check_of_a_service_is_named_after_it() -> None:
     )
 
 
-def test_several_checks_of_a_service_are_counted_and_may_have_ids_of_their_own() -> None:
+def test_several_checks_of_a_service_are_numbered_unless_they_have_ids() -> None:
     found = service(
         Check={"TTL": "1s"},
         Checks=[{"TTL": "1s", "CheckID": "mine", "Name": "my check"}, {"TTL": "1s"}],
@@ -228,7 +230,7 @@ def test_several_checks_of_a_service_are_counted_and_may_have_ids_of_their_own()
         {"Name": "", "Args": [], "Header": {}, "TLSSkipVerify": False, "Timeout": 0},
     ],
 )
-def test_a_check_that_says_nothing_is_none(values: dict[str, Any]) -> None:
+def test_an_empty_check_is_ignored(values: dict[str, Any]) -> None:
     assert service(Check=values).checks == ()
 
 
@@ -267,13 +269,13 @@ def test_a_check_that_says_nothing_is_none(values: dict[str, Any]) -> None:
         ),
     ],
 )
-def test_a_service_that_cannot_be_is_refused(values: dict[str, Any], problem: str) -> None:
+def test_an_invalid_service_is_rejected(values: dict[str, Any], problem: str) -> None:
     with pytest.raises(DefinitionError) as caught:
         service(**values)
     assert str(caught.value) == problem
 
 
-def test_names_that_dns_does_not_know_are_taken_with_a_warning() -> None:
+def test_names_invalid_in_dns_are_accepted_with_a_warning() -> None:
     assert service(Tags=["v1"]).warnings == ()
     assert service(Name="a_b").warnings == ("the name of the service cannot be part of a DNS name",)
     assert service(Tags=["x" * 64]).warnings == (
@@ -281,7 +283,7 @@ def test_names_that_dns_does_not_know_are_taken_with_a_warning() -> None:
     )
 
 
-# Round trips, and anything at all
+# Round trips and arbitrary input
 
 SECONDS = st.integers(1, 10**6).map(lambda ms: f"{ms}ms")
 TEXT = st.text(st.characters(codec="utf-8"), min_size=1, max_size=8)
@@ -337,7 +339,7 @@ SERVICES = st.fixed_dictionaries(
 
 
 @given(CHECKS)
-def test_a_check_that_is_written_is_read_as_it_was(values: dict[str, Any]) -> None:
+def test_a_check_round_trips(values: dict[str, Any]) -> None:
     found = check_definition(Body(values))
     again = check_definition(Body.parse(json.dumps(check_data(found)).encode()))
     assert again == found
@@ -345,7 +347,7 @@ def test_a_check_that_is_written_is_read_as_it_was(values: dict[str, Any]) -> No
 
 
 @given(SERVICES)
-def test_a_service_that_is_written_is_read_as_it_was(values: dict[str, Any]) -> None:
+def test_a_service_round_trips(values: dict[str, Any]) -> None:
     found = service_definition(Body(values))
     assert service_definition(Body.parse(json.dumps(service_data(found)).encode())) == found
 
@@ -360,7 +362,7 @@ KEYS = st.sampled_from(
 @given(
     st.dictionaries(KEYS, ANY | st.dictionaries(KEYS, ANY) | st.lists(st.dictionaries(KEYS, ANY)))
 )
-def test_anything_is_a_definition_or_refused(values: dict[str, Any]) -> None:
+def test_arbitrary_input_is_parsed_or_rejected(values: dict[str, Any]) -> None:
     for read in (service_definition, check_definition):
         try:
             read(Body(values))

@@ -144,10 +144,10 @@ async def test_the_numbers_of_services_and_checks_are_limited(
         await state.register_service(service(Check=TTL))
         with pytest.raises(LimitError, match="this agent has 1 services"):
             await state.register_service(service("api"))
-        with pytest.raises(LimitError, match="may have 2 checks"):
+        with pytest.raises(LimitError, match="limit of 2 checks"):
             await state.register_service(service(Checks=[TTL, TTL]))
         await state.register_check(check())
-        with pytest.raises(LimitError, match="may have 2 checks"):
+        with pytest.raises(LimitError, match="limit of 2 checks"):
             await state.register_check(check("disk"))
         await state.register_check(check())
         assert state.stats()["refused"] == 3

@@ -163,7 +163,7 @@ async def test_r42_a_watcher_that_does_not_read_costs_no_more_than_its_queue() -
 
 def test_lost_entries_are_reported_in_a_line() -> None:
     assert re.fullmatch(
-        r"....-..-..T..:..:..\....Z \[WARN\]  agent\.log_stream: .* lines_lost=7",
+        r"....-..-..T..:..:..\....Z \[WARN\]  agent\.logs\.stream: .* lines_lost=7",
         lost(Gap(7), LogEntry.line),
     )
 

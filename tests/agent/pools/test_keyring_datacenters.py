@@ -208,7 +208,7 @@ async def test_a_malformed_response_is_reported_for_its_datacenter(body: bytes) 
         two.listener._router._exact[PATH] = route
         answer = await one.get(PATH)
     assert answer.status == 500
-    assert answer.text.startswith("1 error occurred:\n\t* dc2 (LAN) error: the answer ")
+    assert answer.text.startswith("1 error occurred:\n\t* dc2 (LAN) error: the response ")
 
 
 SHOWN = element("dc2", 3) | {"Error": "1/3 nodes reported failure", "Messages": {"a": "no"}}

@@ -386,7 +386,7 @@ def test_a_public_bind_without_a_key_is_warned_about(tmp_path: Path) -> None:
 
 def test_nothing_is_loaded_before_it_is_needed() -> None:
     code = (
-        "import sys, agent.run\n"
+        "import sys, agent.process.run\n"
         "early = {'re2', 'cryptography', 'uvloop', 'aiohttp.web', 'logging.handlers'}\n"
         "print(sorted(early & set(sys.modules)))\n"
     )

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from agent.acl.needs import may_read
 from agent.acl.rights import DENIED, MANAGE, AclError, Need, Rights
 from agent.acl.rules import Policy
-from agent.http.routing import Call, Forwards, Reply, Route
+from agent.http.endpoint import Call, Forwards, Reply, Route
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable

@@ -6,12 +6,12 @@ import asyncio
 import json
 from typing import TYPE_CHECKING, Any
 
-from agent.http.routing import Rows
+from agent.http.endpoint import Rows
 
 if TYPE_CHECKING:
     from collections.abc import Hashable
 
-    from agent.http.routing import Reply, Route
+    from agent.http.endpoint import Reply, Route
 
 __all__ = ["Renderer", "json_text", "to_json"]
 

@@ -15,32 +15,15 @@ from typing import TYPE_CHECKING
 
 from agent.config.addresses import UNIX
 from agent.forward.messages import TOKEN_HEADER, Answer
-from agent.http.access import OPEN
-from agent.http.api import acl as acl_routes
-from agent.http.api import agent as agent_routes
-from agent.http.api import catalog as catalog_routes
-from agent.http.api import checks as check_routes
-from agent.http.api import coordinate as coordinate_routes
-from agent.http.api import event as event_routes
-from agent.http.api import health as health_routes
-from agent.http.api import host as host_routes
-from agent.http.api import kv as kv_routes
-from agent.http.api import local_health as local_health_routes
-from agent.http.api import local_service as local_service_routes
-from agent.http.api import operator as operator_routes
-from agent.http.api import serf_query as query_routes
-from agent.http.api import services as service_routes
-from agent.http.api import session as session_routes
-from agent.http.api import status as status_routes
-from agent.http.api import tokens as token_routes
-from agent.http.api import txn as txn_routes
+from agent.http.api.routes import ROUTES
+from agent.http.endpoint import Call
 from agent.http.endpoints import Endpoints
 from agent.http.error_responses import HttpError
 from agent.http.gate import GateLimits
 from agent.http.guard import Caller, Guard
 from agent.http.listener import Listener, local_ip, remote_ip
 from agent.http.query import parse_parameters
-from agent.http.routing import Call, Methods, Reply, Route, Router, Target
+from agent.http.routing import Router, Target
 from agent.http.sending import BASE_HEADERS, TEXT, send_lines
 from agent.net.listeners import listen_unix, remove_socket, serve
 
@@ -52,36 +35,9 @@ if TYPE_CHECKING:
     from agent.http._aiohttp import BaseRequest, StreamResponse
     from agent.http.sending import WholeAnswer
 
-__all__ = ["ROUTES", "HttpServer"]
+__all__ = ["HttpServer"]
 
 log = logging.getLogger(__name__)
-
-
-async def _root(_call: Call) -> Reply:
-    return Reply(text="Consul Agent")
-
-
-ROUTES = (
-    Route("/", Methods.READ, _root, OPEN),
-    *agent_routes.routes(),
-    *token_routes.routes(),
-    *check_routes.routes(),
-    *service_routes.routes(),
-    *local_service_routes.routes(),
-    *local_health_routes.routes(),
-    *host_routes.routes(),
-    *event_routes.routes(),
-    *catalog_routes.routes(),
-    *health_routes.routes(),
-    *kv_routes.routes(),
-    *txn_routes.routes(),
-    *session_routes.routes(),
-    *acl_routes.routes(),
-    *status_routes.routes(),
-    *coordinate_routes.routes(),
-    *operator_routes.routes(),
-    *query_routes.routes(),
-)
 
 
 class HttpServer(Listener):

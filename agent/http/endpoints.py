@@ -19,10 +19,10 @@ from agent.forward.messages import Answer
 from agent.http.access import OPEN, run_authorized
 from agent.http.access_log import redact
 from agent.http.answers import Renderer
+from agent.http.endpoint import NOTHING, Forwards
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking, check_scope, token_of
 from agent.http.reading import JITTER, with_own_name
-from agent.http.routing import NOTHING, Forwards
 from agent.overload import BusyError
 from agent.secrets.credentials import can_be_sent
 from gossip.errors import GossipError
@@ -31,8 +31,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable
 
     from agent.agent import Agent
+    from agent.http.endpoint import Call, Route
     from agent.http.gate import Gate
-    from agent.http.routing import Call, Route
 
 __all__ = ["FORWARD_TIMEOUT", "Endpoints"]
 

@@ -6,7 +6,7 @@
 
 The guard (`agent.http.guard`) lets nothing through that a browser can send, or the pages that a member's
 user opens could write with the rights of that member. Only endpoints that declare it are served here
-(`agent.http.routing.Forwards`), by the same handlers as on the HTTP interface. An endpoint that the
+(`agent.http.endpoint.Forwards`), by the same handlers as on the HTTP interface. An endpoint that the
 configuration blocks is blocked for the clients of other agents too; these agents themselves still need it to
 keep their services in the catalog. The networks that may write are those of the agent that took the request;
 here a peer has to be a member, see `agent.forward.trust`. Nobody else learns more than that this is not for
@@ -44,14 +44,15 @@ from agent.forward.messages import (
 from agent.forward.post import FORWARD_PATH
 from agent.forward.trust import believes_address, opening_keys
 from agent.http.access_log import redact
-from agent.http.app import ROUTES
+from agent.http.api.routes import ROUTES
+from agent.http.endpoint import Call, Forwards
 from agent.http.endpoints import Endpoints
 from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.gate import GateLimits
 from agent.http.guard import Caller, Guard, proxy_header
 from agent.http.listener import ACCEPTED, Listener, local_ip, remote_ip
 from agent.http.query import parse_parameters
-from agent.http.routing import Call, Forwards, Router, Target
+from agent.http.routing import Router, Target
 from agent.logs.lines import Value
 from agent.tls.settings import TLS_ONLY
 from gossip.errors import WireError

@@ -20,7 +20,7 @@ from gossip.serf.coordinates import distance
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable, Mapping, Sequence
 
-    from agent.http.routing import Call
+    from agent.http.endpoint import Call
     from agent.store.catalog import Instance
     from agent.store.store import Store
     from agent.store.watch import Topic

@@ -10,7 +10,8 @@ import pytest
 
 from agent.config.schema import Ports
 from agent.http.access import OPEN
-from agent.http.routing import Call, Forwards, Methods, Route, Router
+from agent.http.endpoint import Call, Forwards, Methods, Route
+from agent.http.routing import Router
 from agent.local.anti_entropy.schedule import Syncer
 from agent.pools.servers import Server
 from tests.support.agents import TestAgent, eventually, running

@@ -1,1 +1,1 @@
-"""The endpoints, one module per API category. `agent.http.app` collects their routes."""
+"""The endpoints, one module per API category. `agent.http.api.routes` lists them all."""

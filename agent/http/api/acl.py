@@ -16,9 +16,9 @@ from agent.config.acl_rules import ROOT_IDS
 from agent.decode import Body
 from agent.http.access import MANAGEMENT, OPEN
 from agent.http.answers import json_text
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.reading import FAILED_READ, check_read, index_headers, require_name, store_of
-from agent.http.routing import Call, Forwards, Methods, Reply, Route, Rows
 from agent.logs.lines import Value
 from agent.secrets.credentials import can_be_sent
 from agent.store.entries import TokenEntry

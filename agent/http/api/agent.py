@@ -9,10 +9,10 @@ from agent.description import Description
 from agent.http.access import lists, own_node, reads, writes
 from agent.http.api.coordinate import render_coordinate
 from agent.http.api.debug_config import debug_config
+from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.filters.fields import MEMBER
 from agent.http.query import blocking
-from agent.http.routing import Call, Methods, Reply, Route
 from agent.logs.lines import level_of
 from agent.logs.stream import LogEntry, lost
 from agent.process.runtime import runtime_stats

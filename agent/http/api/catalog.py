@@ -10,6 +10,7 @@ from agent.catalog.registrations import check_of, node_of, service_of
 from agent.decode import Body
 from agent.http.access import OPEN, READABLE, Access, lists
 from agent.http.api.entries import node_data, node_json, row_data, row_json, service_data
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.filters.fields import NODE, ROW, SERVICE
 from agent.http.query import consistency
@@ -22,7 +23,6 @@ from agent.http.reading import (
     store_of,
     version_of,
 )
-from agent.http.routing import Call, Forwards, Methods, Reply, Route, Rows
 from agent.store.entries import Deregistration, Registration, folded
 from agent.store.watch import NODES, SERVICES, Topic
 

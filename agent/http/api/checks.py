@@ -17,11 +17,11 @@ from agent.http.api.local_access import (
     MAX_BODY,
     REGISTER_CHECK,
 )
+from agent.http.endpoint import Call, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.filters.fields import CHECK
 from agent.http.guard import proxy_header
 from agent.http.query import parse_truth, token_of
-from agent.http.routing import Call, Methods, Reply, Route, Rows
 from agent.local.maintenance import maintain_node
 from agent.store.entries import Status
 

@@ -9,9 +9,9 @@ from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
 from agent.decode import Body, DecodeError
 from agent.http.access import OPEN, Access, in_path, lists, reads
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking
-from agent.http.routing import Call, Forwards, Methods, Reply, Route
 from agent.pools.coordinates import NodeCoordinate
 from gossip.serf.coordinates import DIMENSIONS, Coordinate, is_usable
 

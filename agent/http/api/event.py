@@ -7,9 +7,9 @@ from operator import attrgetter
 from typing import Any
 
 from agent.http.access import in_path, lists, writes
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking, parse_truth
-from agent.http.routing import Call, Forwards, Methods, Reply, Route
 from agent.pools.events import SIZE_LIMIT, UserEvent, check_event
 
 __all__ = ["routes"]

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.http.access import READABLE
 from agent.http.api.entries import check_data, check_json, instance_data, instance_json
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.filters.fields import CHECK, INSTANCE
 from agent.http.query import parse_truth
@@ -19,7 +20,6 @@ from agent.http.reading import (
     store_of,
     version_of,
 )
-from agent.http.routing import Call, Forwards, Methods, Reply, Route, Rows
 from agent.store.entries import Status, folded
 from agent.store.watch import Topic
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from agent.http.access import reads
-from agent.http.routing import Call, Methods, Reply, Route
+from agent.http.endpoint import Call, Methods, Reply, Route
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -13,10 +13,11 @@ from agent.acl.rules import Policy
 from agent.forward.messages import MAX_BODY, RAW_HEADERS
 from agent.http.access import Access, in_path, writes
 from agent.http.answers import json_text
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.query import blocking, check_scope
 from agent.http.reading import index_headers, store_of
-from agent.http.routing import Call, Forwards, Methods, Reply, Route, Rows, Target
+from agent.http.routing import Target
 from agent.store.entries import KeyEntry, key_problem
 from agent.store.watch import Topic
 from agent.store.writes import ConflictError, KeyOperation

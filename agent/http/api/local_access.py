@@ -19,7 +19,7 @@ from agent.http.error_responses import HttpError
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from agent.http.routing import Call
+    from agent.http.endpoint import Call
     from agent.store.entries import CheckEntry
 
 __all__ = [

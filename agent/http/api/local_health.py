@@ -15,8 +15,8 @@ from agent.http.api.entries import check_shown, service_shown
 from agent.http.api.local_access import (
     READ_SERVICE,
 )
+from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
-from agent.http.routing import Call, Methods, Reply, Route
 from agent.store.entries import Status
 
 if TYPE_CHECKING:

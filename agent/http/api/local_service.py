@@ -14,9 +14,9 @@ from agent.http.api.entries import service_shown
 from agent.http.api.local_access import (
     READ_SERVICE,
 )
+from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking
-from agent.http.routing import Call, Methods, Reply, Route
 
 __all__ = ["routes"]
 

@@ -15,9 +15,9 @@ from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
 from agent.decode import Body
 from agent.http.access import Access
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import parse_truth
-from agent.http.routing import Call, Forwards, Methods, Reply, Route
 from agent.pools.keyring import KEYRING_PATH, METHODS, error_text, operate
 from gossip.wire.keyring import KeyringError, decode_key
 

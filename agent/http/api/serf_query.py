@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 from agent.durations import parse_duration
 from agent.http.access import in_path, writes
 from agent.http.api.operator import relay_factor_of
+from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
-from agent.http.routing import Call, Methods, Reply, Route
 from agent.patterns import PatternError, compile_pattern
 from agent.pools.replies import Expected
 from gossip.events import QueryAck, QueryAnswer

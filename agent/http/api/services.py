@@ -16,10 +16,10 @@ from agent.http.api.local_access import (
     MAX_BODY,
     REGISTER_SERVICE,
 )
+from agent.http.endpoint import Call, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.filters.fields import SERVICE
 from agent.http.query import parse_truth, token_of
-from agent.http.routing import Call, Methods, Reply, Route, Rows
 from agent.local.maintenance import UnknownServiceError, maintain_service
 
 __all__ = ["routes"]

@@ -11,9 +11,9 @@ from agent.decode import Body, DecodeError
 from agent.durations import format_duration, parse_duration
 from agent.http.access import READABLE, Access
 from agent.http.answers import json_text
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.reading import FAILED_READ, check_read, index_headers, require_name, store_of
-from agent.http.routing import Call, Forwards, Methods, Reply, Route, Rows
 from agent.store.entries import SERF_CHECK, SessionEntry, folded
 from agent.store.sessions import Sessions
 from agent.store.watch import SESSIONS, Topic

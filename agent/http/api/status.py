@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from agent.http.access import OPEN
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.query import blocking
-from agent.http.routing import Call, Forwards, Methods, Reply, Route
 
 __all__ = ["routes"]
 

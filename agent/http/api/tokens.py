@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING
 
 from agent.decode import Body
 from agent.http.access import own_node, writes
+from agent.http.endpoint import Methods, Reply, Route
 from agent.http.error_responses import HttpError
-from agent.http.routing import Methods, Reply, Route
 from agent.secrets.credentials import TOKENS, can_be_sent
 from agent.tls.settings import token_warnings
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from agent.http.routing import Call
+    from agent.http.endpoint import Call
 
 __all__ = ["routes"]
 

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import pytest
 
-from agent.http.app import ROUTES
+from agent.http.api.routes import ROUTES
 from agent.http.routing import Router, Target
 from tests.support.agents import eventually
 from tests.support.forwarding import KEY, server

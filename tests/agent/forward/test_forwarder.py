@@ -11,8 +11,8 @@ import pytest
 
 from agent.config.schema import Ports
 from agent.forward.forwarder import ATTEMPTS
+from agent.http.endpoint import Call, Methods, Reply
 from agent.http.forward_listener import ForwardListener
-from agent.http.routing import Call, Methods, Reply
 from gossip.errors import GossipError
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import (

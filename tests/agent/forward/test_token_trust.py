@@ -15,7 +15,7 @@ import pytest
 from agent.catalog.definitions import ServiceDefinition
 from agent.forward.envelope import is_sealed, open_clear, open_sealed, salt_of, seal
 from agent.forward.messages import Answer, Request, decode_request, encode_answer
-from agent.http.routing import Call, Reply
+from agent.http.endpoint import Call, Reply
 from agent.store.entries import ServiceEntry
 from gossip import Cluster, Config
 from gossip.wire.address import join_host_port

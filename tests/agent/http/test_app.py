@@ -14,9 +14,10 @@ from agent.config.schema import Addresses
 from agent.http.access import OPEN
 from agent.http.access_log import redact
 from agent.http.answers import LONG, RENDERED, to_json
-from agent.http.app import ROUTES
+from agent.http.api.routes import ROUTES
+from agent.http.endpoint import Call, Methods, Reply, Route, Rows
 from agent.http.gate import GateLimits
-from agent.http.routing import Call, Methods, Reply, Route, Router, Rows
+from agent.http.routing import Router
 from agent.http.sending import PIECE
 from gossip.errors import GossipError
 from tests.support.agents import (

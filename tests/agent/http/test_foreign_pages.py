@@ -12,8 +12,8 @@ import pytest
 from agent.forward.envelope import seal
 from agent.forward.messages import Request, encode_request
 from agent.forward.post import FORWARD_PATH
-from agent.http.app import ROUTES
-from agent.http.routing import Methods
+from agent.http.api.routes import ROUTES
+from agent.http.endpoint import Methods
 from tests.support.agents import TestAgent, parse_answer, raw_exchange, running
 from tests.support.forwarding import KEY, server, stats
 

@@ -15,8 +15,8 @@ from agent.forward.envelope import open_clear, open_sealed, seal
 from agent.forward.messages import Answer as Forwarded
 from agent.forward.messages import Challenge, Request, decode_answer, encode_request
 from agent.forward.post import FORWARD_PATH
+from agent.http.endpoint import Call, Reply
 from agent.http.gate import GateLimits
-from agent.http.routing import Call, Reply
 from tests.support.agents import Answer, TestAgent, eventually, parse_answer, raw_exchange, running
 from tests.support.forwarding import (
     KEY,

@@ -15,8 +15,9 @@ import pytest
 
 from agent.config.schema import Ports
 from agent.http.access import OPEN
+from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.gate import GateLimits, client_of
-from agent.http.routing import Call, Methods, Reply, Route, Router
+from agent.http.routing import Router
 from tests.support.agents import TestAgent, eventually, running
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.http.app import ROUTES
+from agent.http.api.routes import ROUTES
 from agent.http.error_responses import HttpError
 from agent.http.routing import Router, Target
 

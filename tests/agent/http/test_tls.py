@@ -17,8 +17,8 @@ from agent.config.schema import AgentConfig
 from agent.forward.envelope import seal
 from agent.forward.messages import Request, encode_request
 from agent.forward.post import FORWARD_PATH
+from agent.http.endpoint import Call, Methods, Reply
 from agent.http.gate import GateLimits
-from agent.http.routing import Call, Methods, Reply
 from agent.tls.contexts import load_tls
 from agent.tls.settings import TlsSettings
 from gossip.errors import ConfigError

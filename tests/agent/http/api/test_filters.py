@@ -8,8 +8,8 @@ from urllib.parse import quote
 
 import pytest
 
-from agent.http.app import ROUTES
-from agent.http.routing import Methods
+from agent.http.api.routes import ROUTES
+from agent.http.endpoint import Methods
 from tests.support.agents import eventually
 
 if TYPE_CHECKING:

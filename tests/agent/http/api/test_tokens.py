@@ -9,7 +9,7 @@ import pytest
 
 from agent.catalog.definitions import ServiceDefinition
 from agent.http.api.tokens import routes
-from agent.http.routing import Forwards
+from agent.http.endpoint import Forwards
 from agent.local.anti_entropy.catalogs import ForwardedCatalog
 from agent.store.entries import ServiceEntry
 from tests.agent.process.test_run import client, started

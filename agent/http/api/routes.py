@@ -1,0 +1,55 @@
+"""The table of all routes. A new API module must be added here."""
+
+from __future__ import annotations
+
+from agent.http.access import OPEN
+from agent.http.api import (
+    acl,
+    agent,
+    catalog,
+    checks,
+    coordinate,
+    event,
+    health,
+    host,
+    kv,
+    local_health,
+    local_service,
+    operator,
+    serf_query,
+    services,
+    session,
+    status,
+    tokens,
+    txn,
+)
+from agent.http.endpoint import Call, Methods, Reply, Route
+
+__all__ = ["ROUTES"]
+
+
+async def _root(_call: Call) -> Reply:
+    return Reply(text="Consul Agent")
+
+
+ROUTES = (
+    Route("/", Methods.READ, _root, OPEN),
+    *agent.routes(),
+    *tokens.routes(),
+    *checks.routes(),
+    *services.routes(),
+    *local_service.routes(),
+    *local_health.routes(),
+    *host.routes(),
+    *event.routes(),
+    *catalog.routes(),
+    *health.routes(),
+    *kv.routes(),
+    *txn.routes(),
+    *session.routes(),
+    *acl.routes(),
+    *status.routes(),
+    *coordinate.routes(),
+    *operator.routes(),
+    *serf_query.routes(),
+)

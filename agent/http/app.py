@@ -1,14 +1,12 @@
-"""The HTTP interface: from a request to an endpoint and back.
+"""The HTTP interface, on which an agent serves its clients.
 
-A request passes, in this order: the gate (connections and time), the guard (host name), the form of
-its path, the guard again (blocked endpoints), the method, the guard once more when it changes state, and
-its handler. Every answer leaves through `_respond`, so none lacks the headers that browsers are to see.
+A request passes the gate (connection limits and timeouts) and then goes to the dispatcher. Every
+response carries the security headers for browsers.
 """
 
 from __future__ import annotations
 
 import contextlib
-import logging
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -16,14 +14,12 @@ from typing import TYPE_CHECKING
 from agent.config.addresses import UNIX
 from agent.forward.messages import TOKEN_HEADER, Answer
 from agent.http.api.routes import ROUTES
+from agent.http.dispatcher import Dispatcher
 from agent.http.endpoint import Call
-from agent.http.endpoints import Endpoints
 from agent.http.error_responses import HttpError
 from agent.http.gate import GateLimits
-from agent.http.guard import Caller, Guard
+from agent.http.guard import Caller
 from agent.http.listener import Listener, local_ip, remote_ip
-from agent.http.query import parse_parameters
-from agent.http.routing import Router, Target
 from agent.http.sending import BASE_HEADERS, TEXT, send_lines
 from agent.net.listeners import listen_unix, remove_socket, serve
 
@@ -37,18 +33,11 @@ if TYPE_CHECKING:
 
 __all__ = ["HttpServer"]
 
-log = logging.getLogger(__name__)
-
 
 class HttpServer(Listener):
     """Serves one agent on its HTTP addresses.
 
-    Args:
-        agent: whom the handlers ask.
-        limits: of the gate; by default the standard ones with the configured connections per client.
-
-    Attributes:
-        endpoints: runs the handlers.
+    `limits` defaults to the standard limits, with the configured connections per client.
     """
 
     def __init__(self, agent: Agent, *, limits: GateLimits | None = None) -> None:
@@ -58,27 +47,24 @@ class HttpServer(Listener):
             BASE_HEADERS,
         )
         self._agent = agent
-        self._router = Router(ROUTES, strict=bool(config.strict_http_methods))
-        self._apply_rules()
-        self._warned_about_token = False
+        self._set_headers()
         agent.connections["http"] = self.gate.counts
         self._paths: list[Path] = []
-        self.endpoints = Endpoints(agent, self.gate)
+        self.dispatcher = Dispatcher(agent, self.gate, ROUTES)
 
     def follow_config(self) -> None:
         """Follow the agent's configuration as it is now; connections that are open stay open."""
         config = self._agent.config
-        self._router.strict = bool(config.strict_http_methods)
+        self.dispatcher.follow_config()
         self.gate.limits = replace(
             self.gate.limits, per_client=config.limits.http_max_conns_per_client
         )
-        self._apply_rules()
+        self._set_headers()
 
-    def _apply_rules(self) -> None:
+    def _set_headers(self) -> None:
         config = self._agent.config
         policy = {"X-Consul-Default-ACL-Policy": "allow" if config.acl_allows else "deny"}
         self._headers = BASE_HEADERS | policy | dict(config.http_config.response_headers)
-        self._guard = Guard.of(config)
 
     async def start(self) -> None:
         """Listen.
@@ -114,77 +100,26 @@ class HttpServer(Listener):
         await super().close()
 
     async def _finish_work(self, seconds: float) -> None:
-        await self.endpoints.finish_writes(seconds)
+        await self.dispatcher.finish_writes(seconds)
 
     # One request
 
     async def _answer(self, request: BaseRequest) -> WholeAnswer | StreamResponse:
-        work = self._dispatch(request)
-        answer = await self.endpoints.guarded(work, request.method, request.raw_path)
+        headers = request.headers
+        call = Call(
+            self._agent, request.method, request.raw_path, headers, self._body_reader(request)
+        )
+        caller = Caller(remote_ip(request), local_ip(request), headers)
+        answer = await self.dispatcher.dispatch(call, caller)
         if answer.lines is not None:
             return await self._send_lines(request, answer.lines)
         return self._respond(answer.status, answer.body, answer.headers)
 
-    async def _dispatch(self, request: BaseRequest) -> Answer:
-        caller = Caller(remote_ip(request), local_ip(request), request.headers)
-        self._guard.check_host(caller)
-        target = Target.parse(request.raw_path)
-        if target.host:
-            self._guard.check_host(caller, target.host)
-        target.check_clean()
-        self._guard.check_path(target.path)
-        route, rest = self._router.find(target)
-        if request.method == "OPTIONS":
-            return Answer(200, headers=self._router.allow(route))
-        route = self._router.check_method(route, request.method)
-        if route.writes:
-            self._guard.check_write(caller, by_get=route.changes_by_get(request.method))
-        parameters = parse_parameters(target.query)
-        if parameters.get("token") and not self._warned_about_token:
-            self._warned_about_token = True
-            log.warning("a client sends its token in the URL, where logs and proxies keep it")
-        call = Call(
-            self._agent,
-            rest,
-            parameters,
-            self._body_reader(request),
-            request.headers,
-            request.method,
-            request.raw_path,
-            local=route.writes and caller.on_this_machine,
-        )
-        return await self.endpoints.run(route, call)
-
     async def ask(self, target: str, token: str = "") -> Answer:
-        """Answer a GET of the agent itself, which comes from nowhere: no rule about clients is for it.
-
-        Args:
-            target: path and query.
-            token: that it carries; empty for none.
-        """
-        return await self.endpoints.guarded(self._ask(target, token), "GET", target)
-
-    async def _ask(self, target: str, token: str) -> Answer:
-        parsed = Target.parse(target)
-        route, rest = self._router.find(parsed)
-        route = self._router.check_method(route, "GET")
-
-        async def no_body(_limit: int) -> bytes:
-            return b""
-
+        """Answer a GET made by the agent itself. The guard's rules for clients do not apply."""
         headers = {TOKEN_HEADER: token} if token else {}
-        call = Call(
-            self._agent,
-            rest,
-            parse_parameters(parsed.query),
-            no_body,
-            headers,
-            "GET",
-            target,
-            local=True,
-            from_client=False,
-        )
-        return await self.endpoints.run(route, call)
+        call = Call(self._agent, "GET", target, headers, _no_body, local=True, from_client=False)
+        return await self.dispatcher.dispatch(call)
 
     async def _send_lines(
         self, request: BaseRequest, lines: AsyncGenerator[str]
@@ -196,3 +131,7 @@ class HttpServer(Listener):
                     return await send_lines(request, {**self._headers, "Content-Type": TEXT}, lines)
             except HttpError as error:  # no place is free
                 return self._respond(error.status, error.text.encode(), error.headers)
+
+
+async def _no_body(_limit: int) -> bytes:
+    return b""

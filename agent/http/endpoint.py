@@ -95,32 +95,29 @@ class Forwards(enum.Enum):
 
 @dataclass(slots=True)
 class Call:
-    """One request, parsed: what a handler gets.
+    """A request, as a handler receives it. A listener creates it and the dispatcher completes it.
 
     Attributes:
-        agent: whom to ask.
-        rest: what follows a prefix route, decoded.
-        parameters: of the query string, decoded.
-        read_body: awaits the body; raises `HttpError` 413 above the given number of bytes, 408 when
-            it is slow.
-        headers: of the request.
-        method: of the request.
-        target: of the request, as it came.
-        hops: agents that it has come through.
-        local: it changes state, and whoever sent it is on this machine.
-        from_client: false when an agent asks for itself.
-        matches: tells which items of the answer ``?filter=`` leaves; None when it was not given.
-        rights: of the request's token; None while ACLs are off.
-        shows: tells which items of the answer the token may see; None means all.
+        target: the path and query string, not decoded.
+        read_body: returns the body. Raises `HttpError` 413 if the body exceeds the given number of
+            bytes, and 408 if it arrives too slowly.
+        rest: the decoded part of the path after a prefix route.
+        parameters: the decoded query string.
+        hops: the number of agents that have forwarded the request.
+        local: the sender is on this machine. For HTTP clients this is only set on writes.
+        from_client: false if an agent made the request on its own behalf.
+        matches: the predicate compiled from ``?filter=``, if there is one.
+        rights: the rights of the request's token; None while ACLs are off.
+        shows: the predicate for items that the token may see; None allows all.
     """
 
     agent: Agent
-    rest: str
-    parameters: Mapping[str, str]
-    read_body: Callable[[int], Awaitable[bytes]]
-    headers: Mapping[str, str]
     method: str
     target: str
+    headers: Mapping[str, str]
+    read_body: Callable[[int], Awaitable[bytes]]
+    rest: str = ""
+    parameters: Mapping[str, str] = field(default_factory=dict)
     hops: int = 0
     local: bool = False
     from_client: bool = True

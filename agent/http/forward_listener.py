@@ -45,14 +45,12 @@ from agent.forward.post import FORWARD_PATH
 from agent.forward.trust import believes_address, opening_keys
 from agent.http.access_log import redact
 from agent.http.api.routes import ROUTES
+from agent.http.dispatcher import Dispatcher
 from agent.http.endpoint import Call, Forwards
-from agent.http.endpoints import Endpoints
 from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.gate import GateLimits
-from agent.http.guard import Caller, Guard, proxy_header
+from agent.http.guard import Caller, proxy_header
 from agent.http.listener import ACCEPTED, Listener, local_ip, remote_ip
-from agent.http.query import parse_parameters
-from agent.http.routing import Router, Target
 from agent.logs.lines import Value
 from agent.tls.settings import TLS_ONLY
 from gossip.errors import WireError
@@ -77,7 +75,6 @@ STRANGERS_BYTES = 16 * 1024 * 1024
 
 NOT_FOR_YOU = "This port answers members of the pool only"
 NEEDS_PROTECTION = "ACLs are on, so this port needs TLS or a gossip key"
-IN_THE_CLEAR = "Permission denied: this is answered only to requests that come sealed"
 
 
 class ForwardListener(Listener):
@@ -98,12 +95,12 @@ class ForwardListener(Listener):
         self._agent = agent
         self._servers = agent.servers
         self._stats = agent.forwarder.stats
-        self._router = Router([route for route in ROUTES if route.forwards is not Forwards.NEVER])
+        routes = [route for route in ROUTES if route.forwards is not Forwards.NEVER]
+        self.dispatcher = Dispatcher(agent, self.gate, routes)
         self._certificates_read = 0.0
         self.follow_config()
         self._challenges = Challenges(lambda: os.urandom(16).hex())
         self._strangers = 0
-        self.endpoints = Endpoints(agent, self.gate)
 
     async def start(self) -> None:
         """Listen on the server port, and tell the pool which one it is if the system chose it.
@@ -135,14 +132,12 @@ class ForwardListener(Listener):
         Connections with TLS that were admitted by older certificates end with their next answer: their
         clients lose no request, and show a certificate when they connect again.
         """
-        config = self._agent.config
-        self._router.strict = bool(config.strict_http_methods)
-        self._guard = Guard.of(config)
+        self.dispatcher.follow_config()
         if self._agent.tls is not None:
             self._certificates_read = asyncio.get_running_loop().time()
 
     async def _finish_work(self, seconds: float) -> None:
-        await self.endpoints.finish_writes(seconds)
+        await self.dispatcher.finish_writes(seconds)
 
     # Envelopes
 
@@ -167,7 +162,7 @@ class ForwardListener(Listener):
         if request.method != "POST" or request.raw_path != FORWARD_PATH:
             raise self._refusal("misdirected", ip)
         try:
-            self._guard.check_agent(Caller(ip, local_ip(request), request.headers))
+            self.dispatcher.guard.check_agent(Caller(ip, local_ip(request), request.headers))
         except HttpError as error:
             raise self._refusal("browsers", ip, error.text) from None
         # Whoever is behind a proxy has its address, which then tells nothing about a member.
@@ -234,9 +229,7 @@ class ForwardListener(Listener):
     async def _serve(self, request: Request, *, sealed: bool) -> Answer:
         started = time.perf_counter()
         self._stats["served"] += 1
-        answer = await self.endpoints.guarded(
-            self._dispatch(request, sealed=sealed), request.method, request.target
-        )
+        answer = await self.dispatcher.dispatch(self._call_of(request), unsealed=not sealed)
         if log.isEnabledFor(logging.DEBUG):
             log.debug(
                 "forwarded request method=%s url=%s hops=%d status=%d latency=%.3fms",
@@ -248,29 +241,18 @@ class ForwardListener(Listener):
             )
         return answer
 
-    async def _dispatch(self, request: Request, *, sealed: bool) -> Answer:
-        target = Target.parse(request.target)
-        if request.from_client:
-            self._guard.check_path(target.path, self._agent.config.node_name)
-        route, rest = self._router.find(target)
-        route = self._router.check_method(route, request.method)
-        if route.secret and not sealed:
-            raise HttpError(403, IN_THE_CLEAR)
-
+    def _call_of(self, request: Request) -> Call:
         async def read_body(limit: int) -> bytes:
             if len(request.body) > limit:
                 raise TooLargeError(len(request.body), limit)
             return request.body
 
-        call = Call(
+        return Call(
             self._agent,
-            rest,
-            parse_parameters(target.query),
-            read_body,
-            request.headers,
             request.method,
             request.target,
-            request.hops,
+            request.headers,
+            read_body,
+            hops=request.hops,
             from_client=request.from_client,
         )
-        return await self.endpoints.run(route, call)

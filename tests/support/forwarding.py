@@ -98,9 +98,9 @@ def serve(
     """Give agents one endpoint, /x, that only servers serve."""
     route = Route("/x", methods, handler, OPEN, True, Forwards.SERVER, 1024)
     for agent in agents:
-        agent.http._router = Router([route])
+        agent.http.dispatcher.router = Router([route])
         if agent.forward is not None:
-            agent.listener._router = Router([route])
+            agent.listener.dispatcher.router = Router([route])
 
 
 def know(agent: TestAgent, *servers: Server) -> None:

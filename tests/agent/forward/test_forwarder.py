@@ -246,7 +246,7 @@ async def test_an_answer_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_a_request_has_a_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.http.endpoints.FORWARD_TIMEOUT", 0.2)
+    monkeypatch.setattr("agent.http.dispatcher.FORWARD_TIMEOUT", 0.2)
     ended = asyncio.Event()
 
     async def slow(_call: Call) -> Reply:
@@ -304,7 +304,7 @@ async def test_a_blocking_query_waits_at_the_server_and_its_end_comes_back() -> 
 
 
 async def test_a_blocking_query_may_take_its_wait_longer(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.http.endpoints.FORWARD_TIMEOUT", 0.2)
+    monkeypatch.setattr("agent.http.dispatcher.FORWARD_TIMEOUT", 0.2)
 
     async def handler(_call: Call) -> Reply:
         await asyncio.sleep(0.5)

@@ -58,7 +58,7 @@ WRITES = [route.path for route in ROUTES if route.writes]
 
 def serve(agent: TestAgent, handler: Any, methods: Methods = Methods.READ) -> None:
     """Give the agent one endpoint, /x."""
-    agent.http._router = Router([Route("/x", methods, handler, OPEN)])
+    agent.http.dispatcher.router = Router([Route("/x", methods, handler, OPEN)])
 
 
 # Answers
@@ -181,7 +181,7 @@ async def test_an_answer_with_a_version_is_rendered_once_for_all(one: TestAgent)
     assert (await one.get("/x?pretty")).text == "[\n    1\n]\n"
     for version in range(2, 10):
         assert (await one.get("/x")).json == [version]
-    assert len(one.http.endpoints.renderer._rendered) == 2, "more than the last one of each form"
+    assert len(one.http.dispatcher.renderer._rendered) == 2, "more than the last one of each form"
 
 
 async def test_the_last_answer_to_each_of_the_last_questions_is_kept(one: TestAgent) -> None:
@@ -202,10 +202,10 @@ async def test_the_last_answer_to_each_of_the_last_questions_is_kept(one: TestAg
     assert made == ["a 1", "b 1"]
     for index in range(2, 10):
         await one.get(f"/x?name=a&index={index}")
-    assert len(one.http.endpoints.renderer._rendered) == 2
+    assert len(one.http.dispatcher.renderer._rendered) == 2
     for number in range(RENDERED + 10):
         await one.get(f"/x?name={number}")
-    assert len(one.http.endpoints.renderer._rendered) == RENDERED
+    assert len(one.http.dispatcher.renderer._rendered) == RENDERED
 
 
 async def test_a_long_list_is_rendered_item_by_item_and_once_for_all_that_wait(
@@ -239,7 +239,7 @@ async def test_a_long_list_that_fails_is_tried_again(one: TestAgent) -> None:
     serve(one, failing)
     for _ in range(2):
         assert (await one.get("/x")).status == 500
-    assert one.http.endpoints.renderer._rendered == {}
+    assert one.http.dispatcher.renderer._rendered == {}
 
 
 async def test_answers_are_kept_up_to_a_number_of_bytes(
@@ -251,7 +251,7 @@ async def test_answers_are_kept_up_to_a_number_of_bytes(
         return Reply("x" * int(call.get("size")), version=(call.get("size"), 1))
 
     serve(one, sized)
-    renderer = one.http.endpoints.renderer
+    renderer = one.http.dispatcher.renderer
     for size in (400, 401, 402, 5000, 10):
         await one.get(f"/x?size={size}")
         kept = [body for _, body in renderer._rendered.values()]
@@ -566,9 +566,9 @@ async def test_a_client_that_goes_away_in_its_body_leaves_no_line_in_the_log(
     writer.write(
         b"PUT /v1/event/fire/x HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\nabc"
     )
-    await eventually(lambda: one.http.endpoints.writes)
+    await eventually(lambda: one.http.dispatcher.writes)
     writer.close()
-    await eventually(lambda: not one.http.endpoints.writes and len(one.http.gate) == 0)
+    await eventually(lambda: not one.http.dispatcher.writes and len(one.http.gate) == 0)
     assert one.agent.events.recent() == []
     assert [record for record in caplog.records if record.levelno >= logging.WARNING] == []
 
@@ -584,7 +584,7 @@ async def test_a_change_is_finished_when_its_client_has_gone(one: TestAgent) -> 
     serve(one, slow, Methods.UPDATE)
     _, writer = await asyncio.open_connection("127.0.0.1", one.port)
     writer.write(b"PUT /x HTTP/1.1\r\nHost: localhost\r\n\r\n")
-    await eventually(lambda: one.http.endpoints.writes)
+    await eventually(lambda: one.http.dispatcher.writes)
     writer.close()
     await eventually(lambda: len(one.http.gate) == 0)
     go.set()

@@ -171,7 +171,7 @@ async def big(short: TestAgent) -> TestAgent:
     async def megabytes(_call: Call) -> Reply:
         return Reply("x" * (8 << 20), version=1)
 
-    short.http._router = Router([Route("/big", Methods.READ, megabytes, OPEN)])
+    short.http.dispatcher.router = Router([Route("/big", Methods.READ, megabytes, OPEN)])
     return short
 
 

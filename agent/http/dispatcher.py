@@ -1,8 +1,19 @@
-"""Endpoints: from a route and a parsed request to an answer, made here or fetched from a server.
+"""The dispatcher, which turns a request into an answer.
 
-Both listeners of an agent end here: the HTTP interface, and the port on which servers take what other
-agents forward. So what a route declares (it blocks, it changes state, who may serve it) means the same
-whichever way a request came.
+Requests have three sources: clients of the HTTP interface, other agents (through the server port),
+and this agent's own watches. They all pass these steps, in this order:
+
+    step                              client   other agent           this agent
+    host name                         yes      -                     -
+    parse the target                  yes      yes                   yes
+    redirect to the clean path        yes      -                     -
+    blocked endpoints                 yes      if sent for a client  -
+    find the route, check the method  yes      yes                   yes
+    origin and network of a write     yes      -                     -
+    secret routes need sealing        -        yes                   -
+    parse and check the parameters    yes      yes                   yes
+
+The request is then forwarded to a server, or its token is checked and its handler runs here.
 """
 
 from __future__ import annotations
@@ -21,65 +32,117 @@ from agent.http.access_log import redact
 from agent.http.answers import Renderer
 from agent.http.endpoint import NOTHING, Forwards
 from agent.http.error_responses import HttpError
-from agent.http.query import blocking, check_scope, token_of
+from agent.http.guard import Caller, Guard
+from agent.http.query import blocking, check_scope, parse_parameters, token_of
 from agent.http.reading import JITTER, with_own_name
+from agent.http.routing import Router, Target
 from agent.overload import BusyError
 from agent.secrets.credentials import can_be_sent
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable
+    from collections.abc import Iterable
 
     from agent.agent import Agent
     from agent.http.endpoint import Call, Route
     from agent.http.gate import Gate
 
-__all__ = ["FORWARD_TIMEOUT", "Endpoints"]
+__all__ = ["FORWARD_TIMEOUT", "Dispatcher"]
 
 log = logging.getLogger(__name__)
 
 FORWARD_TIMEOUT = 10.0
 """Seconds for a forwarded request, besides the time that a blocking query waits at its server."""
 
-UNPROVED = (
+IN_THE_CLEAR = "Permission denied: this is answered only to requests that come sealed"
+UNVERIFIED_SERVERS = (
     "a client sent a token, and its request is forwarded without: tokens go only to servers that are"
     " proved, which needs verify_server_hostname and ca_file"
 )
 
 
-class Endpoints:
-    """Runs the handlers of one agent for one listener.
-
-    Args:
-        agent: whom the handlers ask.
-        gate: of the listener; it has the places for blocking queries.
+class Dispatcher:
+    """Answers the requests of one listener. Its gate limits the number of blocking queries.
 
     Attributes:
-        writes: changes in progress; they go on without their client.
-        renderer: makes the JSON.
+        writes: the writes in progress. They continue if their client disconnects.
     """
 
-    def __init__(self, agent: Agent, gate: Gate) -> None:
+    def __init__(self, agent: Agent, gate: Gate, routes: Iterable[Route]) -> None:
         self._agent = agent
         self._gate = gate
-        self._warned_about_token = False
-        self.writes: set[asyncio.Task[Answer]] = set()
+        self._warned_about_url_token = False
+        self._warned_about_dropped_token = False
+        self.router = Router(routes)
         self.renderer = Renderer()
+        self.writes: set[asyncio.Task[Answer]] = set()
+        self.follow_config()
+
+    def follow_config(self) -> None:
+        """Apply the agent's current configuration."""
+        config = self._agent.config
+        self.router.strict = bool(config.strict_http_methods)
+        self.guard = Guard.of(config)
 
     async def finish_writes(self, seconds: float) -> None:
-        """Wait, so long at most, for the changes in progress."""
+        """Wait up to `seconds` for the writes in progress."""
         if self.writes:
             await asyncio.wait(self.writes, timeout=seconds)
 
-    async def run(self, route: Route, call: Call) -> Answer:
-        """Do what a request asks for.
+    async def dispatch(
+        self, call: Call, caller: Caller | None = None, *, unsealed: bool = False
+    ) -> Answer:
+        """Answer a request. Exceptions become the error responses that Consul gives.
 
-        Raises:
-            HttpError: the answer is this error.
-            GossipError: it failed behind the handler.
+        Args:
+            call: the request. Its `rest` and `parameters` are filled in here.
+            caller: the client, if the request came through the HTTP interface.
+            unsealed: another agent forwarded the request without sealing it.
         """
+        try:
+            target = self._checked_target(call, caller)
+            route, call.rest = self.router.find(target)
+            if caller is not None and call.method == "OPTIONS":
+                return Answer(200, headers=self.router.allow(route))
+            route = self.router.check_method(route, call.method)
+            if caller is not None and route.writes:
+                self.guard.check_write(caller, by_get=route.changes_by_get(call.method))
+                call.local = caller.on_this_machine
+            if unsealed and route.secret:
+                return Answer(403, IN_THE_CLEAR.encode())
+            if target.query:
+                call.parameters = parse_parameters(target.query)
+                if caller is not None and call.get("token"):
+                    self._warn_about_url_token()
+            return await self._run(route, call)
+        except (HttpError, GossipError) as error:
+            return _error_answer(error)
+        except Exception:
+            log.exception("request failed method=%s url=%s", call.method, redact(call.target))
+            return Answer(500, b"Internal error")
+
+    def _checked_target(self, call: Call, caller: Caller | None) -> Target:
+        """Parse the request target, and apply the guard's rules for host names and paths."""
+        if caller is not None:
+            self.guard.check_host(caller)
+        target = Target.parse(call.target)
+        if caller is not None:
+            if target.host:
+                self.guard.check_host(caller, target.host)
+            target.check_clean()
+            self.guard.check_path(target.path)
+        elif call.from_client:
+            self.guard.check_path(target.path, self._agent.config.node_name)
+        return target
+
+    def _warn_about_url_token(self) -> None:
+        if not self._warned_about_url_token:
+            self._warned_about_url_token = True
+            log.warning("a client sends its token in the URL, where logs and proxies keep it")
+
+    async def _run(self, route: Route, call: Call) -> Answer:
         if call.parameters and not route.writes:
-            _narrow(route, call)
+            _prepare_filter(route, call)
         if route.check is not None:
             route.check(call)
         if route.blocks and call.waits:
@@ -103,7 +166,7 @@ class Endpoints:
 
     async def _handle_or_forward(self, route: Route, call: Call) -> Answer:
         datacenter = await self._datacenter(route, call)
-        if self._belongs_elsewhere(route, datacenter):
+        if self._must_forward(route, datacenter):
             return await self._forward(route, call, datacenter)
         has_acls = self._agent.config.acl_datacenter
         reply = await (run_authorized(route, call) if has_acls else route.handler(call))
@@ -123,7 +186,7 @@ class Endpoints:
         named = route.datacenter(await call.read_body(route.max_body)) if route.datacenter else ""
         return named or call.get("dc") or self._agent.config.datacenter
 
-    def _belongs_elsewhere(self, route: Route, datacenter: str) -> bool:
+    def _must_forward(self, route: Route, datacenter: str) -> bool:
         match route.forwards:
             case Forwards.NEVER | Forwards.HANDLER:
                 return False
@@ -152,7 +215,7 @@ class Endpoints:
             body = await route.body(call)
         else:
             body = await call.read_body(route.max_body) if route.max_body else b""
-        self._check_token_travels(route, call)
+        self._check_token_forwarding(route, call)
         return await self._agent.forwarder.request(
             datacenter,
             call.method,
@@ -166,7 +229,7 @@ class Endpoints:
             bare_errors=route.bare_errors,
         )
 
-    def _check_token_travels(self, route: Route, call: Call) -> None:
+    def _check_token_forwarding(self, route: Route, call: Call) -> None:
         """Refuse a request whose token cannot be forwarded. Without ACLs a warning is enough."""
         if not can_be_sent(call.token):
             raise HttpError(400, "The token has characters that no token has, or too many")
@@ -176,30 +239,14 @@ class Endpoints:
         needs_token = reads_token and call.token not in {"", ANONYMOUS}
         if self._agent.config.acl_datacenter and (route.has_tokens or needs_token):
             raise AclError(NEEDS_TLS)
-        if token_of(call.parameters, call.headers) and not self._warned_about_token:
-            self._warned_about_token = True
-            log.warning("%s", UNPROVED)
-
-    async def guarded(self, work: Awaitable[Answer], method: str, target: str) -> Answer:
-        """Await an answer; errors become the answers that Consul gives to them.
-
-        Args:
-            work: what makes the answer.
-            method: of the request, for the log.
-            target: likewise.
-        """
-        try:
-            return await work
-        except HttpError as error:
-            return Answer(error.status, error.text.encode("utf-8", "replace"), error.headers)
-        except GossipError as error:
-            return _error_answer(error)
-        except Exception:
-            log.exception("request failed method=%s url=%s", method, redact(target))
-            return Answer(500, b"Internal error")
+        if token_of(call.parameters, call.headers) and not self._warned_about_dropped_token:
+            self._warned_about_dropped_token = True
+            log.warning("%s", UNVERIFIED_SERVERS)
 
 
-def _error_answer(error: GossipError) -> Answer:
+def _error_answer(error: HttpError | GossipError) -> Answer:
+    if isinstance(error, HttpError):
+        return Answer(error.status, error.text.encode("utf-8", "replace"), error.headers)
     text = str(error).encode("utf-8", "replace")
     match error:
         case DecodeError():
@@ -214,7 +261,7 @@ def _error_answer(error: GossipError) -> Answer:
             return Answer(500, text)
 
 
-def _narrow(route: Route, call: Call) -> None:
+def _prepare_filter(route: Route, call: Call) -> None:
     """Prepare what narrows an answer; what cannot be done is refused, or the client gets too much.
 
     Raises:

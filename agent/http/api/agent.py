@@ -5,7 +5,6 @@ from __future__ import annotations
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
-from agent.description import Description
 from agent.http.access import lists, own_node, reads, writes
 from agent.http.api.coordinate import render_coordinate
 from agent.http.api.debug_config import debug_config
@@ -20,8 +19,9 @@ from agent.version import REVISION, VERSION
 from gossip.events import Gap
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Sequence
+    from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 
+    from agent.agent import Agent
     from agent.logs.stream import LogStream
     from agent.pools.pool import Pool
     from gossip.events import Member
@@ -87,16 +87,16 @@ async def members(call: Call) -> Reply:
 
 async def describe(call: Call) -> Reply:
     """Show configuration, membership and statistics; never a secret."""
-    description = Description.of(call.agent)
-    coordinate = description.coordinate
+    agent = call.agent
+    coordinate = agent.cluster.coordinate
     return Reply(
         {
-            "Config": _config(description),
-            "DebugConfig": debug_config(description),
+            "Config": _config(agent),
+            "DebugConfig": debug_config(agent),
             "Coord": None if coordinate is None else render_coordinate(coordinate),
-            "Member": render_member(description.member),
-            "Stats": _stats(description),
-            "Meta": dict(description.config.node_meta),
+            "Member": render_member(agent.cluster.local_member()),
+            "Stats": _stats(agent),
+            "Meta": dict(agent.config.node_meta),
         }
     )
 
@@ -168,13 +168,13 @@ def render_member(member: Member) -> dict[str, Any]:
     }
 
 
-def _config(description: Description) -> dict[str, Any]:
+def _config(agent: Agent) -> dict[str, Any]:
     """The keys of Consul's first API and those that newer clients read.
 
     What cannot be set here shows Consul's value for "off". Only what is listed is shown, so a setting
     added later does not leak by being there.
     """
-    config = description.config
+    config, member = agent.config, agent.cluster.local_member()
     return {
         "Bootstrap": config.bootstrap,
         "Server": config.server,
@@ -185,18 +185,18 @@ def _config(description: Description) -> dict[str, Any]:
         "Domain": config.domain,
         "LogLevel": config.log_level,
         "NodeName": config.node_name,
-        "NodeID": description.node_id,
+        "NodeID": agent.node_id,
         "Revision": REVISION,
         "Version": VERSION,
         "ClientAddr": config.client_addr,
         "BindAddr": config.bind_addr,
-        "AdvertiseAddr": description.member.addr,
+        "AdvertiseAddr": member.addr,
         "Ports": {
             "DNS": config.ports.dns,
-            "HTTP": description.http_port,
+            "HTTP": agent.http_port,
             "RPC": config.ports.rpc,
-            "SerfLan": description.member.port,
-            "SerfWan": description.wan_port,
+            "SerfLan": member.port,
+            "SerfWan": agent.wan_port,
             "Server": config.ports.server,
         },
         "LeaveOnTerm": config.leave_on_terminate,
@@ -218,42 +218,50 @@ def _config(description: Description) -> dict[str, Any]:
     }
 
 
-def _stats(description: Description) -> dict[str, dict[str, str]]:
+def _stats(agent: Agent) -> dict[str, dict[str, str]]:
     """Consul's sections; every value is text, or Go clients cannot read them."""
-    config = description.config
+    config = agent.config
     return {
         "agent": {
-            **description.local,
-            "isolated": _truth(description.isolated),
-            "warnings": "; ".join(config.warnings(encrypted=description.encrypted)),
+            **agent.local.counts(),
+            "isolated": _truth(agent.seeds.isolated),
+            "warnings": "; ".join(config.warnings(encrypted=agent.encrypted)),
         },
         "build": {"revision": REVISION, "version": VERSION, "prerelease": ""},
-        "consul": _consul_stats(description),
+        "consul": _consul_stats(agent),
         "raft": {},
         "runtime": runtime_stats(),
-        "serf_lan": description.lan,
-        "serf_wan": description.wan,
-        "forward": description.forwarding,
-        "catalog": description.catalog,
-        "checks": description.checks,
-        "sync": description.sync,
-        "watches": description.watches,
-        "connections": description.connections,
+        "serf_lan": agent.cluster.stats(),
+        "serf_wan": agent.wan.cluster.stats() if agent.wan else {},
+        "forward": _texts(dict(sorted(agent.forwarder.stats.items()))),
+        "catalog": _texts(agent.store.stats()) if agent.store and agent.leads else {},
+        "checks": _texts(agent.local.stats()),
+        "sync": {"in_step": _truth(agent.sync.in_step)} | _texts(agent.sync.stats),
+        "watches": _texts(agent.watches.stats()) if agent.watches else {},
+        "connections": {
+            f"{listener}_{name}": str(count)
+            for listener, counts in agent.connections.items()
+            for name, count in counts().items()
+        },
     }
 
 
-def _consul_stats(description: Description) -> dict[str, str]:
-    config, leader = description.config, description.leader
+def _consul_stats(agent: Agent) -> dict[str, str]:
+    config, leader = agent.config, agent.leader()
     if not config.server:
         return {"server": "false", "known_servers": "1" if leader else "0"}
     return {
         "server": "true",
-        "leader": _truth(description.leads),
+        "leader": _truth(agent.leads),
         "leader_addr": leader,
         "bootstrap": _truth(config.bootstrap),
-        "known_datacenters": str(len(description.datacenters)),
+        "known_datacenters": str(len(agent.datacenters())),
         "acl": "legacy" if config.acl_datacenter else "disabled",
     }
+
+
+def _texts(counts: Mapping[str, int]) -> dict[str, str]:
+    return {name: str(count) for name, count in counts.items()}
 
 
 def _truth(value: bool) -> str:  # noqa: FBT001 - it renders one

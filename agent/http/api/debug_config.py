@@ -14,17 +14,17 @@ from agent.version import REVISION, VERSION
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
+    from agent.agent import Agent
     from agent.config.schema import GossipTuning
-    from agent.description import Description
 
 __all__ = ["debug_config"]
 
 HIDDEN = "hidden"
 
 
-def debug_config(description: Description) -> dict[str, Any]:
+def debug_config(agent: Agent) -> dict[str, Any]:
     """The keys in alphabetical order."""
-    config, member = description.config, description.member
+    config, member = agent.config, agent.cluster.local_member()
     pools = {"LAN": config.gossip_lan, "WAN": config.gossip_wan}
     shown = {
         "ACLAgentMasterToken": HIDDEN,
@@ -63,16 +63,16 @@ def debug_config(description: Description) -> dict[str, Any]:
         "EncryptVerifyOutgoing": config.encrypt_verify_outgoing,
         "GRPCAddrs": [],
         "GRPCPort": -1,
-        "HTTPAddrs": [_listener(bind, description.http_port) for bind in config.http_binds],
+        "HTTPAddrs": [_listener(bind, agent.http_port) for bind in config.http_binds],
         "HTTPBlockEndpoints": list(config.http_config.block_endpoints),
         "HTTPMaxConnsPerClient": config.limits.http_max_conns_per_client,
-        "HTTPPort": description.http_port,
+        "HTTPPort": agent.http_port,
         "HTTPResponseHeaders": dict(config.http_config.response_headers),
         "HTTPSAddrs": [],
         "HTTPSPort": -1,
         "LeaveOnTerm": config.leave_on_terminate,
         "Logging": {"LogLevel": config.log_level},
-        "NodeID": description.node_id,
+        "NodeID": agent.node_id,
         "NodeMeta": dict(config.node_meta),
         "NodeName": config.node_name,
         "PidFile": config.pid_file,
@@ -90,7 +90,7 @@ def debug_config(description: Description) -> dict[str, Any]:
         "Revision": REVISION,
         "SegmentName": "",
         "SerfPortLAN": member.port,
-        "SerfPortWAN": description.wan_port,
+        "SerfPortWAN": agent.wan_port,
         "ServerMode": config.server,
         "ServerPort": config.ports.server,
         "SkipLeaveOnInt": config.skip_leave_on_interrupt,

@@ -22,7 +22,6 @@ TESTS = (
     "tests/gossip/driver/test_cluster.py",
     "tests/gossip/driver/test_datagrams.py",
     "tests/gossip/driver/test_keys.py",
-    "tests/agent/http/test_aiohttp_half.py",
     "tests/agent/http/test_app.py",
     "tests/agent/http/test_guard.py",
     "tests/simulations/fixture/test_virtual.py",

@@ -1,11 +1,11 @@
-"""Envelopes on HTTP connections that are kept, by aiohttp's client half, loaded at first use."""
+"""The HTTP client that posts envelopes to servers over persistent connections."""
 
 from __future__ import annotations
 
-import asyncio
 import ssl
-from importlib import import_module
 from typing import TYPE_CHECKING
+
+import aiohttp
 
 from agent.net.unreachable import why_unreachable
 from agent.tls.settings import server_name
@@ -14,8 +14,6 @@ from gossip.wire.address import join_host_port
 from gossip.zones import LINK_LOCAL
 
 if TYPE_CHECKING:
-    import aiohttp
-
     from agent.tls.contexts import Tls
     from gossip.wire.address import Address
 
@@ -85,9 +83,7 @@ class Poster:
             PostError: see its subclasses; the text is for people.
             GossipError: closed.
         """
-        session = await self._open()
-        import aiohttp  # noqa: PLC0415 - loaded by now, see `_open`
-
+        session = self._open()
         scheme, name, context = "http", None, None
         if tls is not None and tls.outgoing is not None:
             scheme, name, context = "https", server_name(datacenter, tls.domain), tls.outgoing
@@ -115,16 +111,10 @@ class Poster:
         in_zone = self._zone and ip.startswith(LINK_LOCAL)
         return join_host_port(f"{ip}%{self._zone}" if in_zone else ip, port)
 
-    async def _open(self) -> aiohttp.ClientSession:
-        if self._session is None:
-            # An eighth of a second and 6 MiB (see agent/http/_aiohttp.py), which agents that forward
-            # nothing save; in a thread, so that gossip goes on meanwhile.
-            await asyncio.to_thread(import_module, "aiohttp")
+    def _open(self) -> aiohttp.ClientSession:
         if self._closed:
             raise GossipError("the agent is stopping")
         if self._session is None:
-            import aiohttp  # noqa: PLC0415 - loaded by now
-
             self._session = aiohttp.ClientSession(
                 connector=aiohttp.TCPConnector(
                     limit=MAX_CONNECTIONS,

@@ -11,7 +11,7 @@ from agent.http.query import unquote
 from agent.logs.lines import Value
 
 if TYPE_CHECKING:
-    from agent.http._aiohttp import BaseRequest
+    from aiohttp.web_request import BaseRequest
 
 __all__ = ["log_access", "redact"]
 

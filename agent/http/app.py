@@ -27,8 +27,10 @@ if TYPE_CHECKING:
     import socket
     from collections.abc import AsyncGenerator
 
+    from aiohttp.web_request import BaseRequest
+    from aiohttp.web_response import StreamResponse
+
     from agent.agent import Agent
-    from agent.http._aiohttp import BaseRequest, StreamResponse
     from agent.http.sending import WholeAnswer
 
 __all__ = ["HttpServer"]

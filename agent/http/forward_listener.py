@@ -58,8 +58,9 @@ from gossip.errors import WireError
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from aiohttp.web_request import BaseRequest
+
     from agent.agent import Agent
-    from agent.http._aiohttp import BaseRequest
     from agent.http.sending import WholeAnswer
 
 __all__ = ["LIMITS", "ForwardListener"]

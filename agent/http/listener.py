@@ -14,7 +14,9 @@ from abc import ABC, abstractmethod
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from agent.http._aiohttp import BaseRequest, RequestHandler, Server, StreamResponse
+from aiohttp.web_protocol import RequestHandler
+from aiohttp.web_server import Server
+
 from agent.http.access_log import log_access
 from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.gate import Gate, GateLimits
@@ -26,6 +28,9 @@ from gossip.wire.address import plain_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
+
+    from aiohttp.web_request import BaseRequest
+    from aiohttp.web_response import StreamResponse
 
     from agent.http.gate import Connection
 

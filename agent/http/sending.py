@@ -5,12 +5,14 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
-from agent.http._aiohttp import HttpVersion10, StreamResponse, rfc822_formatted_time
+from aiohttp import HttpVersion10
+from aiohttp.helpers import rfc822_formatted_time
+from aiohttp.web_response import StreamResponse
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
 
-    from agent.http._aiohttp import BaseRequest
+    from aiohttp.web_request import BaseRequest
 
 __all__ = ["BASE_HEADERS", "TEXT", "WholeAnswer", "send_lines"]
 

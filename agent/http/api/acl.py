@@ -97,7 +97,7 @@ async def create(call: Call) -> Reply:
 
 
 async def update(call: Call) -> Reply:
-    """Replace or create a token. Members that are left out become empty."""
+    """Replace or create a token. Omitted fields become empty."""
     token = await _requested(call)
     if not token.id:
         raise HttpError(400, "ACL ID must be set")
@@ -114,7 +114,7 @@ async def clone(call: Call) -> Reply:
 
 
 async def destroy(call: Call) -> Reply:
-    """Destroy a token. An unknown token is no error."""
+    """Destroy a token. An unknown token is not an error."""
     if call.rest == ANONYMOUS:
         raise AclError(f"{DENIED}: Cannot delete anonymous token")
     store = store_of(call)
@@ -145,7 +145,7 @@ async def bootstrap(call: Call) -> Reply:
     except ConflictError as error:
         raise AclError(f"{DENIED}: {error}") from None
     log.info("ACL bootstrap completed")
-    # Clients of the newer system read SecretID, and could not ask a second time.
+    # Clients of the newer ACL system read SecretID, and a bootstrap cannot be repeated.
     return Reply(
         _render(replace(token, create_index=index, modify_index=index)) | {"SecretID": token.id}
     )
@@ -201,8 +201,8 @@ async def _put(call: Call, token: TokenEntry) -> Reply:
     log.info("ACL token saved name=%s", Value(token.name))
     if rules.ignored:
         log.warning(
-            'ACL rules for unknown resources are ignored; legacy rules such as key "app/" already match'
-            " prefixes name=%s resources=%s",
+            'ACL rules for unknown resources are ignored; legacy rules such as key "app/"'
+            " already match prefixes name=%s resources=%s",
             Value(token.name),
             Value(",".join(rules.ignored)),
         )

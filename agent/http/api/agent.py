@@ -29,14 +29,14 @@ if TYPE_CHECKING:
 __all__ = ["render_member", "routes"]
 
 MEMBERS_WAIT = 300.0
-"""Default wait of a blocking query on the members, seconds (Consul's for everything but events)."""
+"""Default wait of a blocking query in seconds. Consul uses it for everything but events."""
 ALL_SEGMENTS = "_all"
 RESTART_NEEDED = "X-Restart-Needed"
-"""Header of a reload's answer: keys of the configuration, separated by a comma and a space."""
+"""Response header of a reload: the changed keys that need a restart, joined by ", "."""
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoints, in the order of the API document."""
+    """Return the routes, in the order of the API document."""
     return (
         Route(
             "/v1/agent/members",
@@ -56,9 +56,9 @@ def routes() -> tuple[Route, ...]:
 
 
 async def members(call: Call) -> Reply:
-    """List the members of the LAN pool, or of the WAN pool, which is empty on those who are not in it.
+    """List the members of the LAN or WAN pool. Outside the WAN pool, its list is empty.
 
-    Unlike Consul's, the answer has an index and takes part in blocking queries.
+    Unlike in Consul, the answer has an index and supports blocking queries.
     """
     query = blocking(call.parameters, default=MEMBERS_WAIT)
     segment = call.get("segment")
@@ -86,7 +86,7 @@ async def members(call: Call) -> Reply:
 
 
 async def describe(call: Call) -> Reply:
-    """Show configuration, membership and statistics; never a secret."""
+    """Show configuration, membership and statistics, without secrets."""
     agent = call.agent
     coordinate = agent.cluster.coordinate
     return Reply(
@@ -108,9 +108,9 @@ async def join(call: Call) -> Reply:
 
 
 async def force_leave(call: Call) -> Reply:
-    """Declare that a failed node left; with ``?prune`` it is forgotten.
+    """Mark a failed node as left. ``?prune`` removes it from the member list.
 
-    Unknown nodes are no error, as in Consul's first API, unless its later one is asked for.
+    As in Consul's first API, an unknown node is not an error, except with ``strict_http_methods``.
     """
     found = await call.agent.force_leave(call.rest, prune=call.has("prune"), wan=call.has("wan"))
     if not found and call.agent.config.strict_http_methods:
@@ -125,7 +125,7 @@ async def leave(call: Call) -> Reply:
 
 
 async def monitor(call: Call) -> Reply:
-    """Send the log as it is written, from ``?loglevel=`` up; ``?logjson`` gives a JSON object per line."""
+    """Stream the log from ``?loglevel=`` up. ``?logjson`` gives one JSON object per line."""
     try:
         level = level_of(call.get("loglevel") or "INFO")
     except ValueError as error:
@@ -143,16 +143,16 @@ async def _watch(
 
 
 async def reload(call: Call) -> Reply:
-    """Read the configuration again; 500 with every mistake when it cannot be used.
+    """Reload the configuration. If it is invalid, answer 500 with all errors.
 
-    Unlike Consul's, the answer names what was changed and needs a restart.
+    Unlike in Consul, the answer lists the changed keys that need a restart.
     """
     restart = await call.agent.reload()
     return Reply(headers={RESTART_NEEDED: ", ".join(restart)} if restart else {})
 
 
 def render_member(member: Member) -> dict[str, Any]:
-    """A member as Consul shows it."""
+    """Render a member in Consul's format."""
     return {
         "Name": member.name,
         "Addr": member.addr,
@@ -169,10 +169,10 @@ def render_member(member: Member) -> dict[str, Any]:
 
 
 def _config(agent: Agent) -> dict[str, Any]:
-    """The keys of Consul's first API and those that newer clients read.
+    """Return the keys of Consul's first API and those that newer clients read.
 
-    What cannot be set here shows Consul's value for "off". Only what is listed is shown, so a setting
-    added later does not leak by being there.
+    Unsupported settings show Consul's value for "off". Keys are listed explicitly so that a new
+    setting cannot leak by accident.
     """
     config, member = agent.config, agent.cluster.local_member()
     return {
@@ -219,7 +219,7 @@ def _config(agent: Agent) -> dict[str, Any]:
 
 
 def _stats(agent: Agent) -> dict[str, dict[str, str]]:
-    """Consul's sections; every value is text, or Go clients cannot read them."""
+    """Return the statistics by section. Go clients require every value to be a string."""
     config = agent.config
     return {
         "agent": {
@@ -264,5 +264,5 @@ def _texts(counts: Mapping[str, int]) -> dict[str, str]:
     return {name: str(count) for name, count in counts.items()}
 
 
-def _truth(value: bool) -> str:  # noqa: FBT001 - it renders one
+def _truth(value: bool) -> str:  # noqa: FBT001 - the value is data, not a flag
     return "true" if value else "false"

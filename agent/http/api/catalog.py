@@ -1,4 +1,4 @@
-"""``/v1/catalog``: nodes and services of the datacenter, and writes at a low level."""
+"""``/v1/catalog``: the nodes and services of the datacenter, and low-level writes."""
 
 from __future__ import annotations
 
@@ -36,11 +36,11 @@ if TYPE_CHECKING:
 __all__ = ["routes"]
 
 MAX_BODY = 512 * 1024
-"""Bytes of a registration; a service with all it may have takes a few kilobytes."""
+"""Maximum size of a registration in bytes. A fully specified service takes a few kilobytes."""
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoints, in the order of the API document."""
+    """Return the routes, in the order of the API document."""
     write: dict[str, Any] = {
         "forwards": Forwards.LEADER,
         "max_body": MAX_BODY,
@@ -130,7 +130,7 @@ def _datacenter(body: bytes) -> str:
 
 
 async def register(call: Call) -> Reply:
-    """Have a node, perhaps with a service and checks, be there as the body says."""
+    """Create or update a node, optionally with a service and checks."""
     await store_of(call).register(await _registration(call))
     return Reply(data=True)
 
@@ -159,7 +159,7 @@ async def _registration(call: Call) -> Registration:
 
 
 async def deregister(call: Call) -> Reply:
-    """Have a service with its checks, a check, or a whole node be gone; it may be so already."""
+    """Remove a node, a check, or a service with its checks. A missing one is not an error."""
     await store_of(call).deregister(await _deregistration(call))
     return Reply(data=True)
 
@@ -186,7 +186,7 @@ def _check_mode(call: Call) -> None:
 
 
 async def datacenters(call: Call) -> Reply:
-    """List the datacenters that the servers know, ours first; it takes no leader to answer."""
+    """List the datacenters that the servers know, ours first. No leader is needed."""
     return Reply(call.agent.datacenters())
 
 
@@ -237,7 +237,7 @@ def _tags(found: Iterable[ServiceEntry]) -> list[str]:
 
 
 async def instances(call: Call) -> Reply:
-    """List the instances of a service, those with all of ``?tag=`` if there are any."""
+    """List the instances of a service that have every ``?tag=``."""
     headers = await ready(call, Topic("service", folded(call.rest)))
     datacenter = call.agent.config.datacenter
     select = instance_filter(call, _row_of(call))
@@ -254,12 +254,12 @@ def _row_of(call: Call) -> Callable[[Instance], object]:
 
 
 async def connect(call: Call) -> Reply:
-    """List the sidecar proxies of a service, which there are none of."""
+    """List the sidecar proxies of a service. The list is always empty."""
     return Reply([], await ready(call, Topic("service", folded(call.rest))))
 
 
 async def of_gateway(call: Call) -> Reply:
-    """List the services behind a gateway, which is null in Consul when there are none."""
+    """List the services behind a gateway. The answer is always null, Consul's value for none."""
     return Reply(None, await ready(call, Topic("service", folded(call.rest))))
 
 
@@ -280,7 +280,7 @@ async def node_services(call: Call) -> Reply:
 async def _on_node(
     call: Call,
 ) -> tuple[dict[str, str], dict[str, Any] | None, Sequence[dict[str, Any]]]:
-    """The headers of an answer about a node, the node, and those of its services that are asked for."""
+    """Return the response headers, the node and its matching services."""
     headers = await ready(call, Topic("node", folded(call.rest)))
     found = store_of(call).catalog.node(call.rest)
     if found is None or not call.visible([found.node]):

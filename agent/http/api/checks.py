@@ -1,4 +1,4 @@
-"""``/v1/agent/check``: the checks of this agent, and maintenance of the node, which is one of them."""
+"""``/v1/agent/check``: this agent's checks, and node maintenance, which is a check too."""
 
 from __future__ import annotations
 
@@ -33,32 +33,33 @@ if TYPE_CHECKING:
 __all__ = ["check_id", "check_scripts", "parse_enable", "reason_of", "routes"]
 
 MAX_UPDATE = 512 * 1024
-"""Bytes of an update, whose output is cut: a check does not lapse because it has too much to say."""
+"""Maximum size of an update in bytes. It is generous so that long output is truncated instead of
+rejected, which would let the check expire."""
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoints, in the order of the API document."""
-    tell = "/v1/agent/check/"
+    """Return the routes, in the order of the API document."""
+    prefix = "/v1/agent/check/"
     return (
         Route("/v1/agent/checks", Methods.READ, checks, LIST_CHECKS, filters=CHECK),
         Route("/v1/agent/check/register", Methods.REGISTER, register, REGISTER_CHECK),
         Route("/v1/agent/check/deregister/", Methods.CONTROL, deregister, CHANGE_CHECK),
-        Route(f"{tell}pass/", Methods.CONTROL, _teller(Status.PASSING), CHANGE_CHECK),
-        Route(f"{tell}warn/", Methods.CONTROL, _teller(Status.WARNING), CHANGE_CHECK),
-        Route(f"{tell}fail/", Methods.CONTROL, _teller(Status.CRITICAL), CHANGE_CHECK),
-        Route(f"{tell}update/", Methods.REGISTER, update, CHANGE_CHECK),
+        Route(f"{prefix}pass/", Methods.CONTROL, _status_handler(Status.PASSING), CHANGE_CHECK),
+        Route(f"{prefix}warn/", Methods.CONTROL, _status_handler(Status.WARNING), CHANGE_CHECK),
+        Route(f"{prefix}fail/", Methods.CONTROL, _status_handler(Status.CRITICAL), CHANGE_CHECK),
+        Route(f"{prefix}update/", Methods.REGISTER, update, CHANGE_CHECK),
         Route("/v1/agent/maintenance", Methods.UPDATE, maintenance, writes("node", own_node)),
     )
 
 
 async def checks(call: Call) -> Reply:
-    """Show the checks by ID; how they are made is not shown, as it may hold secrets."""
+    """Show the checks by ID. Definitions are omitted because they may contain secrets."""
     entries = call.filtered([check.entry for check in call.agent.local.checks], check_shown)
     return Reply(Rows(entries, lambda one: json_text(check_shown(one)), key=attrgetter("check_id")))
 
 
 async def register(call: Call) -> Reply:
-    """Add a check, or define it anew."""
+    """Add or replace a check."""
     body = Body.parse(await call.read_body(MAX_BODY))
     definition = check_definition(body)
     body.refuse_unknown()
@@ -71,34 +72,34 @@ async def register(call: Call) -> Reply:
 
 
 def check_id(kind: str, id_: str) -> None:
-    """Refuse an ID by which no request could name a service or a check afterwards.
+    """Reject a service or check ID that cannot be used in a URL.
 
     Raises:
         HttpError: 400.
     """
     if id_ in {".", ".."} or not id_.isprintable():
-        raise HttpError(400, f"Invalid {kind} ID: no URL can name it")
+        raise HttpError(400, f"Invalid {kind} ID: it cannot be used in a URL")
 
 
 async def deregister(call: Call) -> Reply:
-    """Remove a check; one that is not there is no mistake."""
+    """Remove a check. An unknown check is not an error."""
     await call.agent.local.deregister_check(call.rest)
     await call.agent.sync.told()
     return Reply()
 
 
-def _teller(status: Status) -> Callable[[Call], Awaitable[Reply]]:
-    async def tell(call: Call) -> Reply:
-        """Take what a client found; without ``?note=`` there is no output."""
+def _status_handler(status: Status) -> Callable[[Call], Awaitable[Reply]]:
+    async def set_status(call: Call) -> Reply:
+        """Set the status of a TTL check. Without ``?note=`` the output is cleared."""
         call.agent.local.tell(call.rest, status, call.get("note"))
         await call.agent.sync.told()
         return Reply()
 
-    return tell
+    return set_status
 
 
 async def update(call: Call) -> Reply:
-    """The same with status and output in a body."""
+    """Set the status and output of a TTL check from the body."""
     body = Body.parse(await call.read_body(MAX_UPDATE))
     text = body.text("Status")
     status, output = status_of(text, f"Invalid check status: '{text[:60]}'"), body.text("Output")
@@ -109,7 +110,7 @@ async def update(call: Call) -> Reply:
 
 
 async def maintenance(call: Call) -> Reply:
-    """Take the node out of service, or bring it back."""
+    """Turn maintenance mode of the node on or off."""
     enable = parse_enable(call)
     await maintain_node(
         call.agent.local,
@@ -122,7 +123,7 @@ async def maintenance(call: Call) -> Reply:
 
 
 def parse_enable(call: Call) -> bool:
-    """``?enable=``.
+    """Parse ``?enable=``.
 
     Raises:
         HttpError: 400 when it is missing or neither true nor false.
@@ -139,12 +140,12 @@ def parse_enable(call: Call) -> bool:
 
 
 def reason_of(call: Call) -> str:
-    """``?reason=``, in which what is no UTF-8 is replaced."""
+    """Return ``?reason=``, with invalid UTF-8 replaced."""
     return call.get("reason").encode("utf-8", "surrogateescape").decode("utf-8", "replace")
 
 
 def check_scripts(call: Call, found: Iterable[CheckDefinition]) -> None:
-    """Refuse scripts of clients on other machines, whatever else these may change.
+    """Reject script checks from remote clients, even if those clients may write.
 
     Raises:
         HttpError: 403.
@@ -152,4 +153,4 @@ def check_scripts(call: Call, found: Iterable[CheckDefinition]) -> None:
     if not call.local and any(check.kind == "script" for check in found):
         proxy = proxy_header(call.headers)
         why = f", and this request came through a proxy ({proxy})" if proxy else ""
-        raise HttpError(403, f"Scripts are taken from clients on this machine only{why}")
+        raise HttpError(403, f"Scripts are accepted from clients on this machine only{why}")

@@ -1,4 +1,4 @@
-"""``/v1/coordinate``: network coordinates, from which round trips between nodes are estimated."""
+"""``/v1/coordinate``: network coordinates, for estimating round-trip times."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ __all__ = ["render_coordinate", "routes"]
 WAIT = 300.0
 """Default wait of a blocking query, seconds."""
 MAX_BODY = 4096
-"""Bytes of an update; a typical one has 400."""
+"""Maximum size of an update in bytes. A typical one has 400."""
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoints, in the order of the API document."""
+    """Return the routes, in the order of the API document."""
     options: dict[str, Any] = {
         "blocks": True,
         "forwards": Forwards.LEADER_IF_ANY,
@@ -90,7 +90,7 @@ async def nodes(call: Call) -> Reply:
 
 
 async def node(call: Call) -> Reply:
-    """Answer with the coordinates of one node, in a list, as a node may be in several segments."""
+    """List the coordinates of one node, which may be in several segments."""
     found, headers = await _query(call)
     name = call.rest.lower()
     entries = [_render(entry) for entry in found if entry.node.lower() == name]
@@ -100,7 +100,7 @@ async def node(call: Call) -> Reply:
 
 
 async def update(call: Call) -> Reply:
-    """Set the coordinate of a node in the catalog; an unknown node is no error."""
+    """Set the coordinate of a node in the catalog. An unknown node is not an error."""
     body = Body.parse(await call.read_body(MAX_BODY))
     coord = body.object("Coord")
     if coord is None:
@@ -121,7 +121,7 @@ async def update(call: Call) -> Reply:
 
 
 def render_coordinate(coordinate: Coordinate) -> dict[str, Any]:
-    """A coordinate as Consul shows it."""
+    """Render a coordinate in Consul's format."""
     return {
         "Vec": list(coordinate.vec),
         "Error": coordinate.error,
@@ -139,7 +139,7 @@ def _render(entry: NodeCoordinate) -> dict[str, Any]:
 
 
 async def _query(call: Call) -> tuple[list[NodeCoordinate], dict[str, str]]:
-    """The nodes asked for and the headers that belong to them."""
+    """Return the requested coordinates and the response headers."""
     query = blocking(call.parameters, default=WAIT)
     table = call.agent.coordinate_table if call.agent.leads else None
     found, index = await (table or call.agent.lan).coordinates(index=query.index, wait=query.wait)

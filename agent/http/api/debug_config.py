@@ -1,7 +1,7 @@
-"""``DebugConfig`` of ``/v1/agent/self``: the configuration in force, under the names of Consul's own structure.
+"""``DebugConfig`` of ``/v1/agent/self``: the current configuration under Consul's names.
 
-Tools read single keys of it. Those that stand for something that this agent does not have are left out, but
-for the few by which tools tell that it is off. Secrets are shown as ``hidden``, whether they are set or not.
+Keys of unsupported features are omitted, except for the few that tools read to see that a feature
+is off. Secrets are shown as ``hidden``, whether or not they are set.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ HIDDEN = "hidden"
 
 
 def debug_config(agent: Agent) -> dict[str, Any]:
-    """The keys in alphabetical order."""
+    """Return the configuration, sorted by key."""
     config, member = agent.config, agent.cluster.local_member()
     pools = {"LAN": config.gossip_lan, "WAN": config.gossip_wan}
     shown = {

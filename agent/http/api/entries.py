@@ -1,6 +1,6 @@
-"""The JSON of catalog entries, as Consul 1.8 writes it; what it has and we do not shows its empty value.
+"""Catalog entries in the JSON format of Consul 1.8. Unsupported fields have empty values.
 
-Each entry is made into text once and remembers it, so a list of ten thousand is put together from parts.
+Each entry caches its JSON text, so long lists are assembled from ready-made parts.
 """
 
 from __future__ import annotations
@@ -31,17 +31,17 @@ __all__ = [
 
 
 def node_json(node: NodeEntry, datacenter: str) -> str:
-    """A node."""
+    """Return the JSON of a node."""
     return _remembered(node, "entry", lambda: json_text(node_data(node, datacenter)))
 
 
 def check_json(check: CheckEntry) -> str:
-    """A check."""
+    """Return the JSON of a check."""
     return _remembered(check, "entry", lambda: json_text(check_data(check)))
 
 
 def instance_json(instance: Instance, datacenter: str) -> str:
-    """An instance of a service with its node and the checks of both."""
+    """Return the JSON of a service instance with its node and the checks of both."""
     service = instance.service
     service_json = _remembered(service, "entry", lambda: json_text(service_data(service)))
     checks = ",".join(map(check_json, instance.checks))
@@ -50,21 +50,21 @@ def instance_json(instance: Instance, datacenter: str) -> str:
 
 
 def row_json(instance: Instance, datacenter: str) -> str:
-    """An instance of a service in one row with its node, as the catalog lists them."""
+    """Return the JSON of a catalog row: a service instance and its node in one flat object."""
     node, service = instance.node, instance.service
-    # Without the braces, which go around both.
+    # Strip the braces so that the halves can be joined.
     left = _remembered(node, "row", lambda: json_text(_node_columns(node, datacenter))[1:-1])
     right = _remembered(service, "row", lambda: json_text(_service_columns(service))[1:-1])
     return f"{{{left},{right}}}"
 
 
 def row_data(instance: Instance, datacenter: str) -> dict[str, Any]:
-    """The keys of such a row."""
+    """Return the fields of a catalog row."""
     return _node_columns(instance.node, datacenter) | _service_columns(instance.service)
 
 
 def instance_data(instance: Instance, datacenter: str) -> dict[str, Any]:
-    """The keys of an instance with its node and the checks of both."""
+    """Return the fields of an instance with its node and the checks of both."""
     return {
         "Node": node_data(instance.node, datacenter),
         "Service": service_data(instance.service),
@@ -80,7 +80,7 @@ def _remembered(entry: Entry, key: str, make: Callable[[], str]) -> str:
 
 
 def node_data(node: NodeEntry, datacenter: str) -> dict[str, Any]:
-    """The keys of a node."""
+    """Return the fields of a node."""
     return {
         "ID": node.id,
         "Node": node.node,
@@ -94,7 +94,7 @@ def node_data(node: NodeEntry, datacenter: str) -> dict[str, Any]:
 
 
 def service_data(service: ServiceEntry) -> dict[str, Any]:
-    """The keys of a service."""
+    """Return the fields of a service."""
     tagged = {"TaggedAddresses": _tagged(service)} if service.tagged_addresses else {}
     return {
         "ID": service.id,
@@ -117,7 +117,7 @@ _PROXY: dict[str, Any] = {"MeshGateway": {}, "Expose": {}}
 
 
 def check_data(check: CheckEntry) -> dict[str, Any]:
-    """The keys of a check."""
+    """Return the fields of a check."""
     return {
         "Node": check.node,
         "CheckID": check.check_id,
@@ -136,7 +136,7 @@ def check_data(check: CheckEntry) -> dict[str, Any]:
 
 
 def service_shown(service: ServiceEntry) -> dict[str, Any]:
-    """A service as it is shown to the clients of its own agent, which have it without indexes."""
+    """Return the fields of a service for ``/v1/agent``, which shows no indexes."""
     tagged = {"TaggedAddresses": _tagged(service)} if service.tagged_addresses else {}
     return {
         "ID": service.id,
@@ -152,7 +152,7 @@ def service_shown(service: ServiceEntry) -> dict[str, Any]:
 
 
 def check_shown(check: CheckEntry) -> dict[str, Any]:
-    """A check likewise; how it is made is not shown, as it may hold secrets."""
+    """Return the fields of a check for ``/v1/agent``. The definition is hidden as a secret."""
     return check_data(check) | {"Definition": {}}
 
 

@@ -16,7 +16,7 @@ __all__ = ["routes"]
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoints, in the order of the API document."""
+    """Return the routes, in the order of the API document."""
     return (
         Route(
             "/v1/event/fire/",
@@ -34,9 +34,10 @@ def routes() -> tuple[Route, ...]:
 
 
 async def fire(call: Call) -> Reply:
-    """Fire an event in our datacenter; the answer shows Consul's before it has a Lamport time.
+    """Fire an event in our datacenter. A Consul event is returned without its Lamport time.
 
-    ``?serf`` fires a plain Serf event, ``?serf=false`` one of Consul's; ``?coalesce=false`` is Serf's.
+    ``?serf`` fires a plain Serf event and ``?serf=false`` a Consul event. ``?coalesce`` applies to
+    Serf events only.
     """
     payload = await call.read_body(SIZE_LIMIT)
     if _is_serf(call):
@@ -53,7 +54,7 @@ async def fire(call: Call) -> Reply:
 
 
 def _check_fire(call: Call) -> None:
-    """Refuse what no datacenter would fire."""
+    """Reject an invalid event before it is forwarded."""
     if not call.rest:
         raise HttpError(400, "Missing name")
     node, service, tag = (call.get(key) for key in ("node", "service", "tag"))
@@ -65,7 +66,7 @@ def _check_fire(call: Call) -> None:
 
 
 def _is_serf(call: Call) -> bool:
-    """Whether to fire a plain Serf event. By default the agent's setting decides where there is no filter."""
+    """Whether to fire a plain Serf event. Unfiltered events default to ``serf_events``."""
     filtered = call.get("node") or call.get("service")
     return _truth(call, "serf", default=call.agent.config.serf_events and not filtered)
 

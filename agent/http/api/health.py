@@ -33,7 +33,7 @@ __all__ = ["routes"]
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoints, in the order of the API document."""
+    """Return the routes, in the order of the API document."""
     read: dict[str, Any] = {"blocks": True, "forwards": Forwards.LEADER}
     service = check_read("Missing service name")
     of_instances = {"check": _check_instances, "filters": INSTANCE, **read}
@@ -72,7 +72,7 @@ def routes() -> tuple[Route, ...]:
 
 
 async def of_node(call: Call) -> Reply:
-    """List the checks on a node, those of its services included; who names it needs no ``?node-meta=``."""
+    """List the checks of a node and its services. ``?node-meta=`` is ignored."""
     headers = await ready(call, Topic("checks-of-node", folded(call.rest)))
     return Reply(
         lambda: Rows(
@@ -92,7 +92,7 @@ async def of_service(call: Call) -> Reply:
 
 
 async def in_state(call: Call) -> Reply:
-    """List the checks in a state, which may be ``any``; a state that does not exist has none."""
+    """List the checks in a state, which may be ``any``. An unknown state gives an empty list."""
     topic = Topic("state", call.rest)
     return await _checks(call, topic, lambda catalog: catalog.checks(call.rest))
 
@@ -112,7 +112,7 @@ async def _checks(call: Call, topic: Topic, read: Callable[[Catalog], list[Check
             lambda checks: near(call.filtered(checks, check_data), lambda check: check.node),
         )
 
-    # Metadata of nodes is no part of the topic.
+    # The topic's index does not cover node metadata, so such answers cannot be cached.
     version = None if call.has("node-meta") else version_of(call, headers)
     return Reply(make, headers, version=version)
 
@@ -120,7 +120,7 @@ async def _checks(call: Call, topic: Topic, read: Callable[[Catalog], list[Check
 async def instances(call: Call) -> Reply:
     """List the instances of a service, each with its checks and those of its node.
 
-    ``?tag=`` and ``?passing`` leave those with all these tags, and those whose checks all pass.
+    ``?tag=`` selects instances with all given tags, ``?passing`` those whose checks all pass.
     """
     headers = await ready(call, Topic("health", folded(call.rest)))
     datacenter = call.agent.config.datacenter
@@ -140,7 +140,7 @@ async def instances(call: Call) -> Reply:
 
 
 async def behind_mesh(call: Call) -> Reply:
-    """List the proxies or gateways that lead to a service, which there are none of."""
+    """List the proxies or gateways of a service. The list is always empty."""
     return Reply([], await ready(call, Topic("health", folded(call.rest))))
 
 
@@ -150,7 +150,7 @@ def _check_instances(call: Call) -> None:
 
 
 def _passing(call: Call) -> bool:
-    """``?passing``: there without a value, or true."""
+    """Parse ``?passing``. An empty value means true."""
     try:
         return call.has("passing") and parse_truth(call.get("passing"), empty=True)
     except ValueError:

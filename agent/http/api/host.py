@@ -1,4 +1,4 @@
-"""``/v1/agent/host``: the machine that the agent runs on, in the words of Consul's clients."""
+"""``/v1/agent/host``: information about the machine, in Consul's format."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ _MEMORY = {
     "swaptotal": "SwapTotal",
     "swapfree": "SwapFree",
 }
-"""Keys of the answer and of the kernel."""
+"""Maps response keys to the names in /proc/meminfo."""
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoint."""
+    """Return the route."""
     return (Route("/v1/agent/host", Methods.READ, host, reads("operator")),)
 
 

@@ -29,7 +29,7 @@ __all__ = ["key_json", "read_limited", "routes"]
 
 PATH = "/v1/kv/"
 MAX_MEMO = 4096
-"""Largest value whose JSON is kept beside it; for larger ones that would take too much memory."""
+"""Largest value, in bytes, whose JSON is cached. Larger ones would take too much memory."""
 
 _UNSIGNED = re.compile(r"0*[0-9]{1,20}")
 _PUT_VERBS = {"cas": "cas", "acquire": "lock", "release": "unlock"}
@@ -58,7 +58,7 @@ async def _to_delete(call: Call, _rights: Rights) -> list[Need]:
 
 
 async def read(call: Call) -> Reply:
-    """Return one key, its bytes (``?raw``), a prefix (``?recurse``) or the names under it (``?keys``)."""
+    """Return a key, its bytes (``?raw``), a subtree (``?recurse``) or key names (``?keys``)."""
     if _is_prefix(call):
         return await _read_prefix(call)
     headers = await index_headers(call, Topic("key", call.rest))
@@ -174,7 +174,7 @@ def _check(call: Call) -> None:
     if problem := key_problem(key):
         raise HttpError(400, problem)
     if "%" in call.target:
-        # An encoded slash separates segments here, unlike in service IDs: a%2F%2Fb redirects to a/b.
+        # Unlike in service IDs, an encoded slash separates segments: a%2F%2Fb redirects to a/b.
         Target("", PATH + quote(key), PATH + key, call.target.partition("?")[2]).check_clean()
 
 

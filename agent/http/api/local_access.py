@@ -1,7 +1,7 @@
 """ACL rules for the services and checks of this agent.
 
-A check belongs to its service, if it has one, and otherwise to the node. A registration also needs the
-permission for whatever it replaces, or a token could take over another service by reusing its ID.
+A check belongs to its service, if it has one, and otherwise to the node. A registration also needs
+permission for the entries it replaces, or a token could take over a service by reusing its ID.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ __all__ = [
 ]
 
 MAX_BODY = 64 * 1024
-"""Bytes of a registration; the largest realistic one has a few kilobytes."""
+"""Maximum size of a registration in bytes. Realistic ones have a few kilobytes."""
 
 
 async def _register_service(call: Call, _rights: Rights) -> list[Need]:

@@ -1,8 +1,7 @@
-"""``/v1/agent/health/service``: whether services of this agent are fit, told by the status of the answer.
+"""``/v1/agent/health/service``: the health of local services, as a status code.
 
-For those that balance load and look at status codes: 200 passing, 429 warning, 503 critical or in
-maintenance, 404 unknown. The worst check of a service and of the node decides; of several services of one
-name, the worst service.
+This is for load balancers: 200 passing, 429 warning, 503 critical or in maintenance, 404 unknown.
+The worst check of the service and its node decides. Among services of one name, the worst decides.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ _FROM_BEST = list(_CODES)
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoints."""
+    """Return the routes."""
     return (
         Route("/v1/agent/health/service/id/", Methods.READ, by_id, READ_SERVICE),
         Route("/v1/agent/health/service/name/", Methods.READ, by_name, reads("service", in_path)),
@@ -39,7 +38,7 @@ def routes() -> tuple[Route, ...]:
 
 
 async def by_id(call: Call) -> Reply:
-    """One service, with its checks and those of the node."""
+    """Report the health of one service, with its checks and those of the node."""
     if not call.rest:
         raise HttpError(500, "Bad request: Missing serviceID")
     state = call.agent.local
@@ -52,7 +51,7 @@ async def by_id(call: Call) -> Reply:
 
 
 async def by_name(call: Call) -> Reply:
-    """All services of a name."""
+    """Report the health of all services with a name."""
     if not call.rest:
         raise HttpError(500, "Bad request: Missing service Name")
     state = call.agent.local
@@ -66,7 +65,7 @@ async def by_name(call: Call) -> Reply:
 
 
 def _reply(call: Call, code: int, reason: str, data: object) -> Reply:
-    headers = {REASON: reason.encode("ascii", "replace").decode()}  # a header holds no more
+    headers = {REASON: reason.encode("ascii", "replace").decode()}  # headers must be ASCII
     if call.get("format") == "text":
         return Reply(text=reason, headers=headers, status=code)
     return Reply(data, headers, status=code)

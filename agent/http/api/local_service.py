@@ -1,7 +1,7 @@
-"""``/v1/agent/service/<id>``: one service of this agent, with blocking queries by its content.
+"""``/v1/agent/service/<id>``: one local service, with hash-based blocking queries.
 
-The agent's own services have no index. A client that gives the hash of what it has waits until there is
-something else, or nothing any more.
+Local services have no index. A client passes the hash of its copy instead, and waits until the
+service changes or is removed.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ __all__ = ["routes"]
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoint."""
+    """Return the route."""
     return (Route("/v1/agent/service/", Methods.READ, service, READ_SERVICE, blocks=True),)
 
 
 async def service(call: Call) -> Reply:
-    """Show a service, once it differs from what ``?hash=`` stands for."""
+    """Show a service once its hash differs from ``?hash=``."""
     query = blocking(call.parameters)
     state, known = call.agent.local, call.get("hash")
     deadline = asyncio.get_running_loop().time() + query.wait

@@ -1,9 +1,8 @@
-"""``/v1/operator/keyring``: the gossip keys of all pools, changed and listed by all their members.
+"""``/v1/operator/keyring``: list and change the gossip keys of all pools.
 
-As in Consul that is the WAN pool and the LAN pool of every datacenter. A server that was asked by a
-client asks one server of each other datacenter, at this same path; who is asked by a server tells of its
-LAN pool alone, errors included. Listing counts as a change, so the same clients may do it: it shows the
-keys themselves.
+As in Consul, this covers the WAN pool and every datacenter's LAN pool. The server that receives a
+client's request repeats it to one server in each other datacenter. Those servers report on their
+own LAN pool only, including any errors. Listing reveals the keys, so it is guarded like a write.
 """
 
 from __future__ import annotations
@@ -27,13 +26,13 @@ if TYPE_CHECKING:
 __all__ = ["routes"]
 
 MAX_BODY = 4096
-"""Bytes of a request; a key takes 44."""
+"""Maximum size of a request in bytes. A key takes 44."""
 MAX_RELAY_FACTOR = 5
 _OPERATIONS: dict[str, KeyOperation] = {method: name for name, method in METHODS.items()}
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoint."""
+    """Return the route."""
     return (
         Route(
             KEYRING_PATH,
@@ -81,10 +80,10 @@ async def keyring(call: Call) -> Reply:
 
 
 def relay_factor_of(call: Call) -> int:
-    """``?relay-factor=``.
+    """Parse ``?relay-factor=``.
 
     Raises:
-        HttpError: 400 for what is no number from 0 to 5.
+        HttpError: 400 unless it is a number from 0 to 5.
     """
     text = call.get("relay-factor")
     if not re.fullmatch(r"[+-]?[0-9]{0,9}", text) or text in {"+", "-"}:

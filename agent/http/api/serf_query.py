@@ -1,6 +1,6 @@
-"""``/v1/agent/query``: ask the members of the LAN pool with a Serf query. Consul has no such thing.
+"""``/v1/agent/query``: send a Serf query to the LAN pool.
 
-Consul's ``/v1/query`` is about prepared queries of its catalog, which these have nothing to do with.
+Consul has no such endpoint. Its ``/v1/query`` (prepared queries) is unrelated.
 """
 
 from __future__ import annotations
@@ -24,34 +24,34 @@ if TYPE_CHECKING:
 __all__ = ["MAX_PAYLOAD", "MAX_TIMEOUT", "PING", "routes"]
 
 MAX_PAYLOAD = 1024
-"""Bytes; Serf's default limit of a whole query, so that a body beyond cannot be sent anyway."""
+"""Serf's default size limit for a whole query, in bytes. A larger body could never be sent."""
 MAX_TIMEOUT = 60.0
-"""Seconds that a request waits for replies; Serf's default is 3.2 for up to 9 members."""
+"""Longest wait for replies in seconds. Serf's default is 3.2 for up to 9 members."""
 MAX_REPLY_BYTES = 4 * 1024 * 1024
-"""Bytes of answers that one reply holds; collecting ends there, and `Truncated` tells."""
+"""Maximum total size of the replies. Beyond it, collection stops and `Truncated` is set."""
 PING = "_serf_ping"
-"""The one query of the protocol's own that may be sent from here: members only acknowledge it."""
+"""The only internal query that clients may send. Members just acknowledge it."""
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoint."""
+    """Return the route."""
     return (
         Route("/v1/agent/query/", Methods.UPDATE, query, writes("event", in_path), check=_check),
     )
 
 
 async def query(call: Call) -> Reply:
-    """Send a query with the body as its payload, and collect the replies until all are there or its deadline.
+    """Send the body as a query, and collect replies until all have arrived or time is up.
 
-    ``?node=`` names one member, ``?tag=key=expression`` filters by one tag; ``?ack`` asks for
-    acknowledgements, ``?relay-factor=`` and ``?timeout=`` are Serf's.
+    ``?node=`` selects one member and ``?tag=key=expression`` filters by one tag. ``?ack`` requests
+    acknowledgements. ``?relay-factor=`` and ``?timeout=`` work as in Serf.
     """
     payload = await call.read_body(MAX_PAYLOAD)
     name, expression = _tag(call)
     nodes = (call.get("node"),) if call.get("node") else ()
     tags = {name: expression} if name else None
     replies: list[dict[str, Any]] = []
-    held = 0
+    size = 0
     expected = Expected(call.agent, call.rest, nodes=nodes, tags=tags, acks=call.has("ack"))
     with call.agent.asking():
         async with call.agent.cluster.query(
@@ -62,14 +62,15 @@ async def query(call: Call) -> Reply:
             request_ack=call.has("ack"),
             relay_factor=relay_factor_of(call),
             timeout=_timeout(call),
-        ) as coming:
-            # A ping waits for its deadline: members that are not alive here may acknowledge it too.
-            async for reply in coming if call.rest == PING else expected.read(coming):
-                held += len(reply.payload) if isinstance(reply, QueryAnswer) else 0
-                if held > MAX_REPLY_BYTES:
+        ) as stream:
+            # A ping waits until its deadline, because members that we do not consider alive may
+            # acknowledge it too.
+            async for reply in stream if call.rest == PING else expected.read(stream):
+                size += len(reply.payload) if isinstance(reply, QueryAnswer) else 0
+                if size > MAX_REPLY_BYTES:
                     break
                 replies.append(_render(reply))
-    return Reply({"Name": call.rest, "Replies": replies, "Truncated": held > MAX_REPLY_BYTES})
+    return Reply({"Name": call.rest, "Replies": replies, "Truncated": size > MAX_REPLY_BYTES})
 
 
 def _check(call: Call) -> None:
@@ -82,7 +83,7 @@ def _check(call: Call) -> None:
     _, expression = _tag(call)
     try:
         if expression:
-            compile_pattern(expression)  # sent nevertheless, it would be answered by nobody
+            compile_pattern(expression)  # no member would answer an invalid pattern
     except PatternError as error:
         raise HttpError(400, f"Invalid tag: {error}") from None
     _timeout(call)
@@ -97,7 +98,7 @@ def _tag(call: Call) -> tuple[str, str]:
 
 
 def _timeout(call: Call) -> float | None:
-    """Seconds; None for Serf's default, which 0 stands for too, as in Serf."""
+    """Parse ``?timeout=`` into seconds. Return None (the default) if it is absent or 0."""
     text = call.get("timeout")
     try:
         seconds = parse_duration(text) if text else None

@@ -26,7 +26,7 @@ __all__ = ["routes"]
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoints, in the order of the API document."""
+    """Return the routes, in the order of the API document."""
     return (
         Route(
             "/v1/agent/services",
@@ -50,7 +50,7 @@ async def services(call: Call) -> Reply:
 
 
 async def register(call: Call) -> Reply:
-    """Add a service with its checks, or define it anew."""
+    """Add or replace a service with its checks."""
     body = Body.parse(await call.read_body(MAX_BODY))
     definition = service_definition(body)
     body.refuse_unknown()
@@ -77,14 +77,14 @@ def _replaces_checks(call: Call) -> bool:
 
 
 async def deregister(call: Call) -> Reply:
-    """Remove a service with its checks; one that is not there is no mistake."""
+    """Remove a service with its checks. An unknown service is not an error."""
     await call.agent.local.deregister_service(call.rest)
     await call.agent.sync.told()
     return Reply()
 
 
 async def maintenance(call: Call) -> Reply:
-    """Take a service out of service, or bring it back."""
+    """Turn maintenance mode of a service on or off."""
     if not call.rest:
         raise HttpError(400, "Missing service ID")
     enable = parse_enable(call)

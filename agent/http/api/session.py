@@ -28,7 +28,7 @@ MAX_BODY = 64 * 1024
 MAX_TTL = 24 * 3600.0
 DEFAULT_LOCK_DELAY = "15s"
 SECONDS_BELOW = 1000
-"""A lock delay given as a number means seconds below this value, and nanoseconds from it on."""
+"""A numeric lock delay below this value is in seconds. Otherwise it is in nanoseconds."""
 
 
 def routes() -> tuple[Route, ...]:
@@ -86,7 +86,7 @@ async def create(call: Call) -> Reply:
 
 
 async def destroy(call: Call) -> Reply:
-    """End a session and free its locks. An unknown session is no error."""
+    """End a session and free its locks. An unknown session is not an error."""
     store = store_of(call)
     if session := store.sessions.get(call.rest):
         await store.write(EndSessions((session.id,)))
@@ -155,7 +155,7 @@ async def _forwarded_body(call: Call) -> bytes:
 
 
 async def _requested(call: Call) -> SessionEntry:
-    """Parse the body. Unknown members are ignored, as in Consul."""
+    """Parse the body. Unknown fields are ignored, as in Consul."""
     body = Body.parse(await call.read_body(MAX_BODY) or b"{}")
     checks = tuple(dict.fromkeys(body.texts("NodeChecks") + body.texts("Checks")))
     has_checks = body.mentions("Checks") or body.mentions("NodeChecks")

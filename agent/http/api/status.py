@@ -1,4 +1,4 @@
-"""``/v1/status``: what is known of the Raft servers, as far as gossip tells."""
+"""``/v1/status``: the leader and its peers, as known from gossip."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ __all__ = ["routes"]
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoints, in the order of the API document."""
+    """Return the routes, in the order of the API document."""
     read: dict[str, Any] = {"forwards": Forwards.DATACENTER, "check": _check}
     return (
         Route("/v1/status/leader", Methods.READ, leader, OPEN, **read),
@@ -21,15 +21,15 @@ def routes() -> tuple[Route, ...]:
 
 
 def _check(call: Call) -> None:
-    """Neither endpoint blocks, and both refuse a query that could not."""
+    """Validate the parameters of a blocking query, although neither endpoint blocks."""
     blocking(call.parameters)
 
 
 async def leader(call: Call) -> Reply:
-    """Answer with the leader's ``ip:port``, empty when none is known; ``?dc=`` asks another datacenter."""
+    """Return the leader's ``ip:port``, or an empty string if no leader is known."""
     return Reply(call.agent.leader())
 
 
 async def peers(call: Call) -> Reply:
-    """Answer with the servers' ``ip:port``; likewise."""
+    """Return the ``ip:port`` of each server."""
     return Reply(call.agent.peers())

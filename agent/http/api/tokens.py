@@ -1,7 +1,7 @@
-"""``/v1/agent/token``: give the agent other tokens while it runs, for whoever keeps none in files.
+"""``/v1/agent/token``: change the agent's tokens at run time, to keep them out of files.
 
-They are kept in memory, as in Consul without ``enable_token_persistence``: a restart or a reload returns to
-those of the configuration.
+The tokens stay in memory, as in Consul without ``enable_token_persistence``. A restart or reload
+restores the configured ones.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ __all__ = ["routes"]
 log = logging.getLogger(__name__)
 
 MAX_BODY = 64 * 1024
-"""Bytes of a request; JSON writes a byte of a token in six at most."""
+"""Maximum size of a request in bytes. JSON escaping can make a token six times as long."""
 KINDS: Mapping[str, str] = {
     "default": "acl_token",
     "agent": "acl_agent_token",
@@ -35,24 +35,24 @@ KINDS: Mapping[str, str] = {
     "replication": "acl_replication_token",
     **{name: name for name in TOKENS if name != "acl_master_token"},
 }
-"""The setting behind each name of a token, new names and old ones."""
+"""Maps current and legacy token names to their settings."""
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoint."""
+    """Return the route."""
     return (
         Route("/v1/agent/token/", Methods.UPDATE, change, writes("agent", own_node), secret=True),
     )
 
 
 async def change(call: Call) -> Reply:
-    """Use another token from now on; an empty one removes it."""
+    """Replace a token. An empty value removes it."""
     setting = KINDS.get(call.rest)
     if setting is None:
         raise HttpError(404, f'Token "{call.rest[:60]}" is unknown')
     token = Body.parse(await call.read_body(MAX_BODY)).text("Token")
     if not can_be_sent(token):
-        raise HttpError(400, "The token has characters that no token has, or too many")
+        raise HttpError(400, "The token is too long or has invalid characters")
     agent = call.agent
     known = set(token_warnings(agent.config))
     agent.config = agent.config.replace(**{setting: token})
@@ -60,5 +60,5 @@ async def change(call: Call) -> Reply:
     log.info("token changed setting=%s", setting)
     for warning in set(token_warnings(agent.config)) - known:
         log.warning("%s", warning)
-    agent.sync.compare_soon()  # the catalog may take now what it refused
+    agent.sync.compare_soon()  # retry writes that the old token was denied
     return Reply()

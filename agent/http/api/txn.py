@@ -48,7 +48,7 @@ def routes() -> tuple[Route, ...]:
 
 
 async def _to_run(call: Call, rights: Rights) -> list[Need]:
-    """Refuse with 409 and an error for each denied operation, where other routes answer 403."""
+    """Check each operation. Denied ones are listed in a 409, where other routes answer 403."""
     operations, catalog = await _operations(call), store_of(call).catalog
     denied = {
         position: DENIED
@@ -90,7 +90,7 @@ def _conflict(
 def _read_meta(
     operations: tuple[Operation, ...], *, known_leader: bool
 ) -> tuple[dict[str, Any], dict[str, str]]:
-    """Return the extra members and the headers of an answer; a transaction that only reads has more."""
+    """Return the extra fields and headers of an answer. Read-only transactions have more."""
     headers = {"Content-Type": "application/json"}
     if any(op.writes for op in operations):
         return {}, headers

@@ -1,1 +1,1 @@
-"""Filter expressions, Consul's ``?filter=``: parsed, checked against the fields of a list, and applied."""
+"""Consul's ``?filter=`` expressions: parsing, validation and matching."""

@@ -34,21 +34,21 @@ class Leaf(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """An item, or a part of one, with fields by name."""
+    """An object with named fields."""
 
     fields: Mapping[str, Kind]
 
 
 @dataclass(frozen=True, slots=True)
 class ListOf:
-    """A list. One of records matches when one of its items does."""
+    """A list. A list of records matches if any of its items does."""
 
     item: Kind
 
 
 @dataclass(frozen=True, slots=True)
 class MapOf:
-    """Values by keys that users choose."""
+    """A map with user-defined keys."""
 
     value: Kind
 

@@ -1,4 +1,4 @@
-"""Filter expressions as functions that tell which items of a list match."""
+"""Compiles filter expressions into predicates."""
 
 from __future__ import annotations
 
@@ -14,20 +14,16 @@ from agent.patterns import PatternError, compile_pattern, searches
 __all__ = ["Matches", "compile_filter"]
 
 Matches: TypeAlias = Callable[[Item], bool]
-"""Tells whether an item matches: a dict with the keys that its JSON has. A missing key counts as empty."""
+"""A predicate on an item, given as a dict of its JSON fields. A missing key counts as empty."""
 
 _NUMBERS = 1 << 63
 
 
 def compile_filter(text: str, record: Record) -> Matches:
-    """Make an expression into a function.
-
-    Args:
-        text: the expression.
-        record: the fields of the items.
+    """Compile an expression for items with the fields of `record`.
 
     Raises:
-        FilterError: the syntax is wrong, a field does not exist, or it cannot be compared like this.
+        FilterError: the syntax is invalid, or a field is unknown or does not support its operator.
     """
     try:
         return _expression(parse(text), record)
@@ -51,7 +47,7 @@ def _expression(expression: Expression, record: Record) -> Matches:
 
 
 def _follow(kind: Kind, path: tuple[str, ...], wanted: Match) -> Matches:
-    """Match what a path leads to from a value of this kind."""
+    """Return a predicate on the field at `path` within a value of this kind."""
     if not path:
         return _compare(kind, wanted)
     name = path[0]
@@ -61,7 +57,7 @@ def _follow(kind: Kind, path: tuple[str, ...], wanted: Match) -> Matches:
             return lambda item: matches(item.get(name) if item else None)
         case MapOf(value):
             matches = _follow(value, path[1:], wanted)
-            # What is not there equals nothing, contains nothing, and matches no pattern.
+            # A missing key fails every comparison that is not negated.
             return lambda item: matches(item[name]) if item and name in item else wanted.negated
         case ListOf(Record() as record):
             matches = _follow(record, path, wanted)
@@ -70,7 +66,7 @@ def _follow(kind: Kind, path: tuple[str, ...], wanted: Match) -> Matches:
 
 
 def _compare(kind: Kind, wanted: Match) -> Matches:
-    """Match a value itself."""
+    """Return a predicate on the selected value."""
     matches = _comparison(kind, wanted)
     if matches is None:
         operator = wanted.operator.value
@@ -81,7 +77,7 @@ def _compare(kind: Kind, wanted: Match) -> Matches:
 
 
 def _comparison(kind: Kind, wanted: Match) -> Matches | None:
-    """The comparison as if it were not negated; None when values of this kind do not have it."""
+    """Return the comparison without its negation, or None if this kind does not support it."""
     text = wanted.value
     match wanted.operator, kind:
         case Operator.IS_EMPTY, ListOf() | MapOf():
@@ -125,7 +121,7 @@ def _truth(wanted: Match) -> bool:
 
 def _not_a(kind: str, wanted: Match) -> FilterError:
     return FilterError(
-        f'Failed to coerce value "{wanted.value}" for selector "{_name(wanted)}": it is no {kind}'
+        f'Failed to coerce value "{wanted.value}" for selector "{_name(wanted)}": not a {kind}'
     )
 
 

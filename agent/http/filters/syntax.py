@@ -1,4 +1,4 @@
-"""The syntax of filter expressions: from text to a tree, in time that grows with the text alone.
+"""Parses filter expressions into a tree, in linear time.
 
 expression  = terms joined by "or", which binds less than "and", which binds less than "not"
 term        = "(" expression ")" | "not" term
@@ -21,15 +21,15 @@ from gossip.errors import GossipError
 __all__ = ["All", "Any", "Expression", "FilterError", "Match", "Not", "Operator", "parse"]
 
 MAX_LENGTH = 4096
-"""Characters of an expression."""
+"""Maximum length of an expression in characters."""
 MAX_TERMS = 256
-"""Comparisons in an expression: each item of a list may cost as many."""
+"""Maximum number of comparisons. Each may be evaluated for every item of a list."""
 MAX_DEPTH = 32
-"""Parentheses within parentheses."""
+"""Maximum nesting of parentheses."""
 
 
 class FilterError(GossipError, ValueError):
-    """A filter expression cannot be used."""
+    """A filter expression is invalid."""
 
 
 class Operator(Enum):
@@ -43,14 +43,7 @@ class Operator(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """One comparison.
-
-    Attributes:
-        selector: the names that lead to a field.
-        operator: how it is compared.
-        value: what it is compared with; empty for `Operator.IS_EMPTY`.
-        negated: the comparison has to fail.
-    """
+    """Compares the field at `selector` with `value`, which is empty for `Operator.IS_EMPTY`."""
 
     selector: tuple[str, ...]
     operator: Operator
@@ -60,21 +53,21 @@ class Match:
 
 @dataclass(frozen=True, slots=True)
 class Not:
-    """What does not match `term`."""
+    """Matches if `term` does not."""
 
     term: Expression
 
 
 @dataclass(frozen=True, slots=True)
 class All:
-    """What matches every one of `terms`."""
+    """Matches if all `terms` do."""
 
     terms: tuple[Expression, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Any:
-    """What matches one of `terms` at least."""
+    """Matches if at least one of `terms` does."""
 
     terms: tuple[Expression, ...]
 
@@ -101,10 +94,10 @@ _OPERATORS = "an operator: ==, !=, in, contains, matches, is empty, or one of th
 
 
 def parse(text: str) -> Expression:
-    """Read an expression.
+    """Parse an expression.
 
     Raises:
-        FilterError: with the place of the mistake as line, column and offset.
+        FilterError: with the line, column and offset of the error.
     """
     if len(text) > MAX_LENGTH:
         raise FilterError(f"{len(text)} characters exceed the limit of {MAX_LENGTH}")
@@ -119,7 +112,7 @@ class _Token:
 
 
 class _Parser:
-    """Descends recursively, by `MAX_DEPTH` at most, with one token of lookahead."""
+    """A recursive descent parser with one token of lookahead."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -153,7 +146,7 @@ class _Parser:
         return token
 
     def _skip(self, word: str) -> bool:
-        """Take the next token if it is this one."""
+        """Consume the next token if it is `word`."""
         if self._next.text != word or self._next.kind == "string":
             return False
         self._take()
@@ -182,7 +175,7 @@ class _Parser:
         opened = self._take()
         self._depth += 1
         if self._depth > MAX_DEPTH:
-            raise self._error(opened.offset, f"more than {MAX_DEPTH} parentheses inside each other")
+            raise self._error(opened.offset, f"more than {MAX_DEPTH} parentheses are nested")
         expression = self._any()
         if not self._skip(")"):
             raise self._error(opened.offset, "Unmatched parentheses")
@@ -249,7 +242,7 @@ def _value(token: _Token) -> str:
 
 
 def _unquoted(literal: str) -> str:
-    """The text of a literal in Go's syntax."""
+    """Decode a Go string literal."""
     inner = literal[1:-1]
     if literal[0] == "`" or "\\" not in inner:
         return inner

@@ -1,8 +1,8 @@
-"""Which token a route needs. Every route declares an `Access`, and `run_authorized` enforces it.
+"""ACL checks. Every route declares an `Access`, and `run_authorized` enforces it.
 
-The agent that runs the handler checks the token. For a forwarded request that is the server, so coming
-from a member grants nothing. Handlers of lists call `Call.visible` or `Call.filtered` and never look at
-tokens themselves.
+The agent that runs the handler checks the token. For a forwarded request that is the server, so
+coming from a member grants nothing. List handlers call `Call.visible` or `Call.filtered` and never
+look at tokens themselves.
 """
 
 from __future__ import annotations
@@ -49,12 +49,12 @@ class Access:
 
 
 def own_node(call: Call) -> str:
-    """Name this agent's node, for `reads` and `writes`."""
+    """Return this agent's node name, for `reads` and `writes`."""
     return call.agent.config.node_name
 
 
 def in_path(call: Call) -> str:
-    """Name what follows the route's path, for `reads` and `writes`."""
+    """Return the name that follows the route's path, for `reads` and `writes`."""
     return call.rest
 
 
@@ -76,7 +76,7 @@ def _requiring(need: Callable[[Call], Need]) -> Access:
 
 
 OPEN = Access()
-"""The token is not looked at."""
+"""The token is not checked."""
 MANAGEMENT = _requiring(lambda _: MANAGE)
 READABLE = Access(shows=may_read)
 """A list of the store's entries, without those that the token may not read."""
@@ -97,7 +97,7 @@ async def run_authorized(route: Route, call: Call) -> Reply:
         return await route.handler(call)
     await _authorize(route, call)
     if route.blocks and call.waits:
-        # The token may lose rights during the wait, so the answer comes from a second, immediate read.
+        # The token may lose rights during the wait, so check it again and repeat the read.
         await route.handler(call)
         call.parameters = {**call.parameters, "index": "", "hash": ""}
         await _authorize(route, call)

@@ -1,4 +1,4 @@
-"""One line of log per request, without the secrets that Consul's API puts into URLs."""
+"""The access log. It hides the secrets that Consul's API puts into URLs."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def log_access(request: BaseRequest, remote: str | None, status: int, seconds: f
 
 
 def redact(target: str) -> str:
-    """A request target without ``?token=`` and the ids of the ACL endpoints, which are secrets too."""
+    """Hide ``?token=`` and the token IDs of ACL paths in a request target."""
     path, mark, query = target.partition("?")
     if found := _TOKEN_IN_PATH.search(parse.unquote(path)):
         path = f"/v1/acl/{found[1]}/{HIDDEN}"

@@ -1,4 +1,4 @@
-"""The JSON of answers, as Consul writes it: made once for all who ask for the same, long lists on a thread."""
+"""Renders replies as JSON. Results are cached, and long lists are rendered on a thread."""
 
 from __future__ import annotations
 
@@ -16,14 +16,13 @@ if TYPE_CHECKING:
 __all__ = ["Renderer", "json_text", "to_json"]
 
 RENDERED = 64
-"""Answers kept for further clients that ask the same, or wait for the same change: the last one to each
-question."""
+"""Maximum number of cached answers."""
 RENDERED_BYTES = 16 * 1024 * 1024
-"""Their bytes in all; one that is longer is kept until the next."""
+"""Maximum total size of the cache. A larger answer is kept only until the next one."""
 LONG = 256
-"""Items of a list that is rendered away from the loop."""
+"""Lists with at least this many items are rendered on a thread."""
 
-# What is shown is made here or was JSON before, so none of it contains itself, and nobody need look.
+# The data is built here or parsed from JSON, so it cannot be circular.
 _MINIMAL = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":"))
 _PRETTY = json.JSONEncoder(
     ensure_ascii=False, check_circular=False, separators=(",", ": "), indent=4
@@ -31,9 +30,9 @@ _PRETTY = json.JSONEncoder(
 
 
 class Renderer:
-    """Makes the JSON of replies; a thousand clients that wait for one change cost one rendering.
+    """Renders replies, once for all clients that wait for the same change.
 
-    Of each question the last answer is kept, with its version: nobody asks for an outdated one again.
+    Only the latest answer to each query is cached, because outdated ones are never requested.
     """
 
     def __init__(self) -> None:
@@ -47,46 +46,44 @@ class Renderer:
         if reply.version is None:
             making = _make(reply, pretty=pretty)
             return making if isinstance(making, bytes) else await making
-        question = (route.path, pretty, rights, _question(reply.version))
-        version, known = self._rendered.get(question, (None, b""))
+        query = (route.path, pretty, rights, _query(reply.version))
+        version, known = self._rendered.get(query, (None, b""))
         if version != reply.version:
             known = _make(reply, pretty=pretty)
-            self._keep(question, reply.version, known)
+            self._keep(query, reply.version, known)
         if isinstance(known, bytes):
             return known
         try:
-            body = await asyncio.shield(known)  # others wait for it as well
+            body = await asyncio.shield(known)  # other clients share this task
         except BaseException:
-            if known.done() and self._holds(question, known):
-                del self._rendered[question]
+            if known.done() and self._holds(query, known):
+                del self._rendered[query]
             raise
-        if self._holds(question, known):  # no newer one, nor the body by another client that waited
-            self._keep(question, reply.version, body)
+        if self._holds(query, known):  # not yet replaced by another client
+            self._keep(query, reply.version, body)
         return body
 
-    def _holds(self, question: Hashable, body: asyncio.Task[bytes]) -> bool:
-        return self._rendered.get(question, (None, None))[1] is body
+    def _holds(self, query: Hashable, body: asyncio.Task[bytes]) -> bool:
+        return self._rendered.get(query, (None, None))[1] is body
 
-    def _keep(
-        self, question: Hashable, version: Hashable, body: bytes | asyncio.Task[bytes]
-    ) -> None:
-        """Keep an answer as the newest, in the place of the last one to the same question."""
-        if question in self._rendered:
-            self._drop(question)
-        self._rendered[question] = (version, body)
+    def _keep(self, query: Hashable, version: Hashable, body: bytes | asyncio.Task[bytes]) -> None:
+        """Cache an answer, replacing the previous one for the same query."""
+        if query in self._rendered:
+            self._drop(query)
+        self._rendered[query] = (version, body)
         self._bytes += _size(body)
         while len(self._rendered) > 1 and (
             len(self._rendered) > RENDERED or self._bytes > RENDERED_BYTES
         ):
             self._drop(next(iter(self._rendered)))
 
-    def _drop(self, question: Hashable) -> None:
-        _, body = self._rendered.pop(question)
+    def _drop(self, query: Hashable) -> None:
+        _, body = self._rendered.pop(query)
         self._bytes -= _size(body)
 
 
-def _question(version: Hashable) -> Hashable:
-    """What was asked for, by the version of the answer: all of it but its second part, the index."""
+def _query(version: Hashable) -> Hashable:
+    """Return the part of a version that identifies the query: all but item 1, the index."""
     return (version[0], *version[2:]) if isinstance(version, tuple) else None
 
 
@@ -95,7 +92,7 @@ def _size(body: bytes | asyncio.Task[bytes]) -> int:
 
 
 def _make(reply: Reply, *, pretty: bool) -> bytes | asyncio.Task[bytes]:
-    """The JSON of a reply, or the work that makes a long one."""
+    """Return the JSON of a reply or, for a long list, a task that renders it."""
     data = reply.data() if callable(reply.data) else reply.data
     if not isinstance(data, Rows):
         return to_json(data, pretty=pretty)
@@ -126,16 +123,16 @@ def _key_of(rows: Rows, item: Any, colon: str) -> str:
 
 
 def json_text(data: Any, *, pretty: bool = False) -> str:
-    """Minimal JSON, or indented by four."""
+    """Encode compact JSON, or JSON indented by four spaces."""
     return (_PRETTY if pretty else _MINIMAL).encode(data)
 
 
 def to_json(data: Any, *, pretty: bool) -> bytes:
-    """Minimal JSON, or indented by four and ended with a newline."""
+    """Like `json_text`, but return bytes. Pretty output ends with a newline."""
     text = json_text(data, pretty=pretty)
     if pretty:
         text += "\n"
     try:
         return text.encode()
-    except UnicodeEncodeError:  # names that are no UTF-8: Go shows the replacement character too
+    except UnicodeEncodeError:  # invalid UTF-8 becomes the replacement character, as in Go
         return text.encode("utf-8", "surrogateescape").decode("utf-8", "replace").encode()

@@ -55,7 +55,7 @@ class HttpServer(Listener):
         self.dispatcher = Dispatcher(agent, self.gate, ROUTES)
 
     def follow_config(self) -> None:
-        """Follow the agent's configuration as it is now; connections that are open stay open."""
+        """Apply the agent's current configuration. Open connections stay open."""
         config = self._agent.config
         self.dispatcher.follow_config()
         self.gate.limits = replace(
@@ -69,14 +69,14 @@ class HttpServer(Listener):
         self._headers = BASE_HEADERS | policy | dict(config.http_config.response_headers)
 
     async def start(self) -> None:
-        """Listen.
+        """Listen on all HTTP addresses.
 
         Raises:
             OSError: an address cannot be bound; nothing is left open.
         """
         self._open()
         config = self._agent.config
-        # Where IPv4 has addresses of its own, `::` is IPv6 alone: one port cannot be taken twice.
+        # If IPv4 addresses are bound too, `::` must be IPv6-only, or the port would be in use.
         v6_only = any(not bind.startswith(UNIX) and ":" not in bind for bind in config.http_binds)
         try:
             for bind in config.http_binds:
@@ -95,7 +95,7 @@ class HttpServer(Listener):
         self._sockets.append(await serve(self.gate, sock))
 
     async def close(self) -> None:
-        """Stop listening, let answers in progress out for a moment, cut what is left."""
+        """Remove the Unix sockets and close the listener."""
         for path in self._paths:
             remove_socket(path)
         self._paths.clear()
@@ -126,12 +126,12 @@ class HttpServer(Listener):
     async def _send_lines(
         self, request: BaseRequest, lines: AsyncGenerator[str]
     ) -> WholeAnswer | StreamResponse:
-        """Answer for as long as the client stays; it takes one of the places for blocking queries."""
+        """Stream lines until the client disconnects. The stream counts as a blocking query."""
         async with contextlib.aclosing(lines):
             try:
                 with self.gate.blocking_slot():
                     return await send_lines(request, {**self._headers, "Content-Type": TEXT}, lines)
-            except HttpError as error:  # no place is free
+            except HttpError as error:  # too many blocking queries
                 return self._respond(error.status, error.text.encode(), error.headers)
 
 

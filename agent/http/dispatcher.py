@@ -52,12 +52,12 @@ __all__ = ["FORWARD_TIMEOUT", "Dispatcher"]
 log = logging.getLogger(__name__)
 
 FORWARD_TIMEOUT = 10.0
-"""Seconds for a forwarded request, besides the time that a blocking query waits at its server."""
+"""Timeout of a forwarded request in seconds. A blocking query's wait is added to it."""
 
-IN_THE_CLEAR = "Permission denied: this is answered only to requests that come sealed"
+IN_THE_CLEAR = "Permission denied: this request must be sealed with the gossip key"
 UNVERIFIED_SERVERS = (
-    "a client sent a token, and its request is forwarded without: tokens go only to servers that are"
-    " proved, which needs verify_server_hostname and ca_file"
+    "a client sent a token, but its request is forwarded without it: tokens go only to verified"
+    " servers, which needs verify_server_hostname and ca_file"
 )
 
 
@@ -150,7 +150,7 @@ class Dispatcher:
                 return await self._serve(route, call)
         if not route.writes:
             return await self._serve(route, call)
-        # A change that has begun is finished even if its client does not wait for the answer.
+        # A write runs to completion even if its client disconnects.
         task = asyncio.ensure_future(self._serve(route, call))
         self.writes.add(task)
         task.add_done_callback(self.writes.discard)
@@ -180,7 +180,7 @@ class Dispatcher:
         return Answer(reply.status, body, {"Content-Type": "application/json"} | reply.headers)
 
     async def _datacenter(self, route: Route, call: Call) -> str:
-        """The datacenter that a request is for."""
+        """Return the datacenter that a request is for."""
         if route.forwards is Forwards.ACL:
             return self._agent.config.acl_datacenter
         named = route.datacenter(await call.read_body(route.max_body)) if route.datacenter else ""
@@ -192,7 +192,7 @@ class Dispatcher:
                 return False
             case Forwards.WAN:
                 config, servers = self._agent.config, self._agent.servers
-                # Without one, its own datacenter is what it knows, and true as far as it goes.
+                # A client that knows no server answers locally, with its own datacenter only.
                 return not config.server and any(s.ours for s in servers.of(config.datacenter))
             case _ if datacenter != self._agent.config.datacenter:
                 return True
@@ -209,7 +209,7 @@ class Dispatcher:
     async def _forward(self, route: Route, call: Call, datacenter: str) -> Answer:
         wait = 0.0
         if route.blocks:
-            query = blocking(call.parameters)  # a mistake is reported without a journey
+            query = blocking(call.parameters)  # rejects invalid parameters before forwarding
             wait = query.wait * (1 + JITTER) if query.index else 0.0
         if route.body is not None:
             body = await route.body(call)
@@ -232,7 +232,7 @@ class Dispatcher:
     def _check_token_forwarding(self, route: Route, call: Call) -> None:
         """Refuse a request whose token cannot be forwarded. Without ACLs a warning is enough."""
         if not can_be_sent(call.token):
-            raise HttpError(400, "The token has characters that no token has, or too many")
+            raise HttpError(400, "The token is too long or has invalid characters")
         if self._agent.forwarder.sends_tokens:
             return
         reads_token = route.access is not OPEN or route.forwards is Forwards.ACL
@@ -262,7 +262,7 @@ def _error_answer(error: HttpError | GossipError) -> Answer:
 
 
 def _prepare_filter(route: Route, call: Call) -> None:
-    """Prepare what narrows an answer; what cannot be done is refused, or the client gets too much.
+    """Compile ``?filter=``. Unsupported filters and scopes fail rather than return too much.
 
     Raises:
         HttpError: 400.
@@ -273,7 +273,7 @@ def _prepare_filter(route: Route, call: Call) -> None:
             raise HttpError(
                 400, 'Invalid query parameter: "filter" - Not supported by this endpoint'
             )
-        from agent.http.filters.matching import compile_filter  # noqa: PLC0415 - most never need it
+        from agent.http.filters.matching import compile_filter  # noqa: PLC0415 - rarely needed
         from agent.http.filters.syntax import FilterError  # noqa: PLC0415
 
         try:

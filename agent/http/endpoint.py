@@ -1,4 +1,4 @@
-"""The parts of an endpoint: a `Route` declares it, and its handler turns a `Call` into a `Reply`."""
+"""Endpoint types. A `Route` declares a handler, which turns a `Call` into a `Reply`."""
 
 from __future__ import annotations
 
@@ -32,23 +32,23 @@ NOTHING: Final = object()
 
 
 class Methods(enum.Enum):
-    """What a kind of endpoint answers to: by default, and in strict mode as modern Consul does."""
+    """The HTTP methods that a route accepts. Strict mode accepts only those of modern Consul."""
 
     READ = enum.auto()
     GET = enum.auto()
     """Like `READ`, but the Allow header omits HEAD, as Consul's does."""
     DELETE = enum.auto()
     CONTROL = enum.auto()
-    """Changes state, and is a GET in Consul's first API."""
+    """Changes state. Also accepts GET, as Consul's first API did."""
     UPDATE = enum.auto()
-    """Changes state; never a GET, which browsers send ahead of their users."""
+    """Changes state. Never accepts GET, which browsers may prefetch."""
     REGISTER = enum.auto()
-    """Likewise, and a POST is taken for a PUT."""
+    """Like `UPDATE`, but also accepts POST."""
     KEYRING = enum.auto()
-    """Each method does something else. Counts as a change even where it reads: it reads secrets."""
+    """Each method is a different operation. Even GET counts as a write, as it reveals keys."""
 
     def allowed(self, *, strict: bool) -> tuple[str, ...]:
-        """The methods, in the order of the Allow header."""
+        """Return the accepted methods, in the order of the Allow header."""
         return (_STRICT if strict else _DEFAULT)[self]
 
 
@@ -73,24 +73,24 @@ _STRICT = {
 
 
 class Forwards(enum.Enum):
-    """Which requests for an endpoint travel to a server, see `agent.forward`."""
+    """Where the requests for a route are served. See `agent.forward`."""
 
     NEVER = enum.auto()
-    """None: it is about this agent, and ``?dc=`` means nothing."""
+    """On this agent. ``?dc=`` is ignored."""
     DATACENTER = enum.auto()
-    """Those whose ``?dc=`` names another datacenter; any agent serves its own."""
+    """On any agent of the datacenter that ``?dc=`` names, by default our own."""
     SERVER = enum.auto()
-    """These, and on a client all others too: only servers know the answer."""
+    """On a server of that datacenter."""
     LEADER = enum.auto()
-    """These, and all others wherever the datacenter's catalog is not kept: its leader knows the answer."""
+    """On the leader of that datacenter, which keeps the catalog."""
     LEADER_IF_ANY = enum.auto()
-    """Like `LEADER` while the datacenter has a leader of ours, otherwise like `DATACENTER`."""
+    """Like `LEADER` if our datacenter's leader is a gossip-agent, else like `DATACENTER`."""
     ACL = enum.auto()
-    """All go to the leader of the ACL datacenter; ``?dc=`` is ignored."""
+    """On the leader of the ACL datacenter. ``?dc=`` is ignored."""
     WAN = enum.auto()
-    """On a client all, once it knows a server: it is about the WAN pool, and ``?dc=`` means nothing."""
+    """On a server if one is known, as only servers see the WAN pool. ``?dc=`` is ignored."""
     HANDLER = enum.auto()
-    """None by itself: the handler asks the servers of other datacenters, which serve it as well."""
+    """On this agent. The handler itself calls the same route in other datacenters."""
 
 
 @dataclass(slots=True)
@@ -127,7 +127,7 @@ class Call:
 
     @property
     def token(self) -> str:
-        """The token in force. ``acl_token`` stands in for this agent's own clients only."""
+        """The effective token. ``acl_token`` is the default, except for forwarded requests."""
         given = token_of(self.parameters, self.headers)
         return given or ("" if self.hops else self.agent.config.acl_token)
 
@@ -146,37 +146,32 @@ class Call:
         return items if self.shows is None else list(filter(self.shows, items))
 
     def has(self, name: str) -> bool:
-        """Tell whether a parameter is there, with a value or without."""
+        """Whether a parameter is present, with or without a value."""
         return name in self.parameters
 
     def get(self, name: str) -> str:
-        """The value of a parameter, empty when there is none."""
+        """Return the value of a parameter, or an empty string."""
         return self.parameters.get(name, "")
 
     def filtered(self, items: Sequence[T], data_of: Callable[[T], object]) -> Sequence[T]:
-        """Return the visible items that match ``?filter=``.
-
-        Args:
-            items: all there are.
-            data_of: what the JSON of an item is made from.
-        """
+        """Return the visible items whose fields, given by `data_of`, match ``?filter=``."""
         matches, items = self.matches, self.visible(items)
         return items if matches is None else [item for item in items if matches(data_of(item))]
 
     def all(self, name: str) -> list[str]:
-        """Every value of a parameter that may be repeated."""
+        """Return every value of a repeated parameter."""
         return parse_all(self.target.partition("?")[2], name)
 
 
 @dataclass(slots=True)
 class Rows:
-    """A list whose JSON is made item by item, away from the loop when it is long.
+    """A list that is rendered item by item. For a long list the callbacks run on a thread.
 
     Attributes:
-        items: values that do not change.
-        render: makes the JSON of one; called on another thread.
-        select: picks those that are shown, and puts them in order; likewise.
-        key: of an item, likewise, when the JSON is an object instead of an array; it is in their order.
+        items: immutable values.
+        render: returns the JSON of one item.
+        select: filters and sorts the items.
+        key: returns an item's key. If given, the JSON is an object sorted by key, not an array.
         large: the items are so big that even a short list is rendered on a thread.
     """
 
@@ -189,14 +184,13 @@ class Rows:
 
 @dataclass(slots=True)
 class Reply:
-    """What a handler answers: JSON of `data`, a line of text, which may be empty, or lines as they come.
+    """The result of a handler: JSON data, plain text (possibly empty), or a stream of lines.
 
     Attributes:
-        data: the value, `Rows`, or a function that makes either. Bytes are sent as they are.
-        lines: text that is sent piece by piece until there is no more or the client goes.
-        version: when it is not None, the answers of this endpoint with an equal version have equal
-            data, and the JSON is made once for all clients that wait for it.
-        status: of the answer, where it says more than that there is one.
+        data: a value, `Rows`, or a function that returns either. Bytes are sent unchanged.
+        version: unless None, replies of this route with equal versions must have equal data. Their
+            JSON is rendered once and cached.
+        lines: streamed until they end or the client disconnects.
     """
 
     data: Any = NOTHING
@@ -209,22 +203,22 @@ class Reply:
 
 @dataclass(slots=True, frozen=True, eq=False)
 class Route:
-    """One endpoint. A path that ends in a slash takes whatever follows it.
+    """One endpoint. A path that ends in a slash matches as a prefix.
 
     Attributes:
-        access: what the request's token must permit while ACLs are on.
-        blocks: the request may wait for a change, see `agent.http.query.blocking`.
-        forwards: which requests travel to a server instead of being handled here.
-        max_body: bytes of the largest body that travels with them.
+        access: the permissions that the token needs while ACLs are on.
+        blocks: the route supports blocking queries; see `agent.http.query.blocking`.
+        forwards: where requests are served.
+        max_body: the largest body that is forwarded, in bytes.
         body: returns the body to forward, for routes where `max_body` is not enough.
         bare_errors: errors from a server get no ``rpc error making call`` prefix.
         error_headers: sent when the token is refused or no server answers.
         has_tokens: the path, body or answer contains tokens, so forwarding needs verified TLS.
-        datacenter: tells which one a body names, which counts more than ``?dc=``; empty if none.
-        filters: the fields by which ``?filter=`` may narrow the answer; without any it is refused.
-        secret: request or answer holds keys, so it is served on the way only in sealed envelopes.
-        check: refuses, with an `HttpError` or a `GossipError`, what is wrong wherever it is handled;
-            called first, so that it need not travel to be refused.
+        datacenter: returns the datacenter named in a body, or "". It overrides ``?dc=``.
+        filters: the fields that ``?filter=`` may use. If None, filters are rejected.
+        secret: the request or answer contains keys, so a forwarded request must be sealed.
+        check: validates a request before it is forwarded or handled. Raises `HttpError` or
+            `GossipError`.
     """
 
     path: str
@@ -245,7 +239,7 @@ class Route:
 
     @property
     def writes(self) -> bool:
-        """It changes state, or shows what only those may see who may change it."""
+        """Whether the route changes state, or reveals secrets and is guarded as if it did."""
         return self.methods is not Methods.READ and self.methods is not Methods.GET
 
     def changes_by_get(self, method: str) -> bool:

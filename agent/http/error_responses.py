@@ -1,4 +1,4 @@
-"""Answers that are errors: a status and a bare line of text, as Consul gives them."""
+"""Error responses in Consul's format: a status and one line of plain text."""
 
 from __future__ import annotations
 
@@ -11,13 +11,7 @@ __all__ = ["HttpError", "TooLargeError"]
 
 
 class HttpError(Exception):
-    """The request ends here with this answer.
-
-    Attributes:
-        status: HTTP status.
-        text: body, without a newline at its end.
-        headers: further headers of the answer.
-    """
+    """Ends a request with this status, body (without a final newline) and extra headers."""
 
     def __init__(
         self, status: int, text: str = "", headers: Mapping[str, str] | None = None

@@ -1,16 +1,18 @@
-"""The answering side: the port of a server on which members of its pools forward requests.
+"""The server port, on which a server answers the requests that pool members forward.
 
-    connection --gate--> guard --> POST of an envelope --opened--> request --challenge--> endpoint --> answer
-                           |                |             |            |
-                           +---- refused ---+-------------+            +--unknown--> the current challenge
+    gate --> guard --> open the envelope --> check the challenge --> dispatcher --> answer
+               |               |                     |
+               +--> refusal <--+                     +--unknown--> the current challenge
 
-The guard (`agent.http.guard`) lets nothing through that a browser can send, or the pages that a member's
-user opens could write with the rights of that member. Only endpoints that declare it are served here
-(`agent.http.endpoint.Forwards`), by the same handlers as on the HTTP interface. An endpoint that the
-configuration blocks is blocked for the clients of other agents too; these agents themselves still need it to
-keep their services in the catalog. The networks that may write are those of the agent that took the request;
-here a peer has to be a member, see `agent.forward.trust`. Nobody else learns more than that this is not for
-them, and what strangers send takes up `STRANGERS_BYTES` in all until they are known.
+The guard (`agent.http.guard`) rejects everything that a browser can send. Otherwise a web page
+opened on a member's machine could write with that member's rights.
+
+Only routes that can be forwarded (`agent.http.endpoint.Forwards`) are served here. Endpoints that
+the configuration blocks are also blocked for the clients of other agents. They stay open to those
+agents themselves, which need them to keep their services in the catalog.
+
+The agent that received a request has already checked the client's network. Here the peer must be a
+member; see `agent.forward.trust`. Other peers get only a refusal.
 """
 
 from __future__ import annotations
@@ -68,23 +70,18 @@ __all__ = ["LIMITS", "ForwardListener"]
 log = logging.getLogger(__name__)
 
 LIMITS = GateLimits(per_client=1024, blocking=4096)
-"""An agent has a connection for each of its clients' blocking queries, of which it takes 1024."""
+"""An agent opens one connection per forwarded blocking query, and accepts 1024 such queries."""
 MAX_ENVELOPE = MAX_BODY + MAX_HEAD + OVERHEAD + 4
 """Largest envelope of a request, bytes."""
 STRANGERS_BYTES = 16 * 1024 * 1024
-"""Of envelopes that are on their way from addresses without a member; further ones are refused."""
+"""Maximum total size of the envelopes being read from addresses that have no member."""
 
 NOT_FOR_YOU = "This port answers members of the pool only"
 NEEDS_PROTECTION = "ACLs are on, so this port needs TLS or a gossip key"
 
 
 class ForwardListener(Listener):
-    """Takes what other agents forward to this server.
-
-    Args:
-        agent: the server.
-        limits: of the gate.
-    """
+    """Serves the requests that other agents forward to this server."""
 
     def __init__(self, agent: Agent, *, limits: GateLimits = LIMITS) -> None:
         super().__init__(
@@ -104,7 +101,7 @@ class ForwardListener(Listener):
         self._strangers = 0
 
     async def start(self) -> None:
-        """Listen on the server port, and tell the pool which one it is if the system chose it.
+        """Listen on the server port. If the system chose the port, announce it to the pool.
 
         Raises:
             OSError: the address cannot be bound; nothing is left open.
@@ -123,15 +120,15 @@ class ForwardListener(Listener):
         tls = self._agent.tls
         if tls is None:
             return super()._make_protocol()
-        from agent.http.tls_layer import FirstByte  # noqa: PLC0415 - only where there are certificates
+        from agent.http.tls_layer import FirstByte  # noqa: PLC0415 - only needed with TLS
 
         return FirstByte(tls, super()._make_protocol, self._stats)
 
     def follow_config(self) -> None:
-        """Follow the agent's configuration as it is now.
+        """Apply the agent's current configuration.
 
-        Connections with TLS that were admitted by older certificates end with their next answer: their
-        clients lose no request, and show a certificate when they connect again.
+        Connections admitted under older certificates close after their next answer. Their clients
+        lose no request, and are verified again when they reconnect.
         """
         self.dispatcher.follow_config()
         if self._agent.tls is not None:
@@ -156,7 +153,7 @@ class ForwardListener(Listener):
         return response
 
     async def _open_and_serve(self, request: BaseRequest) -> bytes:
-        """The envelope that answers one; an `HttpError` is for somebody who may be anybody."""
+        """Return the response envelope. An unauthenticated request raises `HttpError`."""
         ip = remote_ip(request) or ""
         if self._lacks_tls(request):
             raise self._refusal("tls", ip, answer=TLS_ONLY)
@@ -166,7 +163,7 @@ class ForwardListener(Listener):
             self.dispatcher.guard.check_agent(Caller(ip, local_ip(request), request.headers))
         except HttpError as error:
             raise self._refusal("browsers", ip, error.text) from None
-        # Whoever is behind a proxy has its address, which then tells nothing about a member.
+        # A proxy hides the sender's address, so the peer address does not prove membership.
         sender = "" if proxy_header(request.headers) else ip
         keys = opening_keys(self._servers)
         is_member = bool(self._servers.clusters_with(sender))
@@ -202,7 +199,7 @@ class ForwardListener(Listener):
         return seal(reply, key, os.urandom(SALT_SIZE), answers=salt)
 
     def _lacks_tls(self, request: BaseRequest) -> bool:
-        """Whether a connection is older than the setting that now demands TLS."""
+        """Whether this is a plain connection from before ``verify_incoming`` was turned on."""
         tls, transport = self._agent.tls, request.transport
         if tls is None or not tls.settings.verify_incoming or transport is None:
             return False
@@ -215,7 +212,7 @@ class ForwardListener(Listener):
 
     @contextmanager
     def _room_for(self, size: int) -> Iterator[None]:
-        """Hold room for bytes of a stranger."""
+        """Reserve `size` bytes of `STRANGERS_BYTES`, or raise 429."""
         if self._strangers + size > STRANGERS_BYTES:
             self._stats["refused_strangers_bytes"] += 1
             raise HttpError(429, "Too many requests", {"Retry-After": "1"})

@@ -1,19 +1,18 @@
-"""The gate in front of the HTTP parser: how many connections there are, and how long each may take.
+"""The gate in front of the HTTP parser. It enforces connection limits and timeouts.
 
-aiohttp bounds the size of what clients send and not the time they take, so a few thousand clients
-that say nothing, or one byte a second, would hold memory for ever. Each connection passes a
-`Connection`, which hands everything through to aiohttp's protocol and watches the clock meanwhile::
+aiohttp limits the size of requests but not their duration, so silent or very slow clients could
+hold memory forever. `Connection` wraps aiohttp's protocol and enforces these deadlines::
 
     accepted --bytes--> receiving --request reaches the application--> working
                             ^                                             |
                             +----- bytes ------ idle <----- answered -----+
 
     receiving   header_timeout from the first byte (from the start, for the first request)
-    working     no deadline here; bodies have theirs, see `read_body` in agent/http/app.py
-    idle        idle_timeout; likewise when the answer is the last and aiohttp is about to close
-    any state   what is sent has to be taken at `min_rate` bytes a second, or the connection is cut
+    working     no deadline here; see `Listener._read_body` for the body timeout
+    idle        idle_timeout, also after the last response while aiohttp closes
+    any state   the client must read pending output at `min_rate`, or is disconnected
 
-A connection costs a few hundred bytes until its first byte arrives; only then is there a parser.
+The parser is created on the first byte. Until then a connection costs a few hundred bytes.
 """
 
 from __future__ import annotations
@@ -47,27 +46,27 @@ TOO_MANY = (
 
 @dataclass(frozen=True, kw_only=True)
 class GateLimits:
-    """Bounds on connections. Times are seconds; none of them delays a client that keeps going."""
+    """Connection limits. Times are in seconds, and never affect a client that makes progress."""
 
     per_client: int = 200
-    """Connections of one IPv4 address or IPv6 /64 network; 0 sets no bound."""
+    """Connections per IPv4 address or IPv6 /64 network; 0 means unlimited."""
     total: int = 4096
-    """Connections of all clients; each takes a file descriptor and, once it speaks, about 20 KiB.
-    A listener lowers it to its share of the files that the process may open."""
+    """Connections in total. Each takes a file descriptor and, once it sends data, about 20 KiB.
+    A listener lowers this to its share of the open file limit."""
     header_timeout: float = 5.0
     """From the first byte of a request to the end of its headers."""
     body_timeout: float = 10.0
-    """For a body, and a second more for every `min_rate` bytes of it that arrived."""
+    """Time to receive a body. Every `min_rate` bytes received add one second."""
     idle_timeout: float = 75.0
     """Between requests."""
     write_timeout: float = 10.0
-    """Window in which a client has to take `min_rate` bytes a second of what is waiting for it."""
+    """Window in which a client must read pending output at `min_rate` or faster."""
     min_rate: int = 1024
     """Bytes per second."""
     blocking: int = 1024
-    """Queries that wait at the same time; more are answered 429."""
+    """Concurrent blocking queries. Further ones get 429."""
     silence: float = 0.25
-    """A connection without a request is left alone for so long when others need its place."""
+    """Grace period before a connection without a request may be evicted for a new one."""
 
 
 class _State(enum.Enum):
@@ -78,13 +77,13 @@ class _State(enum.Enum):
 
 
 class Gate:
-    """Admits connections and counts them. An instance is the protocol factory of a server.
+    """Admits and counts connections. An instance is the protocol factory of a server.
 
     Args:
-        limits: the bounds.
-        make_protocol: makes aiohttp's protocol for a connection that has begun to speak.
-        has_members: tells for an IP address whether members live there, who then have places of their
-            own, see `gossip.swim.places`. None where all clients are equal.
+        limits: the initial limits.
+        make_protocol: creates aiohttp's protocol when a connection sends its first bytes.
+        has_members: returns whether an IP address belongs to a member. Members have reserved slots;
+            see `gossip.swim.places`. None treats all clients equally.
 
     Attributes:
         timed_out: connections cut because they were too slow.
@@ -117,7 +116,7 @@ class Gate:
 
     @property
     def limits(self) -> GateLimits:
-        """The bounds; they may be replaced at any time, and connections that are open stay open."""
+        """The limits. They may be replaced at any time; open connections stay open."""
         return self._limits
 
     @limits.setter
@@ -140,7 +139,7 @@ class Gate:
         return self._places.displaced
 
     def counts(self) -> dict[str, int]:
-        """For the agent's statistics."""
+        """Return the counters for the agent's statistics."""
         return self._places.counts() | {"timed_out": self.timed_out}
 
     @property
@@ -150,10 +149,10 @@ class Gate:
 
     @contextmanager
     def blocking_slot(self) -> Iterator[None]:
-        """Take one of the places for blocking queries, for the current task.
+        """Reserve a blocking query slot for the current task.
 
         Raises:
-            HttpError: 429, when there is none.
+            HttpError: 429 if no slot is free.
         """
         if len(self._blocked) >= self.limits.blocking:
             raise HttpError(429, "Too many blocking queries", {"Retry-After": "1"})
@@ -171,7 +170,7 @@ class Gate:
                 task.cancel()
 
     def admit(self, connection: Connection) -> bool:
-        """Take a new connection in, unless that would be one too many."""
+        """Admit a new connection. Return False if it would exceed a limit."""
         member = self._has_members is None or self._has_members(_ip_of(connection.transport))
         now = connection.opened
         admitted = self._places.take(connection, connection.client or "", now, member=member)
@@ -184,23 +183,23 @@ class Gate:
         return admitted
 
     def spoke(self, connection: Connection) -> None:
-        """A request came: the connection keeps its place until it ends."""
+        """Record a connection's first request, which protects it from eviction."""
         self._places.spoke(connection)
 
     def forget(self, connection: Connection) -> None:
-        """Free the place of a connection; harmless when it has none."""
+        """Free the slot of a connection, if it has one."""
         self._places.free(connection)
         self._by_transport.pop(connection.transport, None)
 
     async def close(self) -> None:
-        """Cut every connection."""
+        """Abort every connection."""
         for connection in list(self._by_transport.values()):
             connection.abort()
         await asyncio.sleep(0)  # connection_lost runs in the next round of the loop
 
 
 class Connection(asyncio.Protocol):
-    """One connection: aiohttp's protocol behind a clock. Driven by its transport."""
+    """Wraps aiohttp's protocol for one connection, and enforces its deadlines."""
 
     __slots__ = (
         "_drain_at",
@@ -232,10 +231,10 @@ class Connection(asyncio.Protocol):
         self.client: str | None = None
         self.opened = 0.0
 
-    # What the application reports
+    # Called by the listener
 
     def request_begins(self) -> None:
-        """A request with complete headers is being worked on."""
+        """Stop the header timeout, because a request has reached the application."""
         self._state = _State.WORKING
         self._receive_at = None
         if self._silent:
@@ -243,22 +242,22 @@ class Connection(asyncio.Protocol):
             self._gate.spoke(self)
 
     def request_ends(self, *, last: bool = False) -> None:
-        """Its answer is known, and on its way to the client; after the `last` one aiohttp closes."""
+        """Start the idle timeout. After the `last` response, aiohttp closes the connection."""
         self._state = _State.CLOSING if last else _State.IDLE
         self._arm(self._gate.limits.idle_timeout)
 
     def abort(self) -> None:
-        """Cut the connection, whatever is still to be sent."""
+        """Close the connection and discard unsent data."""
         self.transport.abort()
 
-    # What the transport reports
+    # Called by the transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Count the connection, or turn it away."""
+        """Admit the connection, or reject it with 429."""
         self.transport = cast("asyncio.Transport", transport)
         self.client = client_of(transport.get_extra_info("peername"))
         self.opened = self._loop.time()
-        # Writing is reported as paused as soon as anything is left over, not at 64 KiB.
+        # Have `pause_writing` called as soon as any output is buffered, not only at 64 KiB.
         self.transport.set_write_buffer_limits(high=0)
         self._arm(self._gate.limits.header_timeout)
         if not self._gate.admit(self):
@@ -267,7 +266,7 @@ class Connection(asyncio.Protocol):
             self.transport.close()
 
     def data_received(self, data: bytes) -> None:
-        """Hand bytes to the parser, and start the clock of a new request."""
+        """Pass data to the parser, and start the header timeout of a new request."""
         if self.transport.is_closing():
             return
         if self._inner is None:
@@ -279,11 +278,11 @@ class Connection(asyncio.Protocol):
         self._inner.data_received(data)
 
     def eof_received(self) -> bool | None:
-        """Pass on that the client has sent everything."""
+        """Pass the EOF to the parser."""
         return self._inner.eof_received() if self._inner is not None else None
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Free the place."""
+        """Stop the timer and free the slot."""
         self._receive_at = self._drain_at = None
         if self._timer is not None:
             self._timer.cancel()
@@ -293,7 +292,7 @@ class Connection(asyncio.Protocol):
             self._inner.connection_lost(exc)
 
     def pause_writing(self) -> None:
-        """Watch how fast the client takes what is waiting."""
+        """Start measuring how fast the client reads."""
         self._unsent = self.transport.get_write_buffer_size()
         self._drain_at = self._loop.time() + self._gate.limits.write_timeout
         self._schedule()
@@ -301,14 +300,15 @@ class Connection(asyncio.Protocol):
             self._inner.pause_writing()
 
     def resume_writing(self) -> None:
-        """Everything is sent; a client that had been reading is idle only from now on."""
+        """Stop the write timeout. Idle time counts only from now, when all output is sent."""
         self._drain_at = None
         if self._state in {_State.IDLE, _State.CLOSING}:
             self._arm(self._gate.limits.idle_timeout)
         if self._inner is not None:
             self._inner.resume_writing()
 
-    # The clock: one timer, moved only forwards in time when it fires too early
+    # Deadlines share one timer. It is not moved when a deadline is postponed, but set again when it
+    # fires early.
 
     def _arm(self, seconds: float) -> None:
         self._receive_at = self._loop.time() + seconds
@@ -329,18 +329,18 @@ class Connection(asyncio.Protocol):
         self._timer = None
         now = self._loop.time()
         if self._drain_at is not None:
-            if now >= self._drain_at and not self._took_enough():
+            if now >= self._drain_at and not self._read_enough():
                 self._expire()
                 return
             if self._state in {_State.IDLE, _State.CLOSING}:
-                self._receive_at = None  # it is reading; `resume_writing` sets this again
+                self._receive_at = None  # the client is reading; `resume_writing` sets it again
         if self._receive_at is not None and now >= self._receive_at:
             self._expire()
             return
         self._schedule()
 
-    def _took_enough(self) -> bool:
-        """Tell whether the client kept up in the window that ends now, and open the next."""
+    def _read_enough(self) -> bool:
+        """Return whether the client read enough in this window, and start the next window."""
         limits = self._gate.limits
         left = self.transport.get_write_buffer_size()
         taken, self._unsent = self._unsent - left, left
@@ -354,13 +354,13 @@ class Connection(asyncio.Protocol):
 
 
 def client_of(peername: object) -> str | None:
-    """What connections are counted by: an IPv4 address or an IPv6 /64; None on a Unix socket."""
+    """Return the key for per-client limits: IPv4 address, IPv6 /64, or None (Unix socket)."""
     if not isinstance(peername, tuple) or not peername:
         return None
     return network_of(str(peername[0]).partition("%")[0])
 
 
 def _ip_of(transport: asyncio.BaseTransport) -> str:
-    """The client's IP address as members know it; empty on a Unix socket."""
+    """Return the client's canonical IP address, or "" on a Unix socket."""
     peer = transport.get_extra_info("peername")
     return plain_ip(peer[0]) if isinstance(peer, tuple) and peer else ""

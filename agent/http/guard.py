@@ -1,19 +1,19 @@
-"""Who may ask, and for what: the rules that every HTTP listener of an agent obeys.
+"""Access rules that apply to every HTTP listener of an agent.
 
-The interface has no passwords by default, and browsers send requests on behalf of any page that a user
-opens. So a `Caller`, which is what a connection and the headers tell about a client, is judged by a `Guard`:
+The interface has no passwords by default, and browsers send requests on behalf of any open page. A
+`Guard` therefore checks each `Caller`:
 
-Host names. A page that a browser loaded from a foreign name can point that name at 127.0.0.1 and read
-every answer (DNS rebinding). Only names known to be ours are answered.
+Host names. A foreign page can point its own name at 127.0.0.1 and read every answer (DNS
+rebinding). Only names known to be ours are served.
 
-Other sites. A page of another origin can send requests that it cannot read; one that changes state is
-refused when the browser says where it comes from, unless the origin is listed. For an image the browser says
-so only to localhost, so a GET changes state only there, unless the configuration allows it everywhere.
+Origins. A page can send cross-origin requests even if it cannot read the answers. Such writes are
+rejected unless the origin is listed. Browsers mark image requests as cross-site only for localhost,
+so a GET may change state only there, unless the configuration allows it everywhere.
 
-Networks. What changes state is taken from this machine, and from the networks that are listed. A request
-that came through a proxy is not from this machine, wherever the proxy runs.
+Networks. Writes are accepted from this machine and from listed networks. A proxied request never
+counts as local, wherever the proxy runs.
 
-Agents. The port on which agents forward requests takes nothing that a browser can send, see `check_agent`.
+Agents. The server port rejects everything that a browser can send; see `check_agent`.
 """
 
 from __future__ import annotations
@@ -36,11 +36,10 @@ if TYPE_CHECKING:
 __all__ = ["LOCAL_NAMES", "Caller", "Guard", "host_name", "parse_ip", "proxy_header"]
 
 REMEMBERED = 64
-"""Spellings of hosts whose meaning is kept: a client names itself and us the same way every time."""
+"""Size of the caches of parsed names and addresses. Clients repeat them in every request."""
 LOCAL_NAMES = ("localhost", "127.0.0.1", "::1")
 AGENT_TYPE = "application/octet-stream"
-"""Content type of what agents send to one another. A page cannot send it without asking first, which the
-browser does with an OPTIONS request that is refused."""
+"""Content type between agents. Browsers need a preflight request for it, which is refused."""
 
 MISDIRECTED = (
     "This host name is not served here: ask for the agent's address,"
@@ -57,8 +56,8 @@ NOT_LOCAL = (
     " list the network of the client in http_config.allow_write_http_from"
 )
 PROXIED = (
-    "Changing state is allowed from this machine only, and this request came through a proxy ({header}):"
-    " to allow it to all clients of the proxy, list the proxy's address, {proxy},"
+    "Changing state is allowed from this machine only, and this request came through a proxy"
+    " ({header}): to allow it to all clients of the proxy, list the proxy's address, {proxy},"
     " in http_config.allow_write_http_from"
 )
 CHANGED_BY_GET = (
@@ -77,12 +76,12 @@ _PROXY_PREFIX = "x-forwarded-"
 
 @dataclass(slots=True)
 class Caller:
-    """Who sent a request, as far as its connection and its headers tell.
+    """The sender of a request, as seen from its connection and headers.
 
     Attributes:
-        remote: IP address of the client; None when it came through a Unix socket.
-        local: IP address on which the connection came in; likewise.
-        headers: of the request, keys in any case.
+        remote: the client's IP address; None on a Unix socket.
+        local: our IP address on this connection; None on a Unix socket.
+        headers: the request headers, with case-insensitive keys.
     """
 
     remote: str | None
@@ -91,10 +90,10 @@ class Caller:
 
     @property
     def on_this_machine(self) -> bool:
-        """Whether the client runs on this machine, as far as one can know.
+        """Whether the client runs on this machine.
 
-        A connection between two equal addresses never left it, nor did one from another address of ours: the
-        kernel takes none from outside that claims to be. What a proxy passes on may be from anywhere.
+        A connection from one of our own addresses is local, because the kernel drops outside
+        packets that claim such a source. A proxied request may come from anywhere.
         """
         if self.remote is not None:
             address = parse_ip(self.remote)
@@ -107,28 +106,28 @@ class Caller:
 
     @property
     def by_loopback_name(self) -> bool:
-        """Whether the client is on this machine and asked for it by a name of loopback.
+        """Whether the client is local and used a loopback host name.
 
-        For these names browsers tell with every request which site it comes from (``Sec-Fetch-Site``).
+        For these names, browsers always send ``Sec-Fetch-Site``.
         """
         if not self.on_this_machine:
             return False
         host = self.headers.get("Host")
-        if self.remote is None or host is None:  # no browser asks like this
+        if self.remote is None or host is None:  # cannot be a browser
             return True
         name = host_name(host) or ""
         return _is_loopback(self.remote) and (name == "localhost" or _is_loopback(name))
 
 
 class Guard:
-    """The rules of one agent.
+    """The access rules of one agent.
 
     Args:
-        hosts: names and addresses that are ours besides `LOCAL_NAMES`.
-        write_from: networks in CIDR form whose clients may change state, besides this machine.
-        origins: other sites whose pages may change state.
-        blocked: prefixes of paths that nobody may ask for.
-        get_changes: whether a GET may change state for everybody who may change it.
+        hosts: our names and addresses, in addition to `LOCAL_NAMES`.
+        write_from: networks (CIDR) that may write, in addition to this machine.
+        origins: other sites whose pages may write.
+        blocked: path prefixes that are blocked for all clients.
+        get_changes: every client that may write may also do so with a GET.
     """
 
     def __init__(
@@ -148,7 +147,7 @@ class Guard:
 
     @classmethod
     def of(cls, config: AgentConfig) -> Guard:
-        """The rules that a configuration sets, the same for every listener."""
+        """Build the guard for a configuration."""
         rules = config.http_config
         binds = [bind for bind in config.http_binds if not bind.startswith(UNIX)]
         ours = (*binds, config.advertise_addr, config.advertise_addr_wan)
@@ -161,12 +160,10 @@ class Guard:
         )
 
     def check_host(self, caller: Caller, host: str | None = None) -> None:
-        """Refuse a request for somebody else's name.
+        """Reject a request for a host that is neither ours nor the connection's local address.
 
-        Args:
-            caller: asking for the address on which its connection came in is fine.
-            host: what it asks for; None takes the Host header. Without one, which only HTTP/1.0 allows,
-                the request comes from no browser.
+        `host` defaults to the Host header. A request without one (HTTP/1.0) is accepted, since it
+        cannot come from a browser.
 
         Raises:
             HttpError: 421.
@@ -179,11 +176,11 @@ class Guard:
             raise HttpError(421, MISDIRECTED)
 
     def check_path(self, path: str, node: str = "") -> None:
-        """Refuse a request for an endpoint that the configuration closes.
+        """Reject a request for an endpoint that the configuration blocks.
 
         Args:
-            path: decoded.
-            node: our name, for clients that asked another agent.
+            path: the decoded path.
+            node: our node name, for the error message of a forwarded request.
 
         Raises:
             HttpError: 403.
@@ -192,11 +189,9 @@ class Guard:
             raise HttpError(403, BLOCKED_BY.format(node=node) if node else BLOCKED)
 
     def check_write(self, caller: Caller, *, by_get: bool = False) -> None:
-        """Refuse a request that changes state and comes from another site or network.
+        """Reject a write from another site or network.
 
-        Args:
-            caller: who sent it.
-            by_get: it is a GET all the same, which any page can have a browser send.
+        `by_get` marks a write made with GET, which any page can make a browser send.
 
         Raises:
             HttpError: 403.
@@ -204,7 +199,7 @@ class Guard:
         headers = caller.headers
         if not self._is_own_site(headers):
             raise HttpError(403, CROSS_SITE)
-        # A proxy on the Unix socket is one on this machine.
+        # A proxy on the Unix socket counts as coming from loopback.
         sender = _LOOPBACK if caller.remote is None else caller.remote
         if not caller.on_this_machine and not self._is_listed(sender):
             header = proxy_header(headers)
@@ -214,7 +209,7 @@ class Guard:
             raise HttpError(403, CHANGED_BY_GET)
 
     def check_agent(self, caller: Caller) -> None:
-        """Refuse whatever a browser can send, on a port that only agents use.
+        """Reject any request that a browser could have sent to the server port.
 
         Raises:
             HttpError: 403, or 421 for a name that is not ours.
@@ -227,7 +222,7 @@ class Guard:
         self.check_host(caller)
 
     def _is_own_site(self, headers: Mapping[str, str]) -> bool:
-        """Tell whether no browser sent a request, or one for a page of ours or of a listed site."""
+        """Whether a request comes from a non-browser client, our origin or a listed origin."""
         origin = headers.get("Origin")
         if origin is not None:
             if _split_origin(origin) in self._origins:
@@ -242,7 +237,7 @@ class Guard:
 
 
 def proxy_header(headers: Iterable[str]) -> str:
-    """The name of the header by which a proxy makes itself known; empty when there is none."""
+    """Return the name of the first header that reveals a proxy, or ""."""
     for name in headers:
         lowered = name.lower()
         if lowered in _PROXY_HEADERS or lowered.startswith(_PROXY_PREFIX):
@@ -252,13 +247,13 @@ def proxy_header(headers: Iterable[str]) -> str:
 
 @lru_cache(maxsize=REMEMBERED)
 def host_name(host: str) -> str | None:
-    """The name in a Host header, in one spelling; None when it is malformed."""
+    """Return the normalized name in a Host header, or None if it is malformed."""
     split = _split_host(host)
     return split[0] if split else None
 
 
 def _split_host(host: str) -> tuple[str, str] | None:
-    """Name, in one spelling, and port, empty when there is none; None when the text is malformed."""
+    """Return the normalized name and the port ("" if absent), or None if malformed."""
     host = host.strip()
     if host.startswith("["):
         name, bracket, port = host[1:].partition("]")
@@ -275,7 +270,7 @@ def _split_host(host: str) -> tuple[str, str] | None:
 
 @lru_cache(maxsize=REMEMBERED)
 def parse_ip(text: str) -> _Ip | None:
-    """The address, an IPv4 one when it is mapped into IPv6; None when it is no address."""
+    """Parse an IP address, unmapping IPv4-mapped ones. Return None if it is invalid."""
     try:
         address = ipaddress.ip_address(text.partition("%")[0])
     except ValueError:
@@ -292,14 +287,14 @@ def _is_loopback(text: str) -> bool:
 
 @lru_cache(maxsize=REMEMBERED)
 def _normal(name: str) -> str:
-    """Addresses in canonical form, names in lower case without the root's dot."""
+    """Return an address in canonical form, or a name in lower case without a trailing dot."""
     address = parse_ip(name)
     return str(address) if address else name.lower().removesuffix(".")
 
 
 @lru_cache(maxsize=REMEMBERED)
 def _split_origin(origin: str) -> tuple[str, str, str] | None:
-    """Scheme, name and port of an Origin header; None for "null" and what does not parse."""
+    """Return the scheme, name and port of an origin, or None if it is "null" or invalid."""
     try:
         url = urlsplit(origin)
     except ValueError:
@@ -309,9 +304,9 @@ def _split_origin(origin: str) -> tuple[str, str, str] | None:
 
 
 def _is_same_origin(origin: str, host: str) -> bool:
-    """Tell whether an Origin header names the host and port that a request was sent to.
+    """Whether an Origin header matches the host and port of the request.
 
-    A proxy may have taken the request by https, so without a port both have the one of the origin's scheme.
+    A proxy may have terminated HTTPS, so both ports default to that of the origin's scheme.
     """
     theirs, ours = _split_origin(origin), _split_host(host)
     if theirs is None or ours is None:

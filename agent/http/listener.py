@@ -1,8 +1,7 @@
-"""A listener: from accepted connections to requests, and from responses to bytes.
+"""The base class of the HTTP listeners.
 
-It joins the gate (connections and time), aiohttp's parser and the rules about bodies. What a request
-means is its subclass's business: the HTTP interface in `agent.http.app`, and the port on which servers
-take forwarded requests in `agent.http.forward_listener`.
+It combines the gate, aiohttp's parser and the limits on request bodies. Its subclasses are the HTTP
+interface (`agent.http.app`) and the server port (`agent.http.forward_listener`).
 """
 
 from __future__ import annotations
@@ -39,26 +38,23 @@ __all__ = ["ACCEPTED", "Listener", "local_ip", "remote_ip"]
 log = logging.getLogger(__name__)
 
 LINGER = 2.0
-"""Seconds for which the rest of a refused body is taken, so that the answer gets through."""
+"""Seconds to keep reading a rejected body, so that the client receives the error response."""
 SHUTDOWN_TIMEOUT = 1.0
-"""Seconds for answers that are on their way when the listener closes."""
+"""Seconds that pending responses get to finish when the listener closes."""
 MAX_LINE = 13 * 1024
 """Bytes of a request line. The longest key fits even when every byte is percent-encoded."""
 ACCEPTED = "accepted"
-"""What the transport of a TLS connection calls the one under it, by which the gate knows connections."""
+"""The `get_extra_info` key for the raw transport under TLS. The gate tracks raw transports."""
 
 
 class Listener(ABC):
-    """Takes requests on some addresses; a subclass answers them.
+    """Accepts requests, which a subclass answers.
 
-    Args:
-        limits: of the gate.
-        headers: on every response, unless the response says otherwise.
-        has_members: see `agent.http.gate.Gate`.
+    `headers` are the default headers of every response. `limits` and `has_members` are passed to
+    `agent.http.gate.Gate`.
 
     Attributes:
-        gate: counts what it turned away.
-        addresses: (IP address, port) of each TCP socket.
+        addresses: the (IP address, port) of each TCP socket.
     """
 
     def __init__(
@@ -77,13 +73,13 @@ class Listener(ABC):
 
     @abstractmethod
     async def _answer(self, request: BaseRequest) -> WholeAnswer | StreamResponse:
-        """Answer one request; nothing is raised but the cancellation."""
+        """Answer one request. Must not raise, except when cancelled."""
 
     @abstractmethod
     async def _finish_work(self, seconds: float) -> None:
-        """Wait, so long at most, for work that goes on without its client."""
+        """Wait up to `seconds` for work that outlives its client."""
 
-    # Life
+    # Starting and stopping
 
     def _open(self) -> None:
         self._server = Server(
@@ -96,7 +92,7 @@ class Listener(ABC):
         self.addresses.append(sock.getsockname()[:2])
 
     async def close(self) -> None:
-        """Stop listening, let answers in progress out for a moment, cut what is left."""
+        """Stop listening, wait briefly for pending responses, then abort all connections."""
         await stop_listening(*self._sockets)
         await self._finish_work(SHUTDOWN_TIMEOUT)
         self.gate.cancel_blocked()
@@ -111,9 +107,9 @@ class Listener(ABC):
     def _make_protocol(self) -> asyncio.Protocol:
         assert self._server is not None  # noqa: S101 - connections come from listeners
         options: dict[str, Any] = {
-            "access_log": None,  # `_log` hides tokens
-            "auto_decompress": False,  # Consul takes bodies as they are, and a bomb is a body
-            # The gate is the one that watches idle connections.
+            "access_log": None,  # `log_access` is used instead, as it hides tokens
+            "auto_decompress": False,  # as in Consul; also rules out decompression bombs
+            # Long enough that the gate's idle timeout always comes first.
             "keepalive_timeout": 2 * self._limits.idle_timeout + 60,
             "max_line_size": MAX_LINE,
             "lingering_time": min(LINGER, self._limits.body_timeout),
@@ -132,7 +128,7 @@ class Listener(ABC):
         try:
             response = await self._answer(request)
             if not request.content.is_eof():
-                response.force_close()  # what is left of the body would be taken for a request
+                response.force_close()  # the unread body would be parsed as the next request
             log_access(request, remote_ip(request), response.status, time.perf_counter() - started)
             last = response.keep_alive is False or not request.keep_alive
             await response.prepare(request)
@@ -155,7 +151,7 @@ class Listener(ABC):
         return WholeAnswer(status, merged, body)
 
     def respond_to_garbage(self, status: int, message: str) -> WholeAnswer:
-        """The answer to bytes that are no request; the connection ends with it."""
+        """Return the response to a malformed request. It closes the connection."""
         text = f"{status} {message or 'Bad Request'}"
         response = self._respond(status, text.encode("utf-8", "replace"))
         response.force_close()
@@ -164,7 +160,7 @@ class Listener(ABC):
     # Bodies
 
     def _body_reader(self, request: BaseRequest) -> Any:
-        """Return a reader that may be called again: routing, ACLs and the handler each need the body."""
+        """Return a caching reader, since routing, ACLs and the handler may all read the body."""
         body = None
 
         async def read_body(limit: int) -> bytes:
@@ -176,13 +172,13 @@ class Listener(ABC):
         return read_body
 
     async def _read_body(self, request: BaseRequest, limit: int) -> bytes:
-        """The body, sent with a length or in chunks; never more than `limit` bytes are kept."""
+        """Read a plain or chunked body of at most `limit` bytes."""
         if (length := request.content_length or 0) > limit:
             raise TooLargeError(length, limit)
         if request.headers.get("Expect", "").lower() == "100-continue":
             await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
             request.writer.output_size = 0
-        if request.content.is_eof():  # it came with the headers
+        if request.content.is_eof():  # the whole body has arrived
             body = request.content.read_nowait()
             if len(body) > limit:
                 raise TooLargeError(len(body), limit)
@@ -205,10 +201,9 @@ class Listener(ABC):
 
 
 class _Protocol(RequestHandler):
-    """aiohttp's protocol, whose own error pages are replaced by ours.
+    """aiohttp's protocol with our own error responses and logging.
 
-    Its logging of bad requests is left out: it would write a traceback for whatever a port scanner
-    sends.
+    aiohttp would log a traceback for every malformed request, such as those of port scanners.
     """
 
     __slots__ = ("_listener",)
@@ -229,22 +224,22 @@ class _Protocol(RequestHandler):
         # After the colon aiohttp quotes the request, which may contain a token.
         message = (message or "").partition("\n")[0].partition(":")[0]
         if status < 500:
-            log.debug("no request from=%s reason=%s", remote_ip(request), message)
+            log.debug("malformed request from=%s reason=%s", remote_ip(request), message)
         else:
             log.error("request failed from=%s", remote_ip(request), exc_info=exc)
         return self._listener.respond_to_garbage(status, message)
 
 
 def remote_ip(request: BaseRequest) -> str | None:
-    """The client's IP address, or None on a Unix socket, which its permissions protect.
+    """Return the client's IP address, or None on a Unix socket (protected by its file mode).
 
-    It is in its one spelling: IPv4 that came through a socket on ``::`` is IPv4.
+    IPv4 clients of a socket bound to ``::`` are reported as IPv4.
     """
     peer = request.get_extra_info("peername")
     return plain_ip(peer[0]) if isinstance(peer, tuple) and peer else None
 
 
 def local_ip(request: BaseRequest) -> str | None:
-    """The IP address on which the client's connection came in, or None on a Unix socket."""
+    """Return our IP address on the client's connection, or None on a Unix socket."""
     own = request.get_extra_info("sockname")
     return plain_ip(own[0]) if isinstance(own, tuple) and own else None

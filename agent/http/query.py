@@ -1,7 +1,6 @@
-"""What stands behind the question mark: parameters, consistency modes and blocking queries.
+"""The query string: parameters, consistency modes and blocking queries.
 
-Mistakes are reported in Consul's order (datacenter, token, consistency, wait and index), before
-anything about the path, and in Consul's words.
+Errors have Consul's wording and order: datacenter, token, consistency, wait, index, then the path.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ __all__ = [
 ]
 
 MAX_WAIT = 600.0
-"""Longest wait of a blocking query, seconds; longer ones are cut."""
+"""Longest wait of a blocking query in seconds. Longer waits are capped."""
 
 _BROKEN_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")
 _DIGITS = re.compile(r"[0-9]{1,20}")
@@ -46,14 +45,14 @@ _PARTS = {
 
 @dataclass(slots=True, frozen=True)
 class Blocking:
-    """When to answer: at once with index 0, else once the index differs or `wait` seconds are over."""
+    """A query waits up to `wait` seconds for the index to change. Index 0 never waits."""
 
     index: int = 0
     wait: float = MAX_WAIT
 
 
 def unquote(text: str) -> str:
-    """Undo percent-encoding once; bytes that are no UTF-8 become surrogates.
+    """Undo percent-encoding once. Invalid UTF-8 bytes become surrogates.
 
     Raises:
         ValueError: a percent sign without two hexadecimal digits.
@@ -68,7 +67,7 @@ def unquote(text: str) -> str:
 
 
 def parse_parameters(query: str) -> dict[str, str]:
-    """The parameters of a query string; of a repeated one the first counts, as in Consul.
+    """Parse a query string. The first value of a repeated parameter wins, as in Consul.
 
     Raises:
         HttpError: it cannot be decoded (500 without a text, as Consul answers).
@@ -85,7 +84,7 @@ def parse_parameters(query: str) -> dict[str, str]:
 
 
 def consistency(parameters: Mapping[str, str]) -> str:
-    """The mode that the parameters ask for: ``leader`` (the default), ``stale`` or ``consistent``.
+    """Return the requested mode: ``leader`` (the default), ``stale`` or ``consistent``.
 
     Raises:
         HttpError: 400 with Consul's text.
@@ -104,11 +103,9 @@ def consistency(parameters: Mapping[str, str]) -> str:
 
 
 def blocking(parameters: Mapping[str, str], *, default: float = MAX_WAIT) -> Blocking:
-    """The blocking query that the parameters ask for.
+    """Parse the parameters of a blocking query.
 
-    Args:
-        parameters: from `parse_parameters`.
-        default: the wait in seconds when none, or one of zero or less, is given.
+    `default` is the wait in seconds if ``?wait=`` is absent or not positive.
 
     Raises:
         HttpError: 400 with Consul's text.
@@ -125,20 +122,16 @@ def blocking(parameters: Mapping[str, str], *, default: float = MAX_WAIT) -> Blo
 
 
 def parse_all(query: str, name: str) -> list[str]:
-    """Every value of a parameter, from a query string that `parse_parameters` has accepted."""
+    """Return all values of a parameter. `parse_parameters` must have accepted the query."""
     pairs = (pair.replace("+", " ").partition("=") for pair in query.split("&"))
     return [unquote(value) for key, _, value in pairs if unquote(key) == name]
 
 
 def parse_truth(text: str, *, empty: bool) -> bool:
-    """A boolean in any of Go's spellings.
-
-    Args:
-        text: to read.
-        empty: what it means when it is empty.
+    """Parse a boolean in any of Go's spellings. An empty string gives `empty`.
 
     Raises:
-        ValueError: it is none.
+        ValueError: the text is not a boolean.
     """
     if not text:
         return empty
@@ -148,7 +141,7 @@ def parse_truth(text: str, *, empty: bool) -> bool:
 
 
 def check_scope(parameters: Mapping[str, str]) -> None:
-    """Refuse what would narrow an answer to a part of a cluster that this agent does not have.
+    """Reject requests for a namespace, partition or peer, which are not supported.
 
     Raises:
         HttpError: 400 with Consul's text.
@@ -159,7 +152,7 @@ def check_scope(parameters: Mapping[str, str]) -> None:
 
 
 def token_of(parameters: Mapping[str, str], headers: Mapping[str, str]) -> str:
-    """The token of a request, in Consul's order of precedence; empty when it has none."""
+    """Return the token of a request, in Consul's order of precedence, or ""."""
     scheme, _, bearer = headers.get("Authorization", "").partition(" ")
     return (
         parameters.get("token")

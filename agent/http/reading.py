@@ -1,7 +1,6 @@
-"""What all reads of the catalog have in common: consistency, blocking, filters, nearness and headers.
+"""Helpers for catalog reads: consistency, blocking, filters, ``?near=`` and headers.
 
-Reads are served by the server that keeps the catalog, whichever agent was asked, so every consistency mode
-is answered from there and none is ever stale.
+The leader serves all reads, so no consistency mode ever returns stale data.
 """
 
 from __future__ import annotations
@@ -46,21 +45,20 @@ T = TypeVar("T")
 WAIT = 300.0
 """Default wait of a blocking query, seconds."""
 JITTER = 1 / 16
-"""Waits are up to this part longer, so that clients that came together do not come back together; who
-forwards a query waits as long for its server."""
+"""Waits are extended randomly by up to this fraction, so that clients do not all return at once.
+A forwarding agent allows for the full extension."""
 FAILED_READ = {"X-Consul-Index": "1", "X-Consul-KnownLeader": "false", "X-Consul-LastContact": "0"}
 """The headers of a read with their zero values, which Consul sends with some errors."""
 OURSELVES = "_agent"
-"""What ``?near=`` says for the agent that was asked."""
+"""The value of ``?near=`` that means the agent that received the request."""
 
 _NEAR_US = re.compile(r"(?<=[?&])near=_agent(?=&|$)")
 
 
 def check_read(missing: str = "") -> Callable[[Call], None]:
-    """A check of a read's parameters, in Consul's order.
+    """Return a check that validates a read's parameters in Consul's order.
 
-    Args:
-        missing: told when nothing follows the path; empty when nothing has to.
+    If `missing` is given, a name must follow the route's path, and `missing` is the error text.
     """
 
     def check(call: Call) -> None:
@@ -82,7 +80,7 @@ def require_name(missing: str) -> Callable[[Call], None]:
 
 
 def store_of(call: Call) -> Store:
-    """The store of the agent, which has one or the request would not have come to its handler."""
+    """Return the agent's store. Only for handlers that run on the leader."""
     assert call.agent.store is not None  # noqa: S101 - see `Forwards.LEADER`
     return call.agent.store
 
@@ -109,12 +107,10 @@ async def ready(call: Call, topic: Topic) -> dict[str, str]:
 
 
 def version_of(call: Call, headers: Mapping[str, str], *parameters: str) -> Hashable:
-    """What an answer depends on, see `Reply.version`; None with ``?near=``, as nodes move.
+    """Return the `Reply.version` of a read. It is None with ``?near=``, as coordinates change.
 
-    Args:
-        call: the request.
-        headers: from `ready`.
-        parameters: those that the answer depends on, besides the index and ``?filter=``.
+    `headers` come from `ready`. `parameters` names the query parameters that affect the answer,
+    other than the index and ``?filter=``.
     """
     if call.has("near"):
         return None
@@ -127,13 +123,13 @@ def version_of(call: Call, headers: Mapping[str, str], *parameters: str) -> Hash
 
 
 def node_filter(call: Call) -> Callable[[Mapping[str, str]], bool]:
-    """Whether the metadata of a node is what every ``?node-meta=key:value`` asks for."""
+    """Return a predicate for node metadata that matches every ``?node-meta=key:value``."""
     wanted = [pair.partition(":")[::2] for pair in call.all("node-meta")]
     return lambda meta: all(meta.get(key) == value for key, value in wanted)
 
 
 def nodes_with_meta(call: Call) -> set[str]:
-    """The nodes with the metadata that every ``?node-meta=`` asks for, by their folded names."""
+    """Return the folded names of the nodes that match every ``?node-meta=``."""
     matches = node_filter(call)
     return {folded(node.node) for node in store_of(call).catalog.nodes() if matches(node.meta)}
 
@@ -141,11 +137,9 @@ def nodes_with_meta(call: Call) -> set[str]:
 def instance_filter(
     call: Call, data_of: Callable[[Instance], object]
 ) -> Callable[[Sequence[Instance]], Sequence[Instance]]:
-    """Picks the instances with every ``?tag=``, in any case, on nodes with ``?node-meta=``, by nearness.
+    """Return a function that filters instances and sorts them by ``?near=``.
 
-    Args:
-        call: the request.
-        data_of: see `Call.filtered`.
+    It applies ``?tag=`` (ignoring case), ``?node-meta=``, and `Call.filtered` with `data_of`.
     """
     wanted = {tag.lower() for tag in call.all("tag")}
     matches, near = node_filter(call), nearness(call)
@@ -161,7 +155,7 @@ def instance_filter(
 
 
 def nearness(call: Call) -> Callable[[Sequence[T], Callable[[T], str]], Sequence[T]]:
-    """Sorts by the round trip from the node that ``?near=`` names; those unknown come last."""
+    """Return a function that sorts by round-trip time from ``?near=``, unknown nodes last."""
     near = folded(call.get("near"))
     if near == OURSELVES:
         near = folded(call.agent.config.node_name)
@@ -182,7 +176,7 @@ def nearness(call: Call) -> Callable[[Sequence[T], Callable[[T], str]], Sequence
 
 
 def with_own_name(call: Call) -> str:
-    """The target of a request that travels on: ``?near=_agent`` is about the agent that was asked."""
+    """Return the target to forward, with ``?near=_agent`` replaced by this node's name."""
     if call.get("near") != OURSELVES:
         return call.target
     return _NEAR_US.sub(f"near={quote(call.agent.config.node_name, safe='')}", call.target)

@@ -19,18 +19,18 @@ if TYPE_CHECKING:
 __all__ = ["Router", "Target"]
 
 _PLAIN = ":@!$&'()*+,;=~"
-"""What may stand in a segment of a path besides letters, digits and - . _ """
+"""Characters allowed unescaped in a path segment, besides letters, digits and ``-._``."""
 
 
 @dataclass(slots=True)
 class Target:
-    """A request target in one form.
+    """A parsed request target.
 
     Attributes:
-        host: from a target in absolute form, else empty.
-        raw: the path as it came.
-        path: decoded once, begins with a slash.
-        query: not decoded.
+        host: the host of an absolute URL, otherwise empty.
+        raw: the path as received.
+        path: the path decoded once. It begins with a slash.
+        query: the query string as received.
     """
 
     host: str
@@ -40,11 +40,11 @@ class Target:
 
     @classmethod
     def parse(cls, target: str) -> Target:
-        """Take a request target apart.
+        """Parse a request target.
 
         Raises:
-            HttpError: 400 for what is neither a path nor an http URL, for broken percent-encoding
-                and for characters that cannot be printed.
+            HttpError: 400 if it is neither a path nor an HTTP URL, or has invalid percent-encoding
+                or unprintable characters.
         """
         host = ""
         if not target.startswith("/"):
@@ -59,14 +59,14 @@ class Target:
         return cls(host, raw, path, query)
 
     def check_clean(self) -> None:
-        """Send clients with empty or dotted path segments to the path without them, as Go does.
+        """Redirect a path with empty or dot segments to its clean form, as Go does.
 
-        What is percent-encoded within a segment stays: names of services may have any of it.
+        Encoded characters within a segment are preserved, because service names may contain them.
 
         Raises:
             HttpError: 301.
         """
-        if "//" not in self.raw and "/." not in self.raw and "/%2" not in self.raw:  # nearly all
+        if "//" not in self.raw and "/." not in self.raw and "/%2" not in self.raw:  # fast path
             return
         segments: list[str] = []
         for raw in self.raw.split("/"):
@@ -82,12 +82,12 @@ class Target:
             raise self.redirect(clean)
 
     def redirect(self, path: str) -> HttpError:
-        """The answer that sends the client to another path, percent-encoded, with the same query."""
+        """Return a redirect to an already encoded path, keeping the query string."""
         return HttpError(301, headers={"Location": path + (f"?{self.query}" if self.query else "")})
 
 
 def _may_stand_in_path(char: str) -> bool:
-    """Printable, or a byte that is no UTF-8."""
+    """Whether a character is printable or stands for an invalid UTF-8 byte."""
     return char.isprintable() or "\udc80" <= char <= "\udcff"
 
 
@@ -102,10 +102,10 @@ def _absolute(target: str) -> tuple[str, str]:
 
 
 class Router:
-    """Finds the route of a path, and judges the method.
+    """Finds the route for a path and method.
 
     Attributes:
-        strict: takes only the methods that modern Consul takes; may change.
+        strict: accept only the methods that modern Consul accepts. May be changed at any time.
     """
 
     def __init__(self, routes: Iterable[Route], *, strict: bool = False) -> None:
@@ -120,7 +120,7 @@ class Router:
         self.strict = strict
 
     def find(self, target: Target) -> tuple[Route, str]:
-        """The route of a target and what follows its prefix.
+        """Return the route of a target, and the rest of the path after the route's prefix.
 
         Raises:
             HttpError: 404, or 301 to a prefix route named without its slash.
@@ -141,7 +141,7 @@ class Router:
         )
 
     def _find_prefix(self, path: str) -> Route | None:
-        """The longest prefix of a path, so that a route inside another one wins."""
+        """Return the route with the longest matching prefix."""
         found, end = None, 0
         for _ in range(self._depth):
             end = path.find("/", end) + 1

@@ -1,4 +1,4 @@
-"""How answers leave: whole ones in one write, long ones in pieces, and lines as they come."""
+"""Sends responses: short ones in one write, long ones in pieces, and streams line by line."""
 
 from __future__ import annotations
 
@@ -25,21 +25,18 @@ BASE_HEADERS = {
 }
 TEXT = "text/plain; charset=utf-8"
 PIECE = 16 * 1024
-"""Answers longer than two of these are sent in pieces, so that a slow reader holds one of them."""
+"""Bodies above twice this size are sent in pieces, so only one is buffered for a slow reader."""
 
 _REASONS = {status.value: status.phrase for status in HTTPStatus}
 
 
 class WholeAnswer:
-    """An answer with its body, for aiohttp to send.
+    """A minimal response object for aiohttp.
 
-    Its own `Response` knows cookies, compression and much else, and costs more than most of our
-    handlers. What its protocol asks of a response is here: `prepare`, `write_eof` and `keep_alive`.
+    aiohttp's `Response` supports cookies, compression and more, and costs more CPU than most of our
+    handlers. Its protocol needs only `prepare`, `write_eof` and `keep_alive`.
 
-    Args:
-        status: of the answer, one that has a body.
-        headers: without those of the connection; becomes ours.
-        body: all of it.
+    `status` must allow a body. Length, date and connection headers are added to `headers` in place.
     """
 
     __slots__ = ("_body", "_headers", "_sent", "keep_alive", "status")
@@ -53,11 +50,11 @@ class WholeAnswer:
         """Whether another request may follow; None until that is known."""
 
     def force_close(self) -> None:
-        """Let the connection end with this answer."""
+        """Close the connection after this response."""
         self.keep_alive = False
 
     async def prepare(self, request: BaseRequest) -> None:
-        """Send everything, as fast as the client takes it, unless that was done."""
+        """Send the whole response at the client's pace. Later calls do nothing."""
         if self._sent:
             return
         self._sent = True
@@ -67,7 +64,7 @@ class WholeAnswer:
         headers = self._headers
         headers["Content-Length"] = str(len(self._body))
         headers["Date"] = rfc822_formatted_time()
-        if self.keep_alive is (version <= HttpVersion10):  # what that version does not do by itself
+        if self.keep_alive is (version <= HttpVersion10):  # differs from the version's default
             headers["Connection"] = "keep-alive" if self.keep_alive else "close"
         reason = _REASONS.get(self.status, "")
         line = f"HTTP/{version.major}.{version.minor} {self.status} {reason}"
@@ -85,18 +82,18 @@ class WholeAnswer:
             await writer.write_eof()
 
     async def write_eof(self) -> None:
-        """End the answer; nothing is left to send."""
+        """Do nothing: `prepare` has sent the whole response."""
 
 
 def _items(headers: dict[str, str]) -> Any:
-    """aiohttp asks for a dictionary of its own, and of that for no more than the items."""
+    """Cast a dict for aiohttp, which declares its own type but only reads the items."""
     return headers
 
 
 async def send_lines(
     request: BaseRequest, headers: Mapping[str, str], lines: AsyncIterator[str]
 ) -> StreamResponse:
-    """Send the head at once and then each line as it comes, as fast as the client reads them."""
+    """Send the headers immediately, then stream the lines at the client's pace."""
     response = StreamResponse(headers=headers)
     await response.prepare(request)
     if request.method != "HEAD":

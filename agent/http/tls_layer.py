@@ -3,12 +3,12 @@
     transport --> gate --> FirstByte --0x16--> TlsLayer --> aiohttp
                                  '-----other-------------> aiohttp, or refused
 
-The gate keeps the connection: it counts it, and it watches the clock also during the handshake, which has to
-be over together with the headers of the first request in time. asyncio's own TLS would take the transport
-away from the gate. OpenSSL works on memory here (`ssl.SSLObject`), so event loops make no difference.
+The gate keeps counting and timing the connection, so the handshake counts towards the first
+request's header timeout. asyncio's own TLS would take the transport away from the gate. This layer
+uses memory buffers (`ssl.SSLObject`) instead, and works the same on every event loop.
 
-A client whose handshake fails, or that has to use TLS and does not, is told why and then ignored until it
-closes or the gate cuts it. Closing at once would destroy the reason on its way, because the system resets a
+A client that fails the handshake or omits required TLS is sent the reason. It is then ignored until
+it disconnects or times out. Closing at once could lose that message, because the kernel resets a
 connection that is closed with unread data.
 """
 
@@ -46,37 +46,30 @@ REFUSAL = (
 
 
 class _Layer(asyncio.Protocol):
-    """Passes what happens to a connection on to an inner protocol, once there is one."""
+    """Passes connection events to an inner protocol, once there is one."""
 
     _inner: asyncio.Protocol | None = None
 
     def eof_received(self) -> bool | None:
-        """Pass on that the client has sent everything."""
         return self._inner.eof_received() if self._inner is not None else None
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Pass it on."""
         if self._inner is not None:
             self._inner.connection_lost(exc)
 
     def pause_writing(self) -> None:
-        """Pass it on."""
         if self._inner is not None:
             self._inner.pause_writing()
 
     def resume_writing(self) -> None:
-        """Pass it on."""
         if self._inner is not None:
             self._inner.resume_writing()
 
 
 class FirstByte(_Layer):
-    """Takes connections with TLS and, unless that is required, without. Driven by the gate.
+    """Detects TLS from the first byte. Accepts plain connections unless TLS is required.
 
-    Args:
-        tls: the certificates, as they are when the connection begins.
-        make_protocol: makes aiohttp's protocol.
-        stats: counts what is refused.
+    `make_protocol` creates aiohttp's protocol. Refusals are counted in `stats`.
     """
 
     def __init__(
@@ -91,7 +84,7 @@ class FirstByte(_Layer):
         self._transport = cast("asyncio.Transport", transport)
 
     def data_received(self, data: bytes) -> None:
-        """Choose by the first byte, then pass everything on."""
+        """Choose the inner protocol on the first call, and pass the data to it."""
         if self._inner is None:
             self._inner = self._choose(data[0])
             self._inner.connection_made(self._transport)
@@ -105,7 +98,7 @@ class FirstByte(_Layer):
         self._refuse("no TLS")
         self._transport.write(REFUSAL)
         self._transport.write_eof()
-        return asyncio.Protocol()  # which ignores what comes
+        return asyncio.Protocol()  # discards all input
 
     def _refuse(self, reason: str) -> None:
         self._stats["refused_tls"] += 1
@@ -116,8 +109,8 @@ class FirstByte(_Layer):
 class _TlsLayer(_Layer):
     """The server's side of one TLS connection.
 
-    Nothing is kept here: what is decrypted goes on at once, and what is encrypted waits in the transport,
-    whose pauses count for aiohttp too.
+    This layer buffers nothing. Decrypted data is passed on at once. Encrypted data waits in the
+    transport, whose flow control also applies to aiohttp.
     """
 
     def __init__(
@@ -137,7 +130,7 @@ class _TlsLayer(_Layer):
         self._transport = cast("asyncio.Transport", transport)
 
     def data_received(self, data: bytes) -> None:
-        """Go on with the handshake, or decrypt."""
+        """Continue the handshake, or decrypt."""
         if self._failed:
             return
         self._received.write(data)
@@ -161,7 +154,7 @@ class _TlsLayer(_Layer):
             self.close()
 
     def _decrypt(self) -> tuple[bytes, bool]:
-        """What has arrived, and whether the client has said that it was the end."""
+        """Return the decrypted data, and whether the client has sent close_notify."""
         pieces = []
         try:
             while piece := self._object.read(PIECE):
@@ -173,11 +166,11 @@ class _TlsLayer(_Layer):
         return b"".join(pieces), True
 
     def _fail(self, error: ssl.SSLError) -> None:
-        """Tell the client by an alert, which OpenSSL has written."""
+        """Send the alert that OpenSSL has prepared, and ignore further input."""
         self._failed = True
         self._refuse(getattr(error, "verify_message", "") or error.reason or str(error))
         self._flush()
-        if self._inner is not None:  # the connection had been good: nothing that follows can be
+        if self._inner is not None:  # an established session cannot recover
             self._transport.close()
         elif not self._transport.is_closing():
             self._transport.write_eof()
@@ -196,17 +189,17 @@ class _TlsLayer(_Layer):
         self._flush()
 
     def close(self) -> None:
-        """Say that this is the end, and close."""
+        """Send close_notify and close the connection."""
         if self._transport.is_closing():
             return
-        with suppress(ssl.SSLError):  # it wants to read the client's end, which nobody waits for
+        with suppress(ssl.SSLError):  # do not wait for the client's close_notify
             self._object.unwrap()
         self._flush()
         self._transport.close()
 
 
 class _TlsTransport(asyncio.Transport):
-    """What aiohttp writes to."""
+    """The transport that aiohttp writes to."""
 
     def __init__(self, layer: _TlsLayer, accepted: asyncio.Transport) -> None:
         super().__init__()
@@ -214,35 +207,28 @@ class _TlsTransport(asyncio.Transport):
         self._accepted = accepted
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """What the accepted transport knows, and itself."""
+        """Return the raw transport for `ACCEPTED`, and delegate other names to it."""
         return self._accepted if name == ACCEPTED else self._accepted.get_extra_info(name, default)
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Encrypt and send."""
         self._layer.write(data)
 
     def close(self) -> None:
-        """Send what is waiting, and close."""
         self._layer.close()
 
     def abort(self) -> None:
-        """Close at once."""
         self._accepted.abort()
 
     def is_closing(self) -> bool:
-        """Whether the connection is closed or about to be."""
         return self._accepted.is_closing()
 
     def is_reading(self) -> bool:
-        """Whether more is read."""
         return self._accepted.is_reading()
 
     def pause_reading(self) -> None:
-        """Read no more for now."""
         self._accepted.pause_reading()
 
     def resume_reading(self) -> None:
-        """Read again."""
         self._accepted.resume_reading()
 
     def can_write_eof(self) -> bool:
@@ -250,5 +236,5 @@ class _TlsTransport(asyncio.Transport):
         return False
 
     def get_write_buffer_size(self) -> int:
-        """Encrypted bytes that wait."""
+        """Return the number of buffered encrypted bytes."""
         return self._accepted.get_write_buffer_size()

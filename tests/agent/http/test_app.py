@@ -1,4 +1,4 @@
-"""What every request passes, whatever its endpoint."""
+"""Behaviour that all endpoints share."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ SECURITY = {
 TEXT = "text/plain; charset=utf-8"
 SCRIPT = json.dumps({"Name": "x", "Args": ["true"], "Interval": "1h"}).encode()
 ENDLESS = {"/v1/agent/monitor"}  # has tests of its own
-TOLD_BY_STATUS = {  # likewise; what is not there is 404
+ANSWER_WITH_STATUS = {  # tested separately; unknown names give 404
     "/v1/agent/service/",
     "/v1/agent/health/service/id/",
     "/v1/agent/health/service/name/",
@@ -51,7 +51,7 @@ READS = [
     if route.path.startswith("/v1/") and route.path.endswith("/")
     else route.path
     for route in ROUTES
-    if route.methods is Methods.READ and route.path not in ENDLESS | TOLD_BY_STATUS
+    if route.methods is Methods.READ and route.path not in ENDLESS | ANSWER_WITH_STATUS
 ]
 WRITES = [route.path for route in ROUTES if route.writes]
 
@@ -64,7 +64,7 @@ def serve(agent: TestAgent, handler: Any, methods: Methods = Methods.READ) -> No
 # Answers
 
 
-async def test_the_root_says_who_answers(one: TestAgent) -> None:
+async def test_the_root_path_identifies_the_agent(one: TestAgent) -> None:
     answer = await one.get("/")
     assert (answer.status, answer.text) == (200, "Consul Agent")
 
@@ -131,7 +131,7 @@ async def test_development_mode_is_always_pretty() -> None:
         assert (await agent.get("/v1/status/peers")).text == "[]\n"
 
 
-async def test_names_that_are_no_utf8_show_the_replacement_character() -> None:
+async def test_invalid_utf8_in_names_becomes_the_replacement_character() -> None:
     assert to_json(["a\udcff", "ä"], pretty=False) == '["a\ufffd","ä"]'.encode()
 
 
@@ -184,7 +184,7 @@ async def test_an_answer_with_a_version_is_rendered_once_for_all(one: TestAgent)
     assert len(one.http.dispatcher.renderer._rendered) == 2, "more than the last one of each form"
 
 
-async def test_the_last_answer_to_each_of_the_last_questions_is_kept(one: TestAgent) -> None:
+async def test_the_cache_keeps_the_latest_answer_to_each_recent_query(one: TestAgent) -> None:
     made: list[str] = []
 
     async def named(call: Call) -> Reply:
@@ -242,7 +242,7 @@ async def test_a_long_list_that_fails_is_tried_again(one: TestAgent) -> None:
     assert one.http.dispatcher.renderer._rendered == {}
 
 
-async def test_answers_are_kept_up_to_a_number_of_bytes(
+async def test_the_cache_is_limited_in_bytes(
     one: TestAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agent.http.answers.RENDERED_BYTES", 1000)
@@ -259,7 +259,7 @@ async def test_answers_are_kept_up_to_a_number_of_bytes(
     assert len(renderer._rendered) == 1
 
 
-async def test_a_failure_behind_the_handler_is_500_with_its_text(one: TestAgent) -> None:
+async def test_a_gossip_error_is_500_with_its_text(one: TestAgent) -> None:
     async def fail(_call: Call) -> Reply:
         raise GossipError("No known Consul servers")
 
@@ -272,7 +272,7 @@ async def test_a_failure_behind_the_handler_is_500_with_its_text(one: TestAgent)
     )
 
 
-async def test_a_mistake_of_ours_is_logged_and_not_shown(
+async def test_an_internal_error_is_logged_and_not_shown(
     one: TestAgent, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def fail(_call: Call) -> Reply:
@@ -330,7 +330,7 @@ async def test_strict_mode_refuses_the_gets_that_change_state() -> None:
         assert (await agent.ask("HEAD", "/v1/agent/self")).status == 405
 
 
-# Who may ask
+# Access rules
 
 
 @pytest.mark.promise("Only names and addresses of the agent are answered.")
@@ -365,7 +365,7 @@ async def test_h10_missing_and_repeated_hosts_are_bad_requests(one: TestAgent) -
         ("1.0", "keep-alive", "keep-alive", True),
     ],
 )
-async def test_an_answer_says_what_its_version_does_not_imply_about_the_connection(
+async def test_the_connection_header_is_sent_when_it_differs_from_the_default(
     one: TestAgent, version: str, asks: str, says: str, stays: bool
 ) -> None:
     connection = f"Connection: {asks}\r\n" if asks else ""
@@ -403,7 +403,7 @@ async def test_h10_no_endpoint_changes_state_for_another_site(one: TestAgent, pa
 
 
 @pytest.mark.parametrize("path", READS)
-async def test_reading_is_open_to_other_sites_whose_browser_keeps_the_answer(
+async def test_cross_site_reads_are_served_without_cors_headers(
     leader: TestAgent, path: str
 ) -> None:
     answer = await leader.get(path, Origin="https://evil.example")
@@ -444,7 +444,7 @@ async def test_a_client_that_asks_by_the_agents_own_address_is_on_its_machine(
         assert (await agent.put("/v1/agent/check/register", SCRIPT)).status == 200
 
 
-async def test_what_comes_through_a_proxy_changes_state_where_its_network_is_listed(
+async def test_proxied_writes_need_a_listed_network(
     one: TestAgent,
 ) -> None:
     proxied = {"X-Forwarded-For": "203.0.113.5"}
@@ -459,7 +459,7 @@ async def test_what_comes_through_a_proxy_changes_state_where_its_network_is_lis
         answer = await agent.ask("PUT", "/v1/agent/check/register", body=SCRIPT, headers=proxied)
         assert answer.status == 403
         assert answer.text == (
-            "Scripts are taken from clients on this machine only,"
+            "Scripts are accepted from clients on this machine only,"
             " and this request came through a proxy (X-Forwarded-For)"
         )
         assert (await agent.get("/v1/agent/checks")).json == {}
@@ -480,7 +480,7 @@ async def test_blocked_endpoints_are_403_for_every_method() -> None:
                 "Endpoint is blocked by agent configuration",
             )
         assert (await agent.get("/v1/event/list")).status == 200
-        # No spelling leads around it.
+        # Other spellings of the path are blocked too.
         for path in ("//v1/agent/members", "/v1/event/../agent/members", "/v1/%61gent/members"):
             assert (await agent.get(path)).status in {301, 403}
 
@@ -496,7 +496,7 @@ async def test_blocked_endpoints_are_403_for_every_method() -> None:
         ("/v1/agent/join", "/v1/agent/join/"),
     ],
 )
-async def test_paths_have_one_spelling(one: TestAgent, target: str, location: str) -> None:
+async def test_unclean_paths_are_redirected(one: TestAgent, target: str, location: str) -> None:
     answer = await one.get(target)
     assert (answer.status, answer.headers["location"], answer.body) == (301, location, b"")
 
@@ -508,7 +508,7 @@ async def test_encoded_letters_are_the_same_path(one: TestAgent) -> None:
 # Bodies
 
 
-async def test_a_client_that_asks_first_is_told_to_go_on(one: TestAgent) -> None:
+async def test_expect_continue_is_answered_with_100(one: TestAgent) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", one.port)
     writer.write(
         b"PUT /v1/event/fire/x HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n"
@@ -521,20 +521,20 @@ async def test_a_client_that_asks_first_is_told_to_go_on(one: TestAgent) -> None
     await writer.wait_closed()
 
 
-async def test_a_client_that_asks_first_is_refused_without_its_body() -> None:
+async def test_expect_continue_is_rejected_before_the_body_is_sent() -> None:
     headers = {"Content-Length": "5000", "Expect": "100-continue"}
     async with running(limits=GateLimits(body_timeout=0.1)) as agent:
         answer = await agent.ask("PUT", "/v1/event/fire/x", headers=headers)
     assert answer.status == 413
 
 
-async def test_a_compressed_body_is_taken_as_it_is(one: TestAgent) -> None:
+async def test_a_compressed_body_is_not_decompressed(one: TestAgent) -> None:
     body = bytes.fromhex("1f8b0800000000000003ab000083dceff701000000")
     answer = await one.put("/v1/event/fire/x", body, **{"Content-Encoding": "gzip"})
     assert (answer.status, len(answer.json["Payload"])) == (200, 28)
 
 
-async def test_a_body_nobody_asked_for_does_not_become_a_request(one: TestAgent) -> None:
+async def test_an_unread_body_is_not_parsed_as_a_request(one: TestAgent) -> None:
     inner = b"GET /v1/agent/members HTTP/1.1\r\nHost: localhost\r\n\r\n"
     request = (
         b"GET /v1/status/peers HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n"
@@ -559,7 +559,7 @@ async def test_a_broken_chunk_ends_the_connection_without_a_line_in_the_log(
     assert [record for record in caplog.records if record.levelno >= logging.WARNING] == []
 
 
-async def test_a_client_that_goes_away_in_its_body_leaves_no_line_in_the_log(
+async def test_a_disconnect_during_the_body_is_not_logged(
     one: TestAgent, caplog: pytest.LogCaptureFixture
 ) -> None:
     _, writer = await asyncio.open_connection("127.0.0.1", one.port)
@@ -573,7 +573,7 @@ async def test_a_client_that_goes_away_in_its_body_leaves_no_line_in_the_log(
     assert [record for record in caplog.records if record.levelno >= logging.WARNING] == []
 
 
-async def test_a_change_is_finished_when_its_client_has_gone(one: TestAgent) -> None:
+async def test_a_write_completes_after_its_client_disconnects(one: TestAgent) -> None:
     go, done = asyncio.Event(), asyncio.Event()
 
     async def slow(_call: Call) -> Reply:

@@ -1,4 +1,4 @@
-"""Filter expressions select what Consul 1.8.7 selects, and mistakes name their place."""
+"""Filter expressions match as in Consul 1.8.7, and errors give their position."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ TWO = {"ID": "web-2", "Service": "web", "Tags": [], "Meta": None, "Port": 81} | 
 BOTH = ["web-1", "web-2"]
 
 
-# What the genuine agent answers for two services like these.
+# Consul's answers for two such services.
 @pytest.mark.parametrize(
     ("expression", "left"),
     {
@@ -113,9 +113,9 @@ def test_a_list_of_checks_matches_when_one_of_them_does(expression: str, *, matc
         "Tags == a": 'Invalid match operator "Equal" for selector "Tags"',
         "Port is not empty": 'Invalid match operator "Is Not Empty" for selector "Port"',
         "Tags not matches a": 'Invalid match operator "Not Matches" for selector "Tags"',
-        "Port == abc": 'Failed to coerce value "abc" for selector "Port": it is no whole number',
-        f"Port == {1 << 63}": "it is no whole number",
-        'EnableTagOverride == ""': "it is no truth value",
+        "Port == abc": 'Failed to coerce value "abc" for selector "Port": not a whole number',
+        f"Port == {1 << 63}": "not a whole number",
+        'EnableTagOverride == ""': "not a truth value",
         'ID matches "["': 'Failed to compile regular expression "["',
         "Service = web": "1:9 (8): unexpected '='",
         "Service == web AND Port == 80": "1:16 (15): expected and, or, or the end, found 'AND'",
@@ -134,7 +134,7 @@ def test_a_list_of_checks_matches_when_one_of_them_does(expression: str, *, matc
         "x" * (MAX_LENGTH + 1): f"exceed the limit of {MAX_LENGTH}",
     }.items(),
 )
-def test_a_mistake_is_named_with_its_place(expression: str, reason: str) -> None:
+def test_an_error_gives_its_position(expression: str, reason: str) -> None:
     with pytest.raises(FilterError) as raised:
         compile_filter(expression, SERVICE)
     assert str(raised.value).startswith("Failed to create boolean expression evaluator: ")
@@ -145,14 +145,14 @@ WORDS = ["(", ")", "and", "or", "not", "in", "is", "empty", "==", "!=", "contain
 
 
 @given(st.lists(st.sampled_from([*WORDS, "Status", "x", '"', "`", "\\", "0", "-", "[", "]", " "])))
-def test_any_text_is_an_expression_or_a_mistake(words: list[str]) -> None:
+def test_any_text_compiles_or_raises_filter_error(words: list[str]) -> None:
     for text in ("".join(words), " ".join(words)):
         with suppress(FilterError):
             compile_filter(text, CHECK)({"Status": "x"})
 
 
 @given(st.text())
-def test_every_text_can_be_asked_for(text: str) -> None:
+def test_any_string_can_be_matched_as_a_literal(text: str) -> None:
     quoted = "".join(f"\\U{ord(char):08x}" for char in text if not "\ud800" <= char <= "\udfff")
     wanted = "".join(char for char in text if not "\ud800" <= char <= "\udfff")
     if len(quoted) < MAX_LENGTH - 20:

@@ -1,6 +1,6 @@
-"""What the pages of other sites can have a browser send: at every listener, for every endpoint.
+"""Cross-site browser requests, at every listener and for every endpoint.
 
-Serf's RPC has its test beside the others of its sessions, in tests/agent/rpc.
+The corresponding test for Serf's RPC is in tests/agent/rpc.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ PAGES = {
         "Sec-Fetch-Site": "same-origin",
     },
 }
-"""The headers of requests that browsers send without asking the agent first."""
+"""The headers of requests that browsers send without a preflight."""
 pages = pytest.mark.parametrize("page", PAGES)
 
 
@@ -84,7 +84,7 @@ async def test_nothing_changes_state_on_the_http_interface(page: str) -> None:
 
 @pytest.mark.parametrize("key", [None, KEY], ids=["no key", "key"])
 @pages
-async def test_nothing_is_served_on_the_port_of_the_agents(page: str, key: bytes | None) -> None:
+async def test_nothing_is_served_on_the_server_port(page: str, key: bytes | None) -> None:
     async with server("one", "dc1", key) as one:
         targets = [*changes(), ("GET", "/v1/catalog/nodes")]
         for method, target in targets:
@@ -98,8 +98,10 @@ async def test_nothing_is_served_on_the_port_of_the_agents(page: str, key: bytes
 
 
 @pytest.mark.parametrize("strict", [None, False])
-async def test_an_image_asked_of_another_address_changes_nothing(strict: bool | None) -> None:
-    """Browsers say nothing about its site, so it looks like the GET of any client."""
+async def test_an_image_request_to_a_non_loopback_address_changes_nothing(
+    strict: bool | None,
+) -> None:
+    """Browsers do not mark this request as cross-site, so it looks like any other GET."""
     rules = {"allow_hosts": (OWN,)}
     async with running(http_config=rules, strict_http_methods=strict) as one:
         gets = [
@@ -120,8 +122,8 @@ async def test_an_image_asked_of_another_address_changes_nothing(strict: bool | 
 
 
 @pytest.mark.promise("The pages of other sites change nothing, on any port.")
-async def test_nobody_joins_by_a_page_that_talks_to_the_gossip_ports() -> None:
-    """The body is what a member sends, but a stream begins with its message."""
+async def test_a_page_cannot_join_through_the_gossip_ports() -> None:
+    """The body is a valid gossip message, but the HTTP headers before it spoil the stream."""
     async with server("one", "dc1") as one, server("two", "dc1") as two:
         for pool, other in ((one.agent.lan, two.agent.lan), (one.agent.wan, two.agent.wan)):
             assert pool is not None
@@ -134,7 +136,5 @@ async def test_nobody_joins_by_a_page_that_talks_to_the_gossip_ports() -> None:
             await raw_exchange(port, request)
             assert len(cluster.members()) == 1
 
-            await raw_exchange(
-                port, body
-            )  # the same bytes do something where nothing precedes them
+            await raw_exchange(port, body)  # without the headers, the same bytes take effect
             assert len(cluster.members()) == 2

@@ -1,4 +1,4 @@
-"""The port of a server on which members forward: who is answered there, and what others get."""
+"""The server port: members are served and other peers are refused."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ REFUSED = "This port answers members of the pool only"
 HEAD = (
     f"POST {FORWARD_PATH} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/octet-stream\r\n"
 )
-"""What an agent sends before the length of its envelope."""
+"""The headers that an agent sends before Content-Length."""
 
 
 async def post(
     agent: TestAgent, envelope: bytes, *, source: str = "127.0.0.1", more: str = ""
 ) -> Answer:
-    """Send an envelope to the server port of an agent from some address, with more lines in its head."""
+    """Send an envelope to the server port, from a given address and with extra headers."""
     head = f"{HEAD}{more}Connection: close\r\nContent-Length: {len(envelope)}"
     async with asyncio.timeout(10):
         reader, writer = await asyncio.open_connection(
@@ -78,14 +78,14 @@ async def test_without_a_key_members_are_answered_and_strangers_are_not() -> Non
         assert one.agent.cluster.stats()["event_time"] == "2"
 
 
-async def test_s15_with_a_key_the_clear_is_refused_even_from_a_member() -> None:
+async def test_s15_with_a_key_unsealed_requests_are_refused_even_from_a_member() -> None:
     async with server("one", "dc1", KEY) as one:
         answer = await post(one, seal(fire(), None, b""))
         assert (answer.status, answer.text) == (403, REFUSED)
         assert one.agent.cluster.stats()["event_time"] == "1"
 
 
-async def test_s15_with_a_key_nothing_of_a_request_is_readable_on_the_way() -> None:
+async def test_s15_with_a_key_requests_are_encrypted() -> None:
     async with server("one", "dc1", KEY) as one, running("web", **encrypted(KEY)) as web:
         await join(web, one)
         serve(lambda _call: None, one, web)
@@ -107,7 +107,7 @@ async def test_s15_with_a_key_nothing_of_a_request_is_readable_on_the_way() -> N
         assert not any(b"hush" in data or b"/x" in data for data in sent)
 
 
-async def test_a_key_is_needed_and_one_of_the_ring_is_enough_wherever_it_comes_from() -> None:
+async def test_any_key_of_the_ring_authenticates_from_any_address() -> None:
     async with server("one", "dc1", KEY) as one:
         assert (await post(one, seal(fire(), NEW_KEY, os.urandom(16)))).status == 403
         challenge, salt = await challenge_of(one), os.urandom(16)
@@ -118,7 +118,7 @@ async def test_a_key_is_needed_and_one_of_the_ring_is_enough_wherever_it_comes_f
 
 
 @pytest.mark.promise("A copy of a sealed request does nothing.")
-async def test_a_copy_of_a_request_does_nothing() -> None:
+async def test_a_replayed_request_has_no_effect() -> None:
     async with server("one", "dc1", KEY) as one:
         challenge = await challenge_of(one)
         sealed = seal(fire(challenge), KEY, os.urandom(16))
@@ -128,7 +128,7 @@ async def test_a_copy_of_a_request_does_nothing() -> None:
             assert (answer.status, answer.text) == (403, REFUSED)
         assert one.agent.cluster.stats()["event_time"] == "2"
         assert stats(one)["refused_malformed"] == 3
-    async with server("one", "dc1", KEY) as one:  # and nothing at its successor
+    async with server("one", "dc1", KEY) as one:  # nor after a restart
         await post(one, sealed)
         assert one.agent.cluster.stats()["event_time"] == "1"
 
@@ -182,7 +182,9 @@ async def test_only_endpoints_that_declare_it_are_served() -> None:
     "request_line",
     ["GET / ", "GET /v1/agent/self ", "PUT /v1/agent/leave ", "OPTIONS * ", f"GET {FORWARD_PATH} "],
 )
-async def test_the_http_interface_is_not_served_there(key: bytes | None, request_line: str) -> None:
+async def test_the_server_port_does_not_serve_the_http_interface(
+    key: bytes | None, request_line: str
+) -> None:
     async with server("one", "dc1", key) as one:
         request = f"{request_line}HTTP/1.1\r\nHost: localhost\r\n\r\n".encode()
         answer = parse_answer(await raw_exchange(one.server_port, request))
@@ -192,7 +194,7 @@ async def test_the_http_interface_is_not_served_there(key: bytes | None, request
 
 
 @pytest.mark.parametrize("key", [None, KEY])
-async def test_s20_whatever_bytes_come_the_answer_is_a_short_refusal(
+async def test_s20_arbitrary_bytes_get_a_short_refusal(
     key: bytes | None, caplog: pytest.LogCaptureFixture
 ) -> None:
     rng = random.Random(4)
@@ -207,7 +209,7 @@ async def test_s20_whatever_bytes_come_the_answer_is_a_short_refusal(
             else:
                 del data[rng.randrange(len(data)) :]
             answer = await post(one, bytes(data))
-            assert answer.status in {200, 403}  # 200 in the clear, where one letter may be another
+            assert answer.status in {200, 403}  # an unsealed request may survive a changed letter
             if answer.status == 403:
                 assert answer.text == REFUSED
             raw = await raw_exchange(one.server_port, bytes(data) + b"\r\n\r\n")
@@ -239,7 +241,7 @@ async def test_h10_connections_are_counted() -> None:
             writer.close()
 
 
-async def test_strangers_leave_places_to_members() -> None:
+async def test_strangers_cannot_use_the_slots_reserved_for_members() -> None:
     limits = GateLimits(total=8, silence=60)
     async with running("one", forward_limits=limits, **SERVER) as one, AsyncExitStack() as stack:
 
@@ -262,7 +264,7 @@ async def test_strangers_leave_places_to_members() -> None:
 
 
 @pytest.mark.parametrize("length", [None, 2**40])
-async def test_an_envelope_says_how_long_it_is(length: int | None) -> None:
+async def test_an_envelope_needs_a_content_length(length: int | None) -> None:
     header = "Transfer-Encoding: chunked" if length is None else f"Content-Length: {length}"
     async with server("one", "dc1", KEY) as one:
         request = f"{HEAD}{header}\r\n\r\n".encode()
@@ -270,7 +272,7 @@ async def test_an_envelope_says_how_long_it_is(length: int | None) -> None:
         assert (answer.status, answer.text) == (403, REFUSED)
 
 
-async def test_what_strangers_are_sending_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_bytes_buffered_for_strangers_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agent.http.forward_listener.STRANGERS_BYTES", 1000)
     head = f"{HEAD}Content-Length: 600\r\n\r\n".encode()
     async with server("one", "dc1", KEY) as one:
@@ -281,7 +283,7 @@ async def test_what_strangers_are_sending_is_bounded(monkeypatch: pytest.MonkeyP
         second = await asyncio.open_connection("127.0.0.1", one.server_port, local_addr=stranger)
         second[1].write(head)
         assert b" 429 " in await second[0].readline()
-        await challenge_of(one)  # members go on
+        await challenge_of(one)  # members are still served
         for _, writer in (first, second):
             writer.close()
         await eventually(lambda: one.listener._strangers == 0)
@@ -303,7 +305,7 @@ async def test_without_a_key_a_proxy_on_the_machine_of_a_member_is_no_member() -
         answer = await post(one, seal(fire(), None, b""), more="X-Forwarded-For: 127.0.0.1\r\n")
         assert (answer.status, answer.text) == (403, REFUSED)
         assert stats(one) == {"refused_strangers": 1}
-    async with server("one", "dc1", KEY) as one:  # which proves who sends, wherever it comes from
+    async with server("one", "dc1", KEY) as one:  # the key authenticates from any address
         sealed = seal(fire(), KEY, os.urandom(16))
         assert (await post(one, sealed, more="X-Forwarded-For: 127.0.0.1\r\n")).status == 200
 
@@ -323,7 +325,7 @@ async def test_blocked_endpoints_are_blocked_for_the_clients_of_other_agents_too
 
 
 @pytest.mark.parametrize(("from_client", "status"), [(True, 403), (False, 200)])
-async def test_blocked_endpoints_serve_the_own_work_of_agents_also_through_another_server(
+async def test_agents_own_requests_pass_blocked_endpoints_across_servers(
     from_client: bool, status: int
 ) -> None:
     body = b'{"Node": "n", "Address": "10.0.0.1"}'

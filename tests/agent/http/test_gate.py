@@ -1,4 +1,4 @@
-"""Connections in front of the parser: how many, and how long each may take."""
+"""Connection limits and timeouts."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ REQUEST = b"GET /v1/agent/members HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
 
 class Client:
-    """A connection that does as it is told."""
+    """A raw client connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader = reader
@@ -55,7 +55,7 @@ class Client:
         return head + await self.reader.readexactly(length)
 
     async def closed(self, seconds: float = 10) -> bytes:
-        """Everything until the server closes."""
+        """Read until the server closes the connection."""
         async with asyncio.timeout(seconds):
             try:
                 return await self.reader.read()
@@ -63,7 +63,7 @@ class Client:
                 return b""
 
     async def drip(self, data: bytes, interval: float) -> None:
-        """Send a byte at a time, until the server has had enough."""
+        """Send one byte at a time until the server disconnects."""
         with suppress(ConnectionError):
             for byte in data:
                 self.writer.write(bytes([byte]))
@@ -166,7 +166,7 @@ async def test_h10_a_body_that_keeps_the_minimum_rate_may_take_longer() -> None:
 
 @pytest.fixture
 async def big(short: TestAgent) -> TestAgent:
-    """An agent with an endpoint of 8 MiB, more than the kernel takes off our hands."""
+    """An agent with an 8 MiB response, more than the kernel buffers."""
 
     async def megabytes(_call: Call) -> Reply:
         return Reply("x" * (8 << 20), version=1)
@@ -239,7 +239,7 @@ async def test_h10_pipelined_requests_are_answered_in_order(short: TestAgent) ->
         assert [b'"Name"' in answer for answer in answers] == [True, False, True]
 
 
-# Numbers
+# Connection limits
 
 
 async def test_h10_a_client_has_at_most_its_share_of_connections() -> None:
@@ -295,7 +295,7 @@ async def test_h10_busy_connections_are_not_displaced() -> None:
             assert b" 429 " in (await late.closed()).split(b"\r\n")[0]
 
 
-async def test_h10_all_clients_together_have_a_bound() -> None:
+async def test_h10_total_connections_are_limited() -> None:
     limits = GateLimits(total=2, silence=60)
     async with running(limits=limits) as agent, AsyncExitStack() as stack:
         for number in (2, 3):
@@ -344,7 +344,7 @@ async def test_the_kernel_keeps_512_connections_until_they_are_accepted() -> Non
 
 
 def backlog_of(port: int) -> int:
-    """The length of a listening socket's queue, as the kernel's diagnosis tells it."""
+    """Return the backlog of a listening socket, as reported by the kernel."""
     shown = subprocess.run(
         ["ss", "-Hltn", f"sport = :{port}"], capture_output=True, text=True, check=True, timeout=10
     )
@@ -385,7 +385,7 @@ def test_h10_ipv6_clients_are_counted_by_network(peer: object, client: str | Non
 # Blocking queries
 
 
-async def test_h10_blocking_queries_beyond_the_bound_are_told_to_come_back() -> None:
+async def test_h10_blocking_queries_beyond_the_limit_are_429() -> None:
     limits = GateLimits(blocking=2)
     async with running(limits=limits) as agent:
         waiting = [

@@ -1,4 +1,4 @@
-"""Who may ask: host names, other sites, other networks."""
+"""Access rules for host names, origins and networks."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def status(check: object, *args: object, **options: object) -> int:
 def caller(
     remote: str | None = "127.0.0.1", local: str | None = None, host: str = "localhost", **more: str
 ) -> Caller:
-    """Somebody who asks with these headers; an underscore stands for a hyphen."""
+    """A caller with these headers. An underscore stands for a hyphen."""
     return Caller(remote, local, {"Host": host} | {k.replace("_", "-"): v for k, v in more.items()})
 
 
@@ -80,7 +80,7 @@ def test_h10_other_names_are_misdirected(host: str) -> None:
     assert "http_config.allow_hosts" in caught.value.text
 
 
-def test_h10_the_address_the_connection_came_in_on_is_ours_by_number() -> None:
+def test_h10_the_local_address_of_the_connection_is_a_valid_host() -> None:
     for host, local, expected in (
         ("192.0.2.7:8500", "192.0.2.7", 200),
         ("192.0.2.8:8500", "192.0.2.7", 421),
@@ -144,10 +144,10 @@ def test_the_pages_of_a_listed_site_may_change_state(
     listing = Guard(origins=["http://localhost:3000", "https://UI.example"])
     sent = {"Host": "localhost:8500"} | headers
     assert status(listing.check_write, Caller("127.0.0.1", None, sent)) == expected
-    assert status(listing.check_write, Caller("10.0.0.1", None, sent)) == 403  # whose user may not
+    assert status(listing.check_write, Caller("10.0.0.1", None, sent)) == 403  # an unlisted network
 
 
-def test_a_refused_site_is_told_which_key_to_set() -> None:
+def test_a_cross_site_refusal_names_the_setting() -> None:
     with pytest.raises(HttpError, match=r"http_config\.allow_origins"):
         Guard().check_write(caller(Origin="http://localhost:3000"))
 
@@ -164,7 +164,9 @@ def test_a_refused_site_is_told_which_key_to_set() -> None:
         ("[::1]:8500", "http://[::1]:3000", 403),
     ],
 )
-def test_a_port_that_is_not_written_is_the_usual_one(host: str, origin: str, expected: int) -> None:
+def test_a_missing_port_defaults_to_that_of_the_scheme(
+    host: str, origin: str, expected: int
+) -> None:
     assert status(guard.check_write, caller(host=host, Origin=origin)) == expected
 
 
@@ -194,7 +196,7 @@ def test_other_networks_do_not_change_state(remote: str | None, expected: int) -
     assert status(guard.check_write, caller(remote)) == expected
 
 
-def test_a_refused_network_is_told_which_key_to_set() -> None:
+def test_a_network_refusal_names_the_setting() -> None:
     with pytest.raises(HttpError, match=r"http_config\.allow_write_http_from"):
         Guard().check_write(caller("10.0.0.1"))
 
@@ -235,7 +237,7 @@ PROXIES = {
 @pytest.mark.promise("What comes through a proxy does not count as coming from this machine.")
 @pytest.mark.parametrize("header", PROXIES)
 @pytest.mark.parametrize("remote", ["127.0.0.1", "10.1.2.3", None])
-def test_what_a_proxy_passes_on_is_not_from_this_machine(remote: str | None, header: str) -> None:
+def test_proxied_requests_are_not_local(remote: str | None, header: str) -> None:
     proxied = Caller(remote, remote, {"Host": "localhost", header: PROXIES[header]})
     assert not proxied.on_this_machine
     assert not proxied.by_loopback_name
@@ -274,7 +276,7 @@ def test_a_get_changes_state_for_clients_on_loopback_that_ask_for_a_loopback_nam
     assert status(guard.check_write, asking, by_get=True) == expected
 
 
-def test_a_refused_get_is_told_what_to_use_and_which_key_to_set() -> None:
+def test_a_get_refusal_names_the_method_and_the_setting() -> None:
     with pytest.raises(HttpError, match=r"use PUT, or set strict_http_methods to false"):
         guard.check_write(caller("192.168.1.7"), by_get=True)
 
@@ -291,7 +293,7 @@ def test_a_get_changes_state_everywhere_where_the_configuration_says_so(
     assert status(configured.check_write, other_site, by_get=True) == 403
 
 
-# The port of the agents
+# The server port
 
 
 @pytest.mark.parametrize(
@@ -313,7 +315,7 @@ def test_a_get_changes_state_everywhere_where_the_configuration_says_so(
         ({"Host": "203.0.113.8:8300"}, 200),
     ],
 )
-def test_agents_are_told_from_browsers(headers: dict[str, str], expected: int) -> None:
+def test_agents_are_distinguished_from_browsers(headers: dict[str, str], expected: int) -> None:
     behind_nat = Guard.of(
         agent_config(advertise_addr="203.0.113.7", advertise_addr_wan="203.0.113.8")
     )
@@ -321,7 +323,7 @@ def test_agents_are_told_from_browsers(headers: dict[str, str], expected: int) -
     assert status(behind_nat.check_agent, Caller("192.0.2.1", "10.1.2.3", sent)) == expected
 
 
-def test_names_are_compared_in_one_spelling() -> None:
+def test_host_names_are_normalized() -> None:
     assert host_name("[2001:DB8:0:0::1]:80") == "2001:db8::1"
     assert host_name("  Host.  ") == "host"
     assert parse_ip("::ffff:1.2.3.4") == parse_ip("1.2.3.4")
@@ -329,6 +331,6 @@ def test_names_are_compared_in_one_spelling() -> None:
 
 
 @given(st.text(max_size=60))
-def test_any_host_header_is_a_name_or_nothing(text: str) -> None:
+def test_any_host_header_parses_to_a_name_or_none(text: str) -> None:
     name = host_name(text)
     assert name is None or (name and "/" not in name) or "/" in text

@@ -1,4 +1,4 @@
-"""Agents on IPv6, and on both families at once: who is answered, and what is shown (R-35)."""
+"""Agents on IPv6 and on both address families (R-35)."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ async def test_an_address_that_cannot_be_bound_is_named() -> None:
 
 
 @pytest.mark.parametrize("interface", ["nowhere", "99999"])
-async def test_an_interface_that_is_not_there_is_named(interface: str) -> None:
+async def test_an_unknown_interface_is_named_in_the_error(interface: str) -> None:
     with pytest.raises((OSError, ConfigError), match=rf"\[fe80::1%{interface}\]:\d+: "):
         async with running(bind_addr=f"fe80::1%{interface}"):
             pass
@@ -140,7 +140,7 @@ async def test_a_client_of_ipv4_is_logged_as_such(caplog: pytest.LogCaptureFixtu
     assert any(" from=127.0.0.1 " in record.getMessage() for record in caplog.records)
 
 
-# What is shown
+# Responses
 
 
 async def test_an_agent_on_ipv6_is_shown_as_consul_shows_it() -> None:
@@ -177,7 +177,7 @@ async def test_r35_the_address_to_join_is_understood_in_every_spelling(spelling:
 
 
 @pytest.mark.parametrize("spelling", ["::1", "[::1]", "::ffff:127.0.0.1", "127.0.0.1"])
-async def test_r35_an_address_to_join_without_a_port_has_that_of_the_pool(spelling: str) -> None:
+async def test_r35_a_join_address_defaults_to_the_port_of_the_pool(spelling: str) -> None:
     bind = "127.0.0.1" if "127" in spelling else V6
     async with running("one", bind_addr=bind) as one:  # reaching oneself is a join too
         assert (await one.put(f"/v1/agent/join/{spelling}")).status == 200
@@ -191,7 +191,7 @@ async def test_r35_a_wrong_address_to_join_is_named(one: TestAgent, spelling: st
     assert f"Failed to resolve {typed}: address {typed!r}: " in answer.text
 
 
-# Pools of both families, and what travels besides
+# Mixed pools, forwarding and RPC
 
 
 async def test_an_agent_on_all_addresses_is_joined_from_both_families() -> None:
@@ -210,7 +210,7 @@ async def test_an_agent_on_all_addresses_is_joined_from_both_families() -> None:
             )
 
 
-async def test_requests_travel_between_servers_on_ipv6() -> None:
+async def test_requests_are_forwarded_between_servers_on_ipv6() -> None:
     async with (
         server("one", "dc1", **ON_V6) as one,
         server("two", "dc2", **ON_V6) as two,

@@ -24,7 +24,7 @@ PATH = "/v1/agent/monitor"
 async def watching(
     one: TestAgent, target: str = PATH
 ) -> AsyncIterator[tuple[str, asyncio.StreamReader]]:
-    """The head of the answer, and what follows it."""
+    """Return the response headers and the stream after them."""
     reader, writer = await asyncio.open_connection("127.0.0.1", one.port)
     writer.write(f"GET {target} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
     try:
@@ -55,7 +55,7 @@ async def test_the_head_comes_at_once_and_then_each_line(one: TestAgent) -> None
         assert (await next_line(reader)).endswith("second")
 
 
-async def test_what_was_written_before_is_not_repeated(one: TestAgent) -> None:
+async def test_earlier_log_lines_are_not_replayed(one: TestAgent) -> None:
     one.agent.logs.publish(entry("before"))
     async with watching(one) as (_, reader):
         one.agent.logs.publish(entry("after"))
@@ -73,7 +73,7 @@ async def test_what_was_written_before_is_not_repeated(one: TestAgent) -> None:
         ("?loglevel=Error", "error"),
     ],
 )
-async def test_the_level_is_info_or_what_is_asked_for(
+async def test_the_level_defaults_to_info_and_can_be_set(
     one: TestAgent, query: str, seen: str
 ) -> None:
     async with watching(one, PATH + query) as (_, reader):
@@ -101,7 +101,7 @@ async def test_head_has_no_lines(one: TestAgent) -> None:
     assert "transfer-encoding" not in answer.headers
 
 
-async def test_a_browser_keeps_the_log_from_other_sites(one: TestAgent) -> None:
+async def test_other_sites_cannot_read_the_log(one: TestAgent) -> None:
     async with watching(one, PATH) as (head, _):
         assert "access-control-allow-origin" not in head.lower()
 
@@ -119,14 +119,14 @@ async def test_watching_ends_with_the_agent() -> None:
         assert await reader.read() == b""
 
 
-async def test_watchers_take_the_places_of_blocking_queries() -> None:
+async def test_monitors_count_as_blocking_queries() -> None:
     async with running(limits=GateLimits(blocking=1)) as one, watching(one):
         answer = await one.get(PATH)
 
         assert (answer.status, answer.headers["retry-after"]) == (429, "1")
 
 
-async def test_r42_a_client_that_does_not_read_is_cut_and_holds_up_nobody() -> None:
+async def test_r42_a_stalled_client_is_disconnected_and_blocks_no_others() -> None:
     limits = GateLimits(write_timeout=0.2)
     async with running(limits=limits) as one, watching(one):
         line = entry("x" * 4000)

@@ -38,12 +38,12 @@ def test_wait_and_index(query: str, index: int, wait: float) -> None:
     assert blocking(parse_parameters(query)) == Blocking(index, wait)
 
 
-def test_the_default_wait_is_the_endpoints() -> None:
+def test_the_endpoint_sets_the_default_wait() -> None:
     assert blocking({"index": "1"}, default=300) == Blocking(1, 300)
 
 
 @pytest.mark.parametrize("wait", ["abc", "10", "10x", "s", "1s1", "%31", "9999999h", "1 s", "٣s"])
-def test_a_wait_that_is_no_duration_is_refused(wait: str) -> None:
+def test_an_invalid_wait_is_rejected(wait: str) -> None:
     assert refused(f"wait={wait.replace('%', '%25')}") == (400, "Invalid wait time")
 
 
@@ -51,7 +51,7 @@ def test_a_wait_that_is_no_duration_is_refused(wait: str) -> None:
     "index",
     ["abc", "-1", "+1", "%2B1", "1.0", "0x10", "18446744073709551616", "9" * 5000, "٣", " 1"],
 )
-def test_an_index_that_is_no_unsigned_number_of_64_bits_is_refused(index: str) -> None:
+def test_an_index_must_be_an_unsigned_64_bit_number(index: str) -> None:
     assert refused(f"index={index}") == (400, "Invalid index")
 
 
@@ -61,7 +61,7 @@ def test_stale_and_consistent_count_by_presence_and_exclude_each_other() -> None
     assert blocking(parse_parameters("stale&x=consistent")) == Blocking()
 
 
-def test_mistakes_are_reported_in_consuls_order() -> None:
+def test_errors_are_reported_in_consuls_order() -> None:
     assert refused("index=x&wait=y&stale&consistent")[1].startswith("Cannot specify")
     assert refused("index=x&wait=y")[1] == "Invalid wait time"
 

@@ -1,4 +1,4 @@
-"""Paths in one form, routes and methods."""
+"""Request targets, routes and methods."""
 
 from __future__ import annotations
 
@@ -45,12 +45,12 @@ def test_a_target_in_absolute_form_names_its_host() -> None:
     "target",
     ["", "*", "v1", "ftp://localhost/", "http:///x", "localhost:80", "/%zz", "/a%0", "http://[/"],
 )
-def test_what_is_neither_a_path_nor_a_url_is_bad(target: str) -> None:
+def test_a_target_must_be_a_path_or_a_url(target: str) -> None:
     assert refusal(Target.parse, target).status == 400
 
 
 @pytest.mark.parametrize("path", ["/a%01b", "/a%00", "/a%0D%0Ab", "/a%7f", "/a%E2%80%A8"])
-def test_characters_that_cannot_be_printed_are_bad(path: str) -> None:
+def test_unprintable_characters_are_rejected(path: str) -> None:
     assert refusal(Target.parse, path).status == 400
 
 
@@ -107,7 +107,7 @@ def test_clean_paths_pass(path: str) -> None:
         ("/v1/agent/force-leave/web%201", "/v1/agent/force-leave/", "web 1"),
     ],
 )
-def test_routes_are_found_with_what_follows_them(path: str, route: str, rest: str) -> None:
+def test_find_returns_the_route_and_the_rest_of_the_path(path: str, route: str, rest: str) -> None:
     found, remainder = router.find(Target.parse(path))
     assert (found.path, remainder) == (route, rest)
 
@@ -123,7 +123,7 @@ def test_routes_are_found_with_what_follows_them(path: str, route: str, rest: st
         "/v1/",
     ],
 )
-def test_paths_that_are_nobodys(path: str) -> None:
+def test_unknown_paths_are_404(path: str) -> None:
     error = refusal(router.find, Target.parse(path))
     assert error.status == 404
     assert ("/v1/" in path) is (
@@ -134,7 +134,7 @@ def test_paths_that_are_nobodys(path: str) -> None:
 def test_a_prefix_without_its_slash_is_redirected() -> None:
     error = refusal(router.find, Target.parse("/v1/event/fire?a=b"))
     assert (error.status, error.headers["Location"]) == (301, "/v1/event/fire/?a=b")
-    # Also inside another prefix, whose rest it would be: no service is deregistered by asking for one.
+    # The redirect also applies when a shorter prefix route matches the path.
     error = refusal(router.find, Target.parse("/v1/agent/service/deregister"))
     assert (error.status, error.headers["Location"]) == (301, "/v1/agent/service/deregister/")
 
@@ -228,7 +228,7 @@ def test_strict_mode_has_one_method_per_endpoint(path: str) -> None:
 
 
 @given(st.text(max_size=40) | st.from_regex(r"/[a-z/.%0-9?]{0,40}"))
-def test_any_target_is_a_clean_path_or_an_answer_and_redirects_end(text: str) -> None:
+def test_any_target_is_clean_or_rejected_and_redirects_terminate(text: str) -> None:
     answers: list[int] = []
     while len(answers) < 3 and (answer := cleaned(text)) is not None:
         answers.append(answer.status)
@@ -241,7 +241,7 @@ def test_any_target_is_a_clean_path_or_an_answer_and_redirects_end(text: str) ->
 
 
 def cleaned(target: str) -> HttpError | None:
-    """The answer to a target that is not clean; what is clean has no odd segment."""
+    """Return the error for an unclean target. Check that a clean one has no odd segments."""
     try:
         parsed = Target.parse(target)
         parsed.check_clean()

@@ -1,4 +1,4 @@
-"""Connections that strangers open and never use: an agent goes on, also when it may open few files."""
+"""An agent keeps working when strangers hold idle connections, even with a low file limit."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ FEW_FILES = "import resource\nresource.setrlimit(resource.RLIMIT_NOFILE, (1024, 
 
 LOOPS = {
     "asyncio": "import agent.process.run\nagent.run._loop_factory = lambda: None\n",
-    "uvloop": "import uvloop\n",  # what an agent takes when it is installed
+    "uvloop": "import uvloop\n",  # the default when it is installed
 }
 
 
 @pytest.fixture(autouse=True)
 def _many_files() -> Iterator[None]:
-    """The tests hold more connections than most shells allow files."""
+    """Raise the file limit: these tests need more than most shells allow."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < 4096:
         pytest.skip(f"this machine allows {hard} open files")
@@ -40,16 +40,14 @@ def _many_files() -> Iterator[None]:
 def silent_connections(
     agent: Process, port: int, count: int, source: str = "127.0.0.2"
 ) -> Iterator[None]:
-    """Connections from one address that say nothing. Those that are turned away are not replaced."""
+    """Hold silent connections from one address. Rejected ones are not replaced."""
     with ExitStack() as stack:
         for number in range(count):
             client = stack.enter_context(socket.socket())
             client.settimeout(10)
             client.bind((source, 0))
             client.connect(("127.0.0.1", port))
-            if (
-                number % 100 == 99
-            ):  # meanwhile it accepts them: the kernel would drop more than it keeps
+            if number % 100 == 99:  # let the agent accept them before the backlog overflows
                 assert agent.get("/v1/status/leader")[0] == 200
         yield
 
@@ -104,7 +102,7 @@ def test_an_agent_joins_while_silent_connections_fill_the_gossip_port() -> None:
 
 @pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="needs Linux")
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
-def test_an_agent_without_a_free_file_warns_and_goes_on_afterwards(loop: str) -> None:
+def test_an_agent_out_of_file_descriptors_warns_and_recovers(loop: str) -> None:
     with started("-dev", before=LOOPS[loop]) as agent:
         agent.until("Log data")
         pid = agent.process.pid

@@ -1,4 +1,4 @@
-"""TLS on the server port: who gets through, what the others are told, and that the gate stays in front."""
+"""TLS on the server port: accepted clients, refusals, and the limits of the gate."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ pytestmark = pytest.mark.usefixtures("no_sync")
 
 MUTUAL = {"verify_incoming": True}
 HELLO = b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"
-"""How a TLS connection begins."""
+"""The first bytes of a TLS connection."""
 
 
 @pytest.fixture
@@ -64,7 +64,7 @@ def client_context(certificates: Certificates) -> ssl.SSLContext:
     return context
 
 
-# Who gets through
+# Accepted clients
 
 
 @pytest.mark.parametrize("key", [None, KEY])
@@ -100,7 +100,7 @@ async def test_a_server_of_another_datacenter_has_another_name(certificates: Cer
     async with server("one", "dc1", tls=tls[0]) as one, server("two", "dc2", tls=tls[1]) as two:
         await join_wan(two, one)
         assert (await one.put("/v1/event/fire/x?dc=dc2")).status == 200
-        # The connection is still open, and proves nothing about a datacenter of another name.
+        # The open connection must not count as verified for another datacenter.
         (known,) = one.agent.servers.of("dc2")
         know(one, type(known)("two.dc3", "dc3", known.address, ours=True, bootstrap=False))
         for dc, reason in (
@@ -112,7 +112,7 @@ async def test_a_server_of_another_datacenter_has_another_name(certificates: Cer
             assert (answer.status, reason in answer.text) == (500, True)
 
 
-# Who does not, and why
+# Refused clients
 
 
 @pytest.mark.parametrize(
@@ -150,7 +150,9 @@ async def test_a_refusal_names_file_and_reason(
         assert reason.format(certificates.folder) in answer.text
 
 
-async def test_what_is_no_tls_and_no_http_is_cut(certificates: Certificates) -> None:
+async def test_a_client_that_speaks_neither_tls_nor_http_is_disconnected(
+    certificates: Certificates,
+) -> None:
     async with server("one", "dc1", tls=certificates.server(**MUTUAL)) as one:
         assert b" 403 " in await raw_exchange(one.server_port, b"GET / HTTP/1.1\r\n\r\n")
         assert b" 403 " in await raw_exchange(one.server_port, b"\x00" * 100)
@@ -262,7 +264,7 @@ async def test_certificates_are_read_again_at_a_reload(certificates: Certificate
 
 
 @pytest.mark.parametrize("key", [None, KEY])
-async def test_no_request_is_lost_while_running_agents_change_over(
+async def test_no_request_is_lost_while_running_agents_switch_to_tls(
     key: bytes | None, certificates: Certificates
 ) -> None:
     statuses: list[int] = []
@@ -295,7 +297,7 @@ async def test_no_request_is_lost_while_running_agents_change_over(
 
 
 def leader_request() -> bytes:
-    """A whole forwarded request, as it stands on a connection."""
+    """Return the raw bytes of a forwarded request."""
     message = encode_request(Request("GET", "/v1/status/leader", {}, b"", 1))
     body = seal(message, None, b"")
     head = f"POST {FORWARD_PATH} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: {len(body)}\r\n"
@@ -395,7 +397,7 @@ def test_a_private_key_that_every_user_may_read_is_a_warning(certificates: Certi
         assert remarks == ([expected] if warned else [])
 
 
-def test_an_agent_without_tls_loads_nothing_for_it() -> None:
+def test_an_agent_without_tls_imports_no_tls_modules() -> None:
     code = """
 import asyncio, sys
 from tests.support.forwarding import join, server

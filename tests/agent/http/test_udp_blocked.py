@@ -1,4 +1,4 @@
-"""R-04 on real sockets: a member whose UDP is blocked stays alive, and everybody can see why it is slow."""
+"""R-04 on real sockets: a member whose UDP is blocked stays alive and shows as degraded."""
 
 from __future__ import annotations
 
@@ -18,12 +18,13 @@ if TYPE_CHECKING:
 
 HOST = "127.0.0.1"
 PATIENT = {"suspicion_mult": 100}
-"""A ping over TCP that is late on a busy machine makes a suspect, which hears nothing over UDP to refute."""
+"""On a busy machine a late TCP ping causes a suspicion, which the member cannot learn about
+without UDP."""
 WATCHED = 3.0  # seconds: fifteen probes
 
 
 class Firewall(asyncio.DatagramProtocol):
-    """Passes what comes to one port on to another: streams always, datagrams once `udp` is True."""
+    """Relays one port to another: TCP always, UDP once `udp` is True."""
 
     def __init__(self, port: int, behind: int) -> None:
         self.udp = False

@@ -1,4 +1,4 @@
-"""A wall clock that is set while agents run changes the times that are shown, and nothing else (R-10)."""
+"""Setting the wall clock affects only the displayed times (R-10)."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def test_r10_a_pool_goes_on_while_the_clock_jumps(monkeypatch: pytest.Monk
             assert (await three.put(f"/v1/agent/join/{one.gossip}")).status == 200
             await eventually(lambda: len(two.agent.cluster.members()) == 3)
             assert before < await members_index(one) < before + 1000
-        # Nobody is suspected for the jumps, and whoever is gone is found out as ever.
+        # The jumps cause no suspicion, and real failures are still detected.
         await eventually(lambda: status(one, "three") is MemberStatus.FAILED)
         for agent in (one, two):
             assert agent.agent.cluster.local_member().status is MemberStatus.ALIVE
@@ -51,7 +51,7 @@ async def test_r10_a_pool_goes_on_while_the_clock_jumps(monkeypatch: pytest.Monk
         await eventually(lambda: status(one, "two") is MemberStatus.LEFT)
 
 
-async def test_r10_a_blocking_query_waits_as_long_as_ever(
+async def test_r10_clock_jumps_do_not_change_the_wait_of_a_blocking_query(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with running() as one:
@@ -65,14 +65,14 @@ async def test_r10_a_blocking_query_waits_as_long_as_ever(
         assert 0.2 <= time.monotonic() - started < 10
 
 
-async def test_r10_requests_travel_while_the_clock_jumps(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_r10_forwarding_works_while_the_clock_jumps(monkeypatch: pytest.MonkeyPatch) -> None:
     set_wall_clock(monkeypatch, jumps)
     async with two_datacenters(KEY) as (web1, _, _, web2):
         assert (await web1.put("/v1/event/fire/deploy?dc=dc2")).status == 200
         await eventually(web2.agent.events.recent)
 
 
-async def test_r10_an_agent_that_restarts_after_the_clock_was_set_back_takes_its_place_again(
+async def test_r10_an_agent_rejoins_after_a_restart_with_the_clock_set_back(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     with LeasedPorts() as leased:
@@ -88,15 +88,15 @@ async def test_r10_an_agent_that_restarts_after_the_clock_was_set_back_takes_its
             async with running("two", ports=ports) as two:
                 assert (await two.put(f"/v1/agent/join/{one.gossip}")).status == 200
                 await eventually(lambda: status(one, "two") is MemberStatus.ALIVE)
-                # An index of before is from the future now: as in Consul the answer comes after
-                # the wait, and its lower index tells the client to begin anew.
+                # The old index is now in the future. As in Consul, the query waits until its
+                # timeout, and the lower index makes the client start over.
                 answer = await two.get(f"/v1/agent/members?index={old}&wait=100ms")
                 assert answer.index < old
                 again = await two.get(f"/v1/agent/members?index={answer.index - 1}")
                 assert again.index >= answer.index
 
 
-def test_r10_a_line_of_the_log_shows_the_time_as_it_is_set(
+def test_r10_log_lines_show_the_wall_clock_time(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     stream = io.StringIO()

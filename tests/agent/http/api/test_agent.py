@@ -114,7 +114,7 @@ async def test_members_have_all_fields(one: TestAgent) -> None:
         ("?wan=1&segment=_all", 200, 0),
     ],
 )
-async def test_wan_counts_with_a_value_and_has_no_members(
+async def test_wan_needs_a_value_and_lists_no_members_on_a_client(
     one: TestAgent, query: str, status: int, count: int
 ) -> None:
     answer = await one.get(f"/v1/agent/members{query}")
@@ -331,7 +331,7 @@ async def test_the_address_is_the_rest_of_the_decoded_path(form: str) -> None:
         ("127.0.0.1:99999", "Failed to resolve 127.0.0.1:99999"),
     ],
 )
-async def test_a_join_that_reaches_nobody_is_500_with_the_reason(
+async def test_a_failed_join_is_500_with_the_reason(
     one: TestAgent, address: str, text: str
 ) -> None:
     answer = await one.put(f"/v1/agent/join/{address}")
@@ -370,7 +370,7 @@ async def test_force_leave_of_an_unknown_node_is_200_with_a_warning(
 
 
 async def fail_b(a: TestAgent, stack: AsyncExitStack) -> None:
-    """Let b join a, and die."""
+    """Join b to a, then crash b."""
     async with running("b") as b:
         await joined(b, a)
 
@@ -409,7 +409,7 @@ async def test_r19_force_leave_of_a_running_node_is_refuted(
         await eventually(alive)
 
 
-async def test_a_force_leave_that_cannot_be_told_is_500(
+async def test_a_force_leave_that_cannot_be_broadcast_is_500(
     one: TestAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def never(_name: str, **_: object) -> MemberStatus:
@@ -447,12 +447,12 @@ async def test_leave_goes_on_when_its_client_goes_away() -> None:
 
 
 @pytest.mark.parametrize("method", ["GET", "POST", "HEAD", "DELETE"])
-async def test_leave_never_answers_what_a_browser_sends_ahead(one: TestAgent, method: str) -> None:
+async def test_leave_rejects_methods_other_than_put(one: TestAgent, method: str) -> None:
     assert (await one.ask(method, "/v1/agent/leave")).status == 405
     assert not one.agent.finished.done()
 
 
-# Joining what is configured
+# Configured joins
 
 
 async def test_start_join_and_retry_join_reach_the_others() -> None:
@@ -463,7 +463,7 @@ async def test_start_join_and_retry_join_reach_the_others() -> None:
                 await eventually(lambda b=b: len(b.agent.cluster.members()) >= 2)
 
 
-async def test_retry_join_goes_on_until_somebody_answers(caplog: pytest.LogCaptureFixture) -> None:
+async def test_retry_join_continues_until_a_peer_answers(caplog: pytest.LogCaptureFixture) -> None:
     async with running("a") as a:
         port = a.agent.cluster.local_address[1]
     async with running("b", retry_join=(f"127.0.0.1:{port}",), retry_interval=0.05) as b:
@@ -494,7 +494,7 @@ async def test_r14_an_agent_that_loses_its_name_ends_with_status_1() -> None:
             await asyncio.shield(cluster.closed)
 
 
-async def test_the_machine_is_described_in_consuls_words(one: TestAgent) -> None:
+async def test_host_information_has_consuls_format(one: TestAgent) -> None:
     shown = (await one.get("/v1/agent/host")).json
     assert list(shown) == ["Memory", "CPU", "Host", "Disk", "CollectionTime", "Errors"]
     assert shown["Errors"] is None
@@ -505,7 +505,7 @@ async def test_the_machine_is_described_in_consuls_words(one: TestAgent) -> None
     assert len(shown["CPU"]) == os.cpu_count()
 
 
-async def test_the_configuration_in_force_has_consuls_own_names(one: TestAgent) -> None:
+async def test_debug_config_uses_consuls_key_names(one: TestAgent) -> None:
     shown = (await one.get("/v1/agent/self")).json
     debug, config = shown["DebugConfig"], shown["Config"]
     assert list(debug) == sorted(debug)

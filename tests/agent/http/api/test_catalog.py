@@ -25,7 +25,7 @@ async def register(agent: TestAgent, body: Any) -> Answer:
 
 
 async def add(agent: TestAgent, node: str, **more: Any) -> int:
-    """Register a node; returns the index of that."""
+    """Register a node and return the index of the write."""
     answer = await register(agent, {"Node": node, "Address": "10.0.0.1", **more})
     assert (answer.status, answer.text) == (200, "true")
     return agent.store.index
@@ -36,10 +36,10 @@ async def deregister(agent: TestAgent, **body: str) -> None:
     assert (answer.status, answer.text) == (200, "true")
 
 
-# What is shown
+# Responses
 
 
-async def test_a_registration_in_full_is_shown_everywhere_it_belongs(leader: TestAgent) -> None:
+async def test_a_full_registration_appears_in_all_relevant_lists(leader: TestAgent) -> None:
     index = await add(
         leader,
         "n1",
@@ -164,7 +164,7 @@ async def test_a_registration_in_full_is_shown_everywhere_it_belongs(leader: Tes
     assert of_node in (await leader.get("/v1/health/state/passing")).json
 
 
-async def test_what_was_left_out_is_null_or_empty_as_in_consul(leader: TestAgent) -> None:
+async def test_omitted_fields_are_null_or_empty_as_in_consul(leader: TestAgent) -> None:
     await add(leader, "n1", Service={"Service": "web"}, Check={"Name": "c"})
     (row,) = (await leader.get("/v1/catalog/service/web")).json
     assert (row["TaggedAddresses"], row["NodeMeta"], row["ServiceMeta"]) == (None, None, {})
@@ -176,7 +176,7 @@ async def test_what_was_left_out_is_null_or_empty_as_in_consul(leader: TestAgent
     assert (one["Checks"][0]["CheckID"], one["Checks"][0]["Status"]) == ("c", "critical")
 
 
-async def test_what_is_not_there_is_empty_and_still_has_an_index(leader: TestAgent) -> None:
+async def test_unknown_names_give_empty_results_with_an_index(leader: TestAgent) -> None:
     absent: dict[str, Any] = {
         "catalog/node/none": None,
         "catalog/service/none": [],
@@ -193,7 +193,7 @@ async def test_what_is_not_there_is_empty_and_still_has_an_index(leader: TestAge
         assert answer.index >= 1
 
 
-async def test_an_answer_is_never_taken_for_that_of_another_spelling(leader: TestAgent) -> None:
+async def test_cached_answers_are_not_shared_between_spellings(leader: TestAgent) -> None:
     leader.store.watch.start_at(1000)  # as after a restart: all indexes are the same
     for first, second in (("passing", "PASSING"), ("PASSING", "passing")):
         for state in (first, second):
@@ -303,7 +303,7 @@ async def test_lists_are_filtered_by_metadata_of_nodes(leader: TestAgent) -> Non
     assert (await get("/v1/catalog/services?node-meta=rack:9")).json == {}
     checks = (await get("/v1/health/state/any?node-meta=rack:0")).json
     assert {check["Node"] for check in checks} == {"n2"}
-    # Who names a node has chosen it already.
+    # ?node-meta= is ignored when the path names the node.
     assert (await get("/v1/health/node/n2?node-meta=rack:9")).json == checks
 
 
@@ -352,7 +352,7 @@ async def test_a_blocking_query_waits_for_its_own_change(leader: TestAgent, path
     waiting = asyncio.ensure_future(leader.get(f"/v1/{path}?index={before}&wait=60s"))
     await eventually(lambda: leader.store.watch.waiting == 1)
 
-    await add(leader, "other", Service={"Service": "db", "Port": 1})  # nobody's list has it
+    await add(leader, "other", Service={"Service": "db", "Port": 1})  # in none of the lists
     await add(leader, "other", Service={"Service": "db", "Port": 1})  # nothing new
     assert leader.store.watch.waiting == 1
 
@@ -373,13 +373,13 @@ async def test_a_blocking_query_ends_unchanged_when_its_wait_is_over(leader: Tes
     assert (again.index, again.json) == (first.index, first.json)
 
 
-async def test_an_index_below_or_none_answers_at_once(leader: TestAgent) -> None:
+async def test_an_older_or_missing_index_does_not_block(leader: TestAgent) -> None:
     index = (await leader.get("/v1/catalog/nodes")).index
     for query in (f"index={index - 1}&wait=60s", "index=0&wait=60s", "wait=60s"):
         assert (await leader.get(f"/v1/catalog/nodes?{query}")).index == index
 
 
-async def test_what_was_removed_wakes_and_its_index_never_goes_back(leader: TestAgent) -> None:
+async def test_a_removal_wakes_queries_and_never_lowers_the_index(leader: TestAgent) -> None:
     index = await add(leader, "n1", Service={"Service": "web"})
     waiting = asyncio.ensure_future(leader.get(f"/v1/catalog/service/web?index={index}&wait=60s"))
     await eventually(lambda: leader.store.watch.waiting == 1)
@@ -389,7 +389,7 @@ async def test_what_was_removed_wakes_and_its_index_never_goes_back(leader: Test
     assert (await leader.get("/v1/catalog/service/web")).index == index + 1
 
 
-# What is refused
+# Invalid requests
 
 
 BAD_FILTER = 'Failed to create boolean expression evaluator: Selector "Foo" is not valid'
@@ -428,7 +428,7 @@ async def test_wrong_parameters_are_400_at_every_read_before_missing_names(
         assert (answer.status, answer.text if missing else "") == (400 if missing else 200, missing)
 
 
-async def test_datacenters_are_listed_in_any_mode_but_two(leader: TestAgent) -> None:
+async def test_datacenters_accepts_any_single_consistency_mode(leader: TestAgent) -> None:
     for query in ("stale", "consistent", "wait=soon"):
         assert (await leader.get(f"/v1/catalog/datacenters?{query}")).json == ["dc1"]
     answer = await leader.get("/v1/catalog/datacenters?stale&consistent")
@@ -484,7 +484,7 @@ WRONG: list[tuple[Any, int, str]] = [
 ]
 
 
-async def test_a_registration_that_is_wrong_says_so_and_stores_nothing(leader: TestAgent) -> None:
+async def test_an_invalid_registration_is_rejected_and_stores_nothing(leader: TestAgent) -> None:
     index = leader.store.index
     for body, status, text in WRONG:
         data = body if isinstance(body, bytes) else json.dumps(body).encode()
@@ -495,7 +495,7 @@ async def test_a_registration_that_is_wrong_says_so_and_stores_nothing(leader: T
     assert [node.node for node in leader.store.catalog.nodes()] == ["lead"]
 
 
-async def test_a_deregistration_that_is_wrong_says_so_and_removes_nothing(
+async def test_an_invalid_deregistration_is_rejected_and_removes_nothing(
     leader: TestAgent,
 ) -> None:
     index = leader.store.index
@@ -510,7 +510,7 @@ async def test_a_deregistration_that_is_wrong_says_so_and_removes_nothing(
     assert leader.store.index == index
 
 
-async def test_what_is_deregistered_is_gone_and_the_unknown_is_true(leader: TestAgent) -> None:
+async def test_deregistration_removes_entries_and_accepts_unknown_ones(leader: TestAgent) -> None:
     await add(leader, "n1", Service=WEB, Check={"Name": "c", "ServiceID": "web-1"})
     await add(leader, "n1", Check={"Name": "own"})
     await deregister(leader, Node="n1", ServiceID="web-1", CheckID="own")
@@ -558,7 +558,7 @@ async def test_keys_come_in_any_case_and_with_underscores(leader: TestAgent) -> 
         ({"Service": {"Service": "web", "Connect": {"Native": True}}}, "Connect is not supported"),
     ],
 )
-async def test_what_a_registration_cannot_keep_is_refused(
+async def test_unsupported_registration_fields_are_rejected(
     leader: TestAgent, body: Any, problem: str
 ) -> None:
     answer = await register(leader, {"Node": "n1", "Address": "10.0.0.1"} | body)
@@ -567,7 +567,7 @@ async def test_what_a_registration_cannot_keep_is_refused(
     assert (await leader.get("/v1/catalog/node/n1")).json is None
 
 
-async def test_what_was_read_can_be_registered_again(leader: TestAgent) -> None:
+async def test_a_read_result_can_be_registered_again(leader: TestAgent) -> None:
     await add(leader, "n1", Service=WEB, Check={"Name": "c", "Status": "passing"})
     node = (await leader.get("/v1/catalog/node/n1")).json
     checks = (await leader.get("/v1/health/node/n1")).json
@@ -611,7 +611,7 @@ async def test_hostile_names_are_stored_and_shown_as_they_are(leader: TestAgent)
     assert (await leader.get("/v1/catalog/services")).json == {"consul": []}
 
 
-async def test_what_is_no_text_becomes_the_replacement_character(leader: TestAgent) -> None:
+async def test_invalid_text_becomes_the_replacement_character(leader: TestAgent) -> None:
     body = b'{"Node":"half\\ud800","Address":"bytes\xff","NodeMeta":{"\\udfff":"nul\\u0000"}}'
     assert (await leader.put("/v1/catalog/register", body)).text == "true"
     node = (await leader.get("/v1/catalog/nodes")).json[0]
@@ -619,7 +619,7 @@ async def test_what_is_no_text_becomes_the_replacement_character(leader: TestAge
     assert node["Meta"] == {"\ufffd": "nul\0"}
 
 
-async def test_weights_that_make_no_sense_are_those_of_a_service_without_any(
+async def test_invalid_weights_fall_back_to_the_defaults(
     leader: TestAgent,
 ) -> None:
     for weights in ({}, {"Passing": 0, "Warning": 1}, {"Passing": 1, "Warning": 65536}):
@@ -628,12 +628,12 @@ async def test_weights_that_make_no_sense_are_those_of_a_service_without_any(
         assert row["ServiceWeights"] == {"Passing": 1, "Warning": 1}
 
 
-async def test_a_post_is_taken_for_a_put(leader: TestAgent) -> None:
+async def test_post_is_accepted_like_put(leader: TestAgent) -> None:
     body = json.dumps(GOOD).encode()
     assert (await leader.ask("POST", "/v1/catalog/register", body=body)).text == "true"
 
 
-async def test_the_agent_shows_what_its_catalog_holds(leader: TestAgent) -> None:
+async def test_self_shows_catalog_statistics(leader: TestAgent) -> None:
     await add(leader, "n1", Service={"Service": "web"})
     shown = (await leader.get("/v1/agent/self")).json["Stats"]["catalog"]
     assert shown == {
@@ -653,7 +653,7 @@ async def test_the_agent_shows_what_its_catalog_holds(leader: TestAgent) -> None
     }
 
 
-async def test_too_many_writes_are_429_and_stored_by_none(
+async def test_excess_writes_are_429_and_not_stored(
     leader: TestAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agent.store.store.MAX_WAITING", 0)

@@ -25,7 +25,7 @@ ENDPOINTS = [
 
 
 async def knows(agent: TestAgent, *names: str) -> None:
-    """Until the agent has probed these members."""
+    """Wait until the agent has probed these members."""
     cluster = agent.agent.cluster
     await eventually(lambda: set(names) <= cluster.coordinates().keys())
 
@@ -44,7 +44,7 @@ def check_coord(coord: Any) -> None:
     assert all(type(number) is float for number in (*coord["Vec"], coord["Error"]))
 
 
-async def test_a_node_alone_lists_itself_where_everybody_begins(one: TestAgent) -> None:
+async def test_a_single_node_lists_itself_at_the_origin(one: TestAgent) -> None:
     answer = await one.get("/v1/coordinate/nodes")
 
     assert answer.json == [
@@ -59,7 +59,7 @@ async def test_a_node_alone_lists_itself_where_everybody_begins(one: TestAgent) 
     assert answer.headers["x-consul-lastcontact"] == "0"
 
 
-async def test_nodes_are_listed_by_name_with_what_the_pool_knows() -> None:
+async def test_nodes_are_listed_by_name_with_their_gossip_coordinates() -> None:
     async with AsyncExitStack() as stack:
         one, _ = await both(stack)
 
@@ -85,7 +85,7 @@ async def test_one_node_is_found_whatever_the_case_of_its_name() -> None:
         assert (await one.get("/v1/coordinate/node/")).status == 404
 
 
-async def test_a_segment_keeps_to_its_nodes(one: TestAgent) -> None:
+async def test_segment_filters_the_nodes(one: TestAgent) -> None:
     assert len((await one.get("/v1/coordinate/nodes?segment=")).json) == 1
     assert (await one.get("/v1/coordinate/nodes?segment=alpha")).json == []
     assert (await one.get("/v1/coordinate/node/one?segment=")).status == 200
@@ -112,7 +112,7 @@ async def test_a_blocking_query_ends_unchanged_after_its_wait(one: TestAgent) ->
     assert (second.index, second.json) == (first.index, first.json)
 
 
-async def test_who_left_is_gone_and_blocked_queries_hear_of_it() -> None:
+async def test_a_leaving_node_is_removed_and_wakes_blocking_queries() -> None:
     async with AsyncExitStack() as stack:
         one, two = await both(stack)
         await two.agent.leave()
@@ -127,7 +127,7 @@ async def test_who_left_is_gone_and_blocked_queries_hear_of_it() -> None:
         assert (await query).index > index
 
 
-async def test_mistakes_are_reported_as_consul_does(one: TestAgent) -> None:
+async def test_errors_match_consuls(one: TestAgent) -> None:
     for target, status, text in (
         ("/v1/coordinate/nodes?wait=abc", 400, "Invalid wait time"),
         ("/v1/coordinate/nodes?dc=elsewhere", 500, "No known Consul servers"),

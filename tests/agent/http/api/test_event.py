@@ -32,7 +32,7 @@ KEYS = [
 
 
 async def listed(agent: TestAgent, count: int = 1, query: str = "") -> Answer:
-    """The list, once it has at least so many events."""
+    """Wait until the list has enough events, and return it."""
 
     async def enough() -> Answer | None:
         answer = await agent.get("/v1/event/list" + query)
@@ -138,7 +138,7 @@ async def test_fire_is_put_only(one: TestAgent, method: str) -> None:
         ("dc=mars&node=(", "Invalid node filter: error parsing regexp: missing ): ("),
     ],
 )
-async def test_what_cannot_be_fired_is_500_with_consuls_text(
+async def test_an_invalid_event_is_500_with_consuls_text(
     one: TestAgent, query: str, text: str
 ) -> None:
     answer = await one.put(f"/v1/event/fire/x?{query}")
@@ -213,7 +213,7 @@ async def test_cve_2025_11374_a_broken_length_is_a_bad_request(one: TestAgent) -
     assert one.agent.cluster.stats()["event_time"] == "1"
 
 
-async def test_too_many_waiting_events_are_told_to_come_back(
+async def test_too_many_queued_events_are_429(
     one: TestAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agent.pools.user_events.MAX_FIRING", 0)
@@ -358,7 +358,7 @@ async def test_filters_choose_the_agents_that_keep_an_event() -> None:
             ("tagged", "?service=.&tag=v1"),
             ("all", ""),
         ):
-            # db fires all of them, and keeps only what is for it.
+            # db fires all the events, but keeps only those whose filters match it.
             assert (await db.put(f"/v1/event/fire/{name}{query}")).status == 200
         kept = {}
         for agent in (web1, web2, db):

@@ -61,7 +61,7 @@ async def test_a_list_is_filtered(
 
 
 def names(data: Any) -> list[str]:
-    """What an answer lists: the keys of an object, or what tells the items of a list apart."""
+    """Return the keys of an object, or the identifiers of a list's items."""
     found = data.get("Services", data) if isinstance(data, dict) else data
     if isinstance(found, dict):
         return list(found)
@@ -72,7 +72,7 @@ def names(data: Any) -> list[str]:
     return [next(one[key] for key in keys if key in one) for one in items]
 
 
-async def test_what_cannot_narrow_an_answer_is_refused_by_every_read(services: TestAgent) -> None:
+async def test_every_read_rejects_unsupported_filters_and_scopes(services: TestAgent) -> None:
     for route in ROUTES:
         if route.methods is not Methods.READ or not route.path.startswith("/v1/"):
             continue
@@ -82,12 +82,12 @@ async def test_what_cannot_narrow_an_answer_is_refused_by_every_read(services: T
             assert answer.status == 400, (path, query)
 
 
-async def test_members_of_a_segment_are_listed_alone(services: TestAgent) -> None:
+async def test_segment_filters_the_members(services: TestAgent) -> None:
     for query, count in {"": 1, "segment=_all": 1, "segment=": 1, "segment=x": 0}.items():
         assert len((await services.get(f"/v1/agent/members?{query}")).json) == count
 
 
-async def test_lists_that_are_always_empty_have_the_form_of_consuls(services: TestAgent) -> None:
+async def test_always_empty_lists_have_consuls_format(services: TestAgent) -> None:
     for path in ("catalog/connect/web", "health/connect/web", "health/ingress/web"):
         answer = await services.get(f"/v1/{path}")
         assert (answer.text, int(answer.headers["x-consul-index"]) > 0) == ("[]", True)

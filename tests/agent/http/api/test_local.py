@@ -41,7 +41,7 @@ async def status(agent: TestAgent, check_id: str) -> tuple[str, str]:
     return check["Status"], check["Output"]
 
 
-# What is shown
+# Responses
 
 
 async def test_an_agent_has_neither_services_nor_checks_at_first(one: TestAgent) -> None:
@@ -88,7 +88,7 @@ async def test_services_and_checks_are_shown_as_consul_shows_them(one: TestAgent
     }
 
 
-async def test_how_checks_are_made_is_shown_nowhere() -> None:
+async def test_check_definitions_are_never_shown() -> None:
     async with running(enable_script_checks=True) as agent:
         secret = "s3cr3t-value"
         body = {
@@ -120,7 +120,7 @@ async def test_how_checks_are_made_is_shown_nowhere() -> None:
 
 
 @pytest.mark.parametrize("count", [0, 1, 300])
-async def test_few_and_many_are_shown_alike_also_when_they_are_to_be_pretty(count: int) -> None:
+async def test_short_and_long_lists_have_the_same_format_also_when_pretty(count: int) -> None:
     names = sorted(f's"{number}ä' for number in range(count))
     defined = tuple(service_definition(Body({"name": n, "check": {"ttl": "1h"}})) for n in names)
     async with running(services=defined) as one:
@@ -134,7 +134,7 @@ async def test_few_and_many_are_shown_alike_also_when_they_are_to_be_pretty(coun
             assert pretty.text == json.dumps(plain.json, ensure_ascii=False, indent=4) + "\n"
 
 
-async def test_a_reason_that_is_no_text_becomes_text(one: TestAgent) -> None:
+async def test_invalid_utf8_in_a_reason_is_replaced(one: TestAgent) -> None:
     assert await put(one, "maintenance?enable=true&reason=a%ffb") == OK
     assert (await checks(one))["_node_maintenance"]["Notes"] == "a\ufffdb"
 
@@ -156,7 +156,7 @@ ODD_IDS = [
 ]
 
 
-async def test_services_and_checks_with_odd_ids_can_be_named_again(one: TestAgent) -> None:
+async def test_unusual_ids_can_be_used_in_urls(one: TestAgent) -> None:
     for id_ in ODD_IDS:
         quoted = quote(id_, safe="")
         assert await put(one, "service/register", {"Name": "web", "ID": id_}) == OK
@@ -174,10 +174,10 @@ async def test_services_and_checks_with_odd_ids_can_be_named_again(one: TestAgen
 async def test_an_id_that_no_url_can_name_is_refused(one: TestAgent, id_: str) -> None:
     for kind, body in (("service", {}), ("check", {"TTL": "9s"})):
         status, text = await put(one, f"{kind}/register", {"Name": "x", "ID": id_, **body})
-        assert (status, text) == (400, f"Invalid {kind} ID: no URL can name it")
+        assert (status, text) == (400, f"Invalid {kind} ID: it cannot be used in a URL")
 
 
-async def test_an_alias_check_says_what_a_service_says(one: TestAgent) -> None:
+async def test_an_alias_check_mirrors_its_service(one: TestAgent) -> None:
     await put(one, "service/register", {"Name": "db", "Check": TTL | {"CheckID": "up"}})
     await put(one, "service/register", {"Name": "db-proxy", "Check": {"AliasService": "db"}})
     await put(one, "check/register", {"Name": "lost", "AliasService": "gone"})
@@ -264,14 +264,14 @@ async def test_counts_are_in_the_statistics(one: TestAgent) -> None:
         ),
     ],
 )
-async def test_answers_are_consuls(
+async def test_answers_match_consuls(
     one: TestAgent, path: str, body: Any, expected: tuple[int, str]
 ) -> None:
     assert await put(one, path, body) == expected
     assert await checks(one) == {}
 
 
-async def test_what_is_no_json_or_too_much_is_refused(one: TestAgent) -> None:
+async def test_invalid_or_oversized_json_is_rejected(one: TestAgent) -> None:
     for path, most in (
         ("service/register", MAX_BODY),
         ("check/register", MAX_BODY),
@@ -292,7 +292,7 @@ async def test_ids_may_be_anything_that_fits_a_path(one: TestAgent) -> None:
     assert await checks(one) == {}
 
 
-async def test_the_gets_of_consuls_first_api_do_the_same(one: TestAgent) -> None:
+async def test_the_gets_of_consuls_first_api_work_like_puts(one: TestAgent) -> None:
     await put(one, "check/register", {"Name": "mem"} | TTL)
     for verb, expected in (("pass", "passing"), ("warn", "warning"), ("fail", "critical")):
         for method in ("GET", "PUT", "POST"):
@@ -319,7 +319,7 @@ async def test_an_update_without_a_note_clears_the_output_and_a_long_one_is_cut(
         )
 
 
-async def test_checks_are_replaced_when_that_is_asked_for(one: TestAgent) -> None:
+async def test_existing_checks_are_replaced_on_request(one: TestAgent) -> None:
     await put(one, "service/register", {"Name": "web", "Checks": [TTL, TTL]})
     await put(one, "service/register", {"Name": "web", "Check": TTL})
     assert len(await checks(one)) == 3
@@ -339,7 +339,7 @@ async def test_maintenance_of_node_and_service(one: TestAgent) -> None:
     assert await checks(one) == {}
 
 
-# Fitness by status codes
+# Health as status codes
 
 
 async def fitness(agent: TestAgent, path: str) -> tuple[int, str, str]:
@@ -373,7 +373,7 @@ async def test_the_worst_check_of_a_service_and_of_its_node_decides(one: TestAge
     assert (await fitness(one, "id/w2"))[:2] == (503, "maintenance")
 
 
-async def test_an_unknown_service_is_not_fit(one: TestAgent) -> None:
+async def test_the_health_of_an_unknown_service_is_404(one: TestAgent) -> None:
     nothing = '{"AggregatedStatus":"critical","Service":null,"Checks":null}'
     assert await fitness(one, "id/n%C3%A4") == (404, "ServiceId n? not found", nothing)
     assert await fitness(one, "name/nope") == (404, "ServiceName nope Not Found", "[]")
@@ -413,13 +413,13 @@ async def test_a_script_is_run_and_ends_with_its_check(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("Clients on other machines cannot have programs run.")
-async def test_scripts_are_never_taken_from_another_machine(
+async def test_scripts_from_remote_clients_are_rejected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("agent.http.app.remote_ip", lambda _request: REMOTE)
     rules = {"allow_write_http_from": (f"{REMOTE}/32",)}
     async with running(enable_script_checks=True, http_config=rules) as agent:
-        text = "Scripts are taken from clients on this machine only"
+        text = "Scripts are accepted from clients on this machine only"
         for body in (SCRIPT, {"Script": "true", "Interval": "1s"}):
             assert await put(agent, "check/register", {"Name": "x"} | body) == (403, text)
             assert await put(agent, "service/register", {"Name": "x", "Check": body}) == (403, text)
@@ -440,7 +440,7 @@ async def test_registrations_and_states_survive_a_restart(tmp_path: Path) -> Non
         assert list((await agent.get("/v1/agent/services")).json) == ["web"]
 
 
-async def test_a_reload_takes_over_services_and_checks_and_asks_for_no_restart() -> None:
+async def test_a_reload_applies_services_and_checks_without_a_restart() -> None:
     web = service_definition(Body({"name": "web", "check": {"ttl": "1h"}}))
     async with running(services=(web,)) as one:
         await put(one, "check/pass/service:web?note=kept")
@@ -453,7 +453,7 @@ async def test_a_reload_takes_over_services_and_checks_and_asks_for_no_restart()
         assert list(await checks(one)) == ["mem"]
 
 
-# Checks that are made
+# Running checks
 
 
 async def test_checks_over_http_and_tcp_find_the_agent_itself(one: TestAgent) -> None:
@@ -470,7 +470,7 @@ async def test_checks_over_http_and_tcp_find_the_agent_itself(one: TestAgent) ->
     assert await status(one, "tcp") == ("passing", f"TCP connect {target}: Success")
 
 
-async def test_many_registrations_at_once_all_count(one: TestAgent) -> None:
+async def test_concurrent_registrations_all_succeed(one: TestAgent) -> None:
     names = [f"s{number}" for number in range(40)]
     answers = await asyncio.gather(
         *(put(one, "service/register", {"Name": name, "Check": TTL}) for name in names)
@@ -519,7 +519,7 @@ async def test_filters_of_events_select_by_services_and_tags_of_the_receiver(
     assert "gone" not in await listed(one)
 
 
-async def test_a_pattern_that_backtracking_engines_never_finish_holds_nobody_up(
+async def test_a_catastrophic_backtracking_pattern_does_not_block_the_agent(
     one: TestAgent,
 ) -> None:
     await put(one, "service/register", {"Name": "a" * 20_000 + "!"})

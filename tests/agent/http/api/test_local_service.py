@@ -1,4 +1,4 @@
-"""``/v1/agent/service/<id>``: one service, and who waits for it to become another."""
+"""``/v1/agent/service/<id>``: one service, and hash-based blocking queries."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ async def register(one: TestAgent, **fields: Any) -> None:
 
 
 async def waiting_for(one: TestAgent, known: str, wait: str = "20s") -> asyncio.Task[Answer]:
-    """A client that has what this hash stands for, and waits for something else."""
+    """Start a blocking query with this hash."""
     task = asyncio.create_task(one.get(f"{PATH}?hash={known}&wait={wait}"))
     await eventually(lambda: one.agent.local._waiters)
     return task
@@ -46,7 +46,7 @@ async def test_a_service_is_shown_as_consul_shows_it(one: TestAgent) -> None:
     assert "x-consul-index" not in answer.headers
 
 
-async def test_a_service_that_is_not_there_is_404(one: TestAgent) -> None:
+async def test_an_unknown_service_is_404(one: TestAgent) -> None:
     for name in ("nope", "W", ""):
         for query in ("", "?hash=1"):
             answer = await one.get(f"/v1/agent/service/{name}{query}")
@@ -80,7 +80,7 @@ async def test_a_new_definition_ends_the_wait_and_the_same_one_or_a_check_does_n
     assert (await one.get(PATH)).headers[HASH] == known, "the hash is that of the content"
 
 
-async def test_a_wait_that_is_over_gives_what_was_known(one: TestAgent) -> None:
+async def test_a_timeout_returns_the_unchanged_service(one: TestAgent) -> None:
     await register(one)
     known = (await one.get(PATH)).headers[HASH]
     answer = await one.get(f"{PATH}?hash={known}&wait=10ms")
@@ -95,7 +95,7 @@ async def test_deregistration_ends_the_wait_with_404(one: TestAgent) -> None:
     assert (await waiting).status == 404
 
 
-async def test_those_who_wait_count_as_blocking_queries() -> None:
+async def test_hash_queries_count_as_blocking_queries() -> None:
     async with running(limits=GateLimits(blocking=1)) as one:
         await register(one)
         known = (await one.get(PATH)).headers[HASH]

@@ -212,7 +212,7 @@ async def test_clients_do_not_operate_keyrings(one: TestAgent) -> None:
         ("POST", "", b"{}", 500, ""),
     ],
 )
-async def test_mistakes_are_told_without_the_key(
+async def test_errors_do_not_quote_the_key(
     method: str, query: str, body: bytes | None, status: int, text: str
 ) -> None:
     async with running(encrypt=OLD, **WAN) as agent:
@@ -354,7 +354,7 @@ async def test_a_filter_that_excludes_everybody_gets_no_reply(one: TestAgent) ->
         ("a", b"x" * 1025, 413, "The body of the request exceeds"),
     ],
 )
-async def test_queries_that_are_not_sent(
+async def test_invalid_queries_are_rejected(
     one: TestAgent, target: str, body: bytes, status: int, text: str
 ) -> None:
     answer = await one.put(f"/v1/agent/query/{target}", body)
@@ -362,7 +362,7 @@ async def test_queries_that_are_not_sent(
     assert answer.text.startswith(text)
 
 
-async def test_queries_beyond_the_limit_are_told_to_come_back(
+async def test_queries_beyond_the_limit_are_429(
     one: TestAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agent.agent.MAX_ASKING", 1)

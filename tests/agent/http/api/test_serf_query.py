@@ -1,4 +1,4 @@
-"""/v1/agent/query: a query ends when all have answered who can be expected to."""
+"""/v1/agent/query: a query ends once all expected members have answered."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from tests.support.agents import TestAgent
 
 LONG = "timeout=60s"
-"""More than a test may take: a query that waits for it fails the test."""
+"""Longer than the test timeout, so a query that waits this long fails the test."""
 
 
 @pytest.fixture
@@ -66,7 +66,7 @@ async def test_a_query_ends_when_all_have_answered(
     assert (senders(answer, "ack"), senders(answer, "response")) == (acks, answers)
 
 
-async def test_it_waits_for_members_that_may_have_an_answer(pool: list[TestAgent]) -> None:
+async def test_a_query_waits_for_members_that_may_answer(pool: list[TestAgent]) -> None:
     started = asyncio.get_running_loop().time()
 
     answer = await pool[1].put("/v1/agent/query/load?ack&timeout=500ms")

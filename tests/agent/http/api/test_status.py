@@ -58,7 +58,7 @@ async def test_others_see_the_bootstrap_server_and_its_followers() -> None:
         assert await status(client) == ("", [])
 
 
-async def test_parameters_mean_what_they_mean_at_other_reads() -> None:
+async def test_parameters_are_validated_like_those_of_other_reads() -> None:
     async with running(**BOOTSTRAP) as server:
         for path in ("leader", "peers"):
             for query, status, text in (

@@ -1,4 +1,4 @@
-"""Separate tokens for clients and for the agent's own work, and changing them while the agent runs."""
+"""Separate tokens for clients and for the agent, and changing them at run time."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ async def test_a_token_is_changed_by_its_new_and_old_names(
     assert "s3cret" not in caplog.text
 
 
-async def test_tokens_that_stay_are_warned_about_once(
+async def test_tokens_that_cannot_be_forwarded_cause_one_warning(
     one: TestAgent, caplog: pytest.LogCaptureFixture
 ) -> None:
     for kind in ("default", "agent", "default"):
@@ -68,7 +68,7 @@ async def test_tokens_that_stay_are_warned_about_once(
     assert caplog.text.count("tokens are configured and not sent to any server") == 1
 
 
-async def test_mistakes_change_nothing_and_quote_no_token(one: TestAgent) -> None:
+async def test_invalid_requests_change_nothing_and_quote_no_token(one: TestAgent) -> None:
     answer = await put(one, "master", {"Token": "a-s3cret-token"})
     assert (answer.status, answer.text) == (404, 'Token "master" is unknown')
     for body in (
@@ -94,7 +94,7 @@ def test_the_route_declares_that_it_is_secret_and_serves_this_agent_only() -> No
     assert (route.secret, route.forwards, route.writes) == (True, Forwards.NEVER, True)
 
 
-async def test_each_write_travels_with_the_token_that_consul_uses_for_it(
+async def test_each_write_uses_the_same_token_as_in_consul(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agent.local.anti_entropy.schedule.SERVER_INTERVAL", 0.0)

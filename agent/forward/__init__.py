@@ -1,13 +1,15 @@
-"""Forwarding: requests that another agent has to answer travel to it through the servers' port.
+"""Forwards requests that another agent must answer, through the server port.
 
-    client agent --1--> server of its datacenter --2--> server of another datacenter --3--> its leader
+    client --1--> server of its datacenter --2--> server of another datacenter --3--> its leader
 
-A client knows the members of its own datacenter only, so what concerns another one goes through a server,
-which knows the servers of all datacenters from the WAN pool. What only the leader of a datacenter knows,
-the other servers of it send on to the leader; whoever knows which server leads asks that one at once. Which member is a server, where its port is
-and whether it speaks this protocol is in its gossip tags, see `agent.pools.servers`. No request travels more
-than three hops (two, if it is not for a leader), so agents that disagree about who serves what cannot pass one around in circles.
+A client knows only its own datacenter. Requests for another one go through a server, which knows
+all servers from the WAN pool. Requests for a leader go to it directly if it is known, and otherwise
+through another server. Gossip tags say which members are servers, which port they use and whether
+they speak this protocol; see `agent.pools.servers`.
 
-`messages` is what travels, `envelope` how it is sealed with the gossip key, `challenges` why a copy of it
-is worth nothing, `forwarder` the asking side and `listener` the answering one.
+A request takes at most two hops, or three if it is for a leader. This prevents loops between agents
+that disagree about who serves it.
+
+`messages` defines the format, `envelope` seals it with the gossip key, and `challenges` prevents
+replays. `forwarder` sends requests and `agent.http.forward_listener` answers them.
 """

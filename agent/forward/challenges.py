@@ -1,18 +1,18 @@
-"""Challenges: why a copy of a sealed request does nothing when it is sent again.
+"""Replay protection for sealed requests.
 
-A server hands out a random challenge, and obeys a request only if it names the current challenge or the
-one before, and only once. A request that names another one is answered with the current challenge, and
-the client, having done nothing yet, sends it again; from then on it knows the challenge, so in the long
-run a request still takes one round trip. (HTTP's Digest scheme does this with its ``stale`` nonces.)
+A server issues a random challenge. It accepts a request only once, and only with the current or the
+previous challenge. It answers any other request with the current challenge, and the client retries.
+The client remembers the challenge, so most requests take one round trip. HTTP Digest authentication
+handles ``stale`` nonces in the same way.
 
-The other way, a time in each request and a window of seconds, was not taken: datacenters disagree about
-the time, and a server that restarts or another server of the pool would take the copy, having not seen
-the original. Challenges need no clock in common, die with the process, and belong to one server.
+Timestamps would be weaker. Clocks differ between datacenters, and a restarted or different server
+would accept a replay because it never saw the original. Challenges need no shared clock and belong
+to one server process.
 
     current --LIFE seconds, or USES requests--> previous --the same again--> unknown
 
-So what is remembered is bounded, and a request that somebody held back is void after two lives at most.
-Only requests that a gossip key opened get here; a stranger cannot make the challenge change.
+Memory is therefore bounded, and a delayed request expires after at most two lifetimes. Only
+requests sealed with a gossip key get here, so a stranger cannot force a new challenge.
 """
 
 from __future__ import annotations
@@ -29,15 +29,11 @@ __all__ = ["Challenges"]
 LIFE = 60.0
 """Seconds until a challenge becomes the previous one."""
 USES = 8192
-"""Requests until it does; each is remembered, in about 100 bytes, for as long as it would be obeyed."""
+"""Requests until a challenge is replaced. Each takes about 100 bytes until it expires."""
 
 
 class Challenges:
-    """The challenges of one server.
-
-    Args:
-        new_challenge: makes a text that nobody can guess.
-    """
+    """The challenges of one server. `new_challenge` must return unguessable strings."""
 
     def __init__(self, new_challenge: Callable[[], str]) -> None:
         self._new = new_challenge
@@ -46,10 +42,10 @@ class Challenges:
         self._turns_at = 0.0
 
     def current(self, now: float) -> str:
-        """The challenge to name in the next request."""
+        """Return the challenge for the next request."""
         if not self._current or now >= self._turns_at or len(self._seen[self._current]) >= USES:
             previous = self._seen.get(self._current, set())
-            # Left alone for longer than that, the previous one is over as well.
+            # After a long idle period, the outgoing challenge has expired too.
             is_over = now >= self._turns_at + LIFE
             self._seen = {} if not self._current or is_over else {self._current: previous}
             self._current = self._new()
@@ -58,21 +54,18 @@ class Challenges:
         return self._current
 
     def use(self, challenge: str, salt: bytes, now: float) -> bool:
-        """Use a challenge once; False when it is unknown, and nothing may be done.
+        """Record a request. Return False if its challenge is not valid and it must not run.
 
-        Args:
-            challenge: that the request names.
-            salt: of the request's envelope.
-            now: seconds, monotonic.
+        The envelope's `salt` identifies the request. `now` is monotonic time in seconds.
 
         Raises:
-            WireError: the request was here before.
+            WireError: the request is a replay.
         """
         self.current(now)
         seen = self._seen.get(challenge)
         if seen is None or len(seen) >= 2 * USES:
             return False
         if salt in seen:
-            raise WireError("the request was here before", layer="forward")
+            raise WireError("the request is a replay", layer="forward")
         seen.add(salt)
         return True

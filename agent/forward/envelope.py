@@ -1,16 +1,15 @@
-"""The envelope of a forwarded message: clear, or sealed with a key made from a gossip key.
+"""The envelope of a forwarded message: clear, or sealed with a key derived from a gossip key.
 
     clear    00 | message
     sealed   01 | salt (16) | AES-256-GCM(message) with its tag (16)
 
-Whoever holds a gossip key is a member, so being able to seal is the proof of membership, and what gossip
-hides from the network stays hidden on the way to a server. Each envelope has a key of its own, HKDF-SHA256
-of the gossip key with a random salt: a (key, nonce) pair never comes twice however many envelopes there
-are, and the gossip layer's own use of its key is not touched. The key of an answer is made with the salt of
-its request as well, so an answer opens only as the answer to that request, and a request never as an answer.
+Sealing proves membership, and keeps forwarded data as private as gossip. Each envelope has its own
+key, derived from the gossip key and a random salt with HKDF-SHA256. A (key, nonce) pair therefore
+never repeats, here or in the gossip layer. An answer's key also depends on the request's salt. This
+binds the answer to its request, and keeps a request from passing as an answer.
 
-Every key of the ring opens, the primary one seals, and an answer is sealed with the key that its request
-came with: all members go on understanding one another while keys are rotated.
+Requests are sealed with the primary key and opened with any key of the ring. An answer uses the
+gossip key of its request. Forwarding thus keeps working during key rotation.
 """
 
 from __future__ import annotations
@@ -35,17 +34,17 @@ SEALED: Final = b"\x01"
 
 _LAYER = "forward"
 _PURPOSE = b"gossip-agent forward 1 "
-_NONCE = bytes(12)  # each key seals once
+_NONCE = bytes(12)  # safe because each key is used once
 
 
 def seal(message: bytes, key: bytes | None, salt: bytes, *, answers: bytes = b"") -> bytes:
     """Put a message into an envelope.
 
     Args:
-        message: what to seal.
-        key: a gossip key; None leaves it in the clear.
-        salt: 16 random bytes, never used twice.
-        answers: the salt of the request that this is the answer to; empty for a request.
+        message: the plaintext.
+        key: a gossip key; None leaves the message in the clear.
+        salt: 16 random bytes, never reused.
+        answers: the salt of the request being answered; empty for a request.
     """
     if key is None:
         return CLEAR + message
@@ -58,7 +57,7 @@ def is_sealed(data: bytes) -> bool:
 
 
 def open_clear(data: bytes) -> bytes:
-    """The message of an envelope in the clear.
+    """Return the message of an unsealed envelope.
 
     Raises:
         WireError: it is not in the clear.
@@ -69,7 +68,7 @@ def open_clear(data: bytes) -> bytes:
 
 
 def open_sealed(data: bytes, keys: Iterable[bytes], *, answers: bytes = b"") -> tuple[bytes, bytes]:
-    """The message of a sealed envelope, and the key that opened it.
+    """Return the message of a sealed envelope, and the key that opened it.
 
     Raises:
         WireError: it is not sealed, or none of the keys opens it.
@@ -88,12 +87,12 @@ def open_sealed(data: bytes, keys: Iterable[bytes], *, answers: bytes = b"") -> 
 
 
 def salt_of(data: bytes) -> bytes:
-    """The salt of a sealed envelope, by which it is told from all others."""
+    """Return the salt of a sealed envelope, which identifies it uniquely."""
     return data[1 : 1 + SALT_SIZE]
 
 
 def _cipher(key: bytes, salt: bytes, answers: bytes) -> AESGCM:
-    # Imported here, as in gossip.wire.keyring: an agent without keys saves the memory and the time.
+    # Imported late, to save memory and startup time in agents without keys.
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # noqa: PLC0415
     from cryptography.hazmat.primitives.hashes import SHA256  # noqa: PLC0415
     from cryptography.hazmat.primitives.kdf.hkdf import HKDF  # noqa: PLC0415

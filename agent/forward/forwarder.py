@@ -1,16 +1,15 @@
-"""The asking side: finds a server, sends it a request and waits for the answer.
+"""The sending side of forwarding: picks a server, sends a request and awaits the answer.
 
     candidates, at random --> connect --> send --> answer
          ^                       |          |
          +---- not processed ----+          +-- GET, HEAD: the next; else the error is the answer
 
-A request goes to another server only when the first has certainly not processed it: it could not be
-reached, or said so. One that was sent and not answered may have been processed, and firing an event or
-writing a value twice is worse than an error; GET and HEAD change nothing and are sent again. Servers that
-failed lately are asked last.
+A write is retried on another server only if it certainly was not processed: the server was
+unreachable or refused it. An unanswered write may have been processed, and repeating it would be
+worse than an error. GET and HEAD are always retried. Servers that failed recently are tried last.
 
-Cancelling a request closes its connection, which cancels what the server does for it: a client that hangs
-up its blocking query frees the whole chain.
+Cancelling a request closes its connection, which cancels the work on the server. A client that
+abandons a blocking query thus frees the whole chain.
 """
 
 from __future__ import annotations
@@ -54,21 +53,21 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 ATTEMPTS = 3
-"""Servers that are asked for one request."""
+"""Maximum number of servers tried for one request."""
 CHALLENGED = 2
-"""How often one server may ask for the same request again."""
+"""Maximum number of retries with a new challenge, per server."""
 AVOID = 30.0
 """Seconds for which a server that failed is asked last."""
 REMEMBERED = 256
-"""Servers of which something is remembered."""
+"""Maximum number of servers whose challenge or last failure is remembered."""
 
 NO_PATH = "No path to datacenter"
 NO_SERVERS = "No known Consul servers"
 NO_LEADER = "No cluster leader"
 ACROSS = "rpc error making call: "
-"""What Consul puts before an error that comes from another agent, once for each hop."""
+"""Consul's prefix for an error from another agent, added once per hop."""
 UNREACHED = "rpc error getting client: failed to get conn: "
-"""What it puts before the reason why there is no connection."""
+"""Consul's prefix for a connection error."""
 
 
 UNSEALED = "keys travel sealed with the gossip key of the pool in between, which has none"
@@ -76,7 +75,7 @@ UNSEALED = "keys travel sealed with the gossip key of the pool in between, which
 
 
 class _FailedError(Exception):
-    """One server gave no answer; `processed` when it may have done what was asked."""
+    """A server did not answer. `processed` is true if it may have run the request."""
 
     def __init__(self, text: str, *, processed: bool) -> None:
         super().__init__(text)
@@ -87,16 +86,15 @@ class Forwarder:
     """Forwards the requests of one agent.
 
     Args:
-        servers: who can be asked.
-        own_name: name of our node, which is never asked.
-        is_server: whether we are a server, and ask those of other datacenters ourselves.
-        source: IP address that our connections come from, by which the servers of a pool without a
-            key know us; empty leaves it to the system.
-        tls: our certificates, as they are whenever a request is sent.
+        servers: the known servers.
+        own_name: our node name, so that we never forward to ourselves.
+        is_server: servers contact other datacenters directly.
+        source: the IP address to connect from, which identifies us in a pool without a key. If
+            empty, the system chooses.
+        tls: returns the current certificates.
 
     Attributes:
-        servers: likewise.
-        stats: counters of both sides of forwarding; the listener adds to them.
+        stats: forwarding counters, shared with the listener.
     """
 
     def __init__(
@@ -141,32 +139,29 @@ class Forwarder:
         from_client: bool = True,
         bare_errors: bool = False,
     ) -> Answer:
-        """Have a server answer a request.
+        """Send a request to a server and return its answer.
 
         Args:
-            dc: datacenter that it is for.
-            method: GET and HEAD may be sent to several servers, one after the other.
-            target: path and query; its ``?dc=`` names `dc` unless that is our own.
+            dc: the target datacenter.
+            method: GET and HEAD may be retried on several servers.
+            target: path and query. It must contain ``?dc=`` unless `dc` is our own.
             body: at most `agent.forward.messages.MAX_BODY` bytes.
-            token: sent to servers that are proved, see `agent.forward.trust`; others are asked without.
-            deadline: on the loop's clock; None waits for as long as the server takes.
-            hops: agents that the request came through before us.
-            leader: it is for the leader of the datacenter, to whom its other servers send it on.
-            secret: send it sealed or not at all.
-            from_client: false for the agent's own work, for which no endpoint is blocked.
-            bare_errors: return the server's errors without a prefix.
-
-        Returns:
-            The server's answer; an error among them has Consul's prefix.
+            token: sent to verified servers only, and omitted otherwise; see `agent.forward.trust`.
+            deadline: on the loop's clock; None waits indefinitely.
+            hops: the number of agents that have already forwarded the request.
+            leader: the request is for the leader. Other servers pass it on.
+            secret: fail rather than send the request unsealed.
+            from_client: false for the agent's own requests, which may use blocked endpoints.
+            bare_errors: return the server's errors without Consul's prefix.
 
         Raises:
-            GossipError: there is nobody to ask, or no answer in time; the text is Consul's.
+            GossipError: no server is known, or none answered in time. The text is Consul's.
         """
         if hops >= (MAX_HOPS if leader else MAX_HOPS - 1):
             self.stats["loops"] += 1
             raise GossipError(f"{NO_PATH}: the request came through {hops} agents already")
         datacenter = dc if self._is_server else self.servers.datacenter
-        # The other servers of our own datacenter could do no more than ask the leader, as we do.
+        # Other servers of our own datacenter would only pass the request on to the leader.
         only = leader and self._is_server and dc == self.servers.datacenter
         candidates = self._candidates(datacenter, leader=leader, only=only)
         if not candidates:
@@ -183,16 +178,18 @@ class Forwarder:
             self.stats["timeouts"] += 1
             raise GossipError(f"{ACROSS}no answer in time") from None
         self.stats["sent"] += 1
-        return answer if bare_errors else _from_across(answer)
+        return answer if bare_errors else _with_error_prefix(answer)
 
     def _candidates(
         self, datacenter: str, *, leader: bool = False, only: bool = False
     ) -> list[Server]:
-        """Servers to ask, the first first: at random, or the leader before the others, or `only` it."""
+        """Return the servers to try, shuffled. `leader` prefers the leader; `only` demands it."""
         known = [s for s in self.servers.of(datacenter) if not self._is_ourselves(s)]
         ours = [server for server in known if server.ours]
         if known and not ours:
-            log.warning("the servers there do not speak our protocol dc=%s", Value(datacenter))
+            log.warning(
+                "the servers of the datacenter do not speak our protocol dc=%s", Value(datacenter)
+            )
         first = leader_of(ours)
         if only:
             ours = [] if first is None else [first]
@@ -222,9 +219,9 @@ class Forwarder:
         raise AssertionError("there is a candidate")
 
     async def _ask(self, server: Server, request: Request, *, secret: bool) -> Answer:
-        """The answer of one server, which may want another challenge first."""
+        """Send a request to one server, and retry if it answers with a new challenge."""
         where = join_host_port(*server.address)
-        tls = self._tls()  # one decision for the token and for the connection that it would take
+        tls = self._tls()  # read once: the token check and the connection must agree
         if not may_send_token(tls):
             request = replace(request, headers={})
         for _ in range(1 + CHALLENGED):
@@ -241,25 +238,25 @@ class Forwarder:
             except UnreachedError as error:
                 raise _FailedError(f"{UNREACHED}{where}: {error}", processed=False) from None
             except (PostError, WireError) as error:
-                # What is not sealed may come from anybody, so it is no proof in a pool with a key.
+                # Refusals are not sealed and could be forged, so a pool with a key distrusts them.
                 refused = isinstance(error, RefusedError) and key is None
                 raise _FailedError(f"{ACROSS}{where}: {error}", processed=not refused) from None
             if isinstance(received, Answer):
                 return received
             _remember(self._challenges, server, received.value)
-        raise _FailedError(f"{ACROSS}{where}: asked again too often", processed=False)
+        raise _FailedError(f"{ACROSS}{where}: too many challenges", processed=False)
 
 
 def _open(envelope: bytes, key: bytes | None, salt: bytes) -> Received:
-    """What came back for a request that was sealed with this key and salt."""
+    """Decode the response to a request that was sealed with this key and salt."""
     if key is None:
         return decode_answer(open_clear(envelope))
     message, _ = open_sealed(envelope, [key], answers=salt)
     return decode_answer(message)
 
 
-def _from_across(answer: Answer) -> Answer:
-    """An answer of another agent; mistakes of the client read as if they had been found here."""
+def _with_error_prefix(answer: Answer) -> Answer:
+    """Add Consul's prefix to a server's error. Client and ACL errors stay unchanged."""
     is_acl = answer.body.startswith((DENIED.encode(), NOT_FOUND.encode()))
     if answer.status >= 500 or (answer.status == 403 and not is_acl):
         answer.body = ACROSS.encode() + answer.body

@@ -1,14 +1,14 @@
-"""What travels between two agents: a request of the HTTP interface, and the answer to it.
+"""The format of forwarded requests and their answers.
 
-Both are a JSON object behind its length in four bytes (big-endian), and behind that the body, as it is::
+A message is a JSON object prefixed with its length (four bytes, big-endian), then the raw body::
 
     request   {"method", "target", "headers", "hops", "challenge", "client"}     body
     answer    {"status", "headers"}                                              body
     answer    {"challenge"}          nothing was done: ask again with this challenge
 
-Only what means the same at the other end is taken over: of the headers the token on the way there, and
-Consul's own and what describes the body on the way back. A body is JSON or plain text for the client
-whatever its server says, or one server could have the browsers of another agent's users run its pages.
+Requests carry only the token header. Answers carry Consul's own headers, Content-Type, Retry-After
+and Allow. The content type is forced to JSON or plain text. Otherwise a server could run its pages
+in the browsers of another agent's users.
 """
 
 from __future__ import annotations
@@ -42,13 +42,13 @@ __all__ = [
 MAX_BODY = 1024 * 1024
 """Largest body of a request, bytes."""
 MAX_HEAD = 128 * 1024
-"""Largest JSON object, bytes; the HTTP interface takes 13 KiB of request line and 8 KiB of token, and JSON
-writes a byte in six at most."""
+"""Largest JSON object in bytes. A request line may have 13 KiB and a token 8 KiB, and JSON
+escaping can make them six times as long."""
 MAX_HOPS = 3
-"""From a client to a server of its datacenter, on to one of another, and on to the leader of that one."""
+"""Client to local server, to a server of another datacenter, to that datacenter's leader."""
 TOKEN_HEADER = "X-Consul-Token"  # noqa: S105 - the name of a header
 RAW_HEADERS = {"Content-Type": "text/plain", "Content-Security-Policy": "sandbox"}
-"""For an answer that consists of a user's own bytes."""
+"""Headers for an answer that consists of raw user data."""
 
 _LAYER = "forward"
 _LENGTH = struct.Struct(">I")
@@ -59,15 +59,15 @@ _BODY_TYPES = frozenset({"application/json", "text/plain", _PLAIN})
 
 @dataclass(slots=True, frozen=True)
 class Request:
-    """One request, as a client of the HTTP interface sent it to the agent that forwards it.
+    """A forwarded HTTP request.
 
     Attributes:
         target: path and query, not decoded.
-        headers: those that travel; they may hold a token, so they are not shown.
-        hops: agents that it has come through, this journey included.
-        challenge: of the server that it is sent to; empty when none is known.
-        from_client: a client of an agent asks. False when an agent does its own work, such as keeping its
-            services in the catalog, and for agents of earlier versions, which do not tell.
+        headers: omitted from the repr because they may contain a token.
+        hops: the number of hops so far, including this one.
+        challenge: the receiving server's challenge; empty if it is not known.
+        from_client: false for an agent's own requests, such as catalog updates, and for requests of
+            older agents, which omit the field.
     """
 
     method: str
@@ -81,11 +81,10 @@ class Request:
 
 @dataclass(slots=True)
 class Answer:
-    """A status, a body and the headers that belong to them.
+    """An HTTP response.
 
     Attributes:
-        lines: sent one by one instead of the body; such an answer is made for the client at hand and
-            does not travel.
+        lines: streamed instead of the body. Such an answer is never forwarded.
     """
 
     status: int
@@ -96,7 +95,7 @@ class Answer:
 
 @dataclass(slots=True, frozen=True)
 class Challenge:
-    """Nothing was done: the request has to be sent again with this challenge."""
+    """The request was not processed, and must be sent again with this challenge."""
 
     value: str
 
@@ -105,7 +104,7 @@ Received: TypeAlias = Answer | Challenge
 
 
 def encode_request(request: Request) -> bytes:
-    """The bytes of a request."""
+    """Encode a request."""
     head = {
         "method": request.method,
         "target": request.target,
@@ -118,10 +117,10 @@ def encode_request(request: Request) -> bytes:
 
 
 def decode_request(data: bytes) -> Request:
-    """Read a request.
+    """Decode a request.
 
     Raises:
-        WireError: the bytes are none.
+        WireError: the data is malformed.
     """
     head, body = _split(data)
     if len(body) > MAX_BODY:
@@ -138,21 +137,21 @@ def decode_request(data: bytes) -> Request:
 
 
 def encode_answer(answer: Answer) -> bytes:
-    """The bytes of an answer."""
+    """Encode an answer."""
     headers = _returned(answer.headers)
     return _join({"status": answer.status, "headers": headers}, answer.body)
 
 
 def encode_challenge(challenge: str) -> bytes:
-    """The bytes that ask for the request once more."""
+    """Encode a challenge, which asks the sender to retry."""
     return _join({"challenge": challenge}, b"")
 
 
 def decode_answer(data: bytes) -> Received:
-    """Read an answer, or the challenge that came in its place.
+    """Decode an answer or a challenge.
 
     Raises:
-        WireError: the bytes are neither.
+        WireError: the data is malformed.
     """
     head, body = _split(data)
     if isinstance(challenge := head.get("challenge"), str):
@@ -169,7 +168,7 @@ def decode_answer(data: bytes) -> Received:
 
 
 def _returned(headers: Mapping[str, str]) -> dict[str, str]:
-    """The headers that travel back; those about the body in one spelling, so that none is there twice."""
+    """Select the forwarded response headers. Standard names are normalized against duplicates."""
     returned = {}
     for name, value in headers.items():
         if about_body := _ANSWER_HEADERS.get(name.lower()):
@@ -180,7 +179,7 @@ def _returned(headers: Mapping[str, str]) -> dict[str, str]:
 
 
 def _join(head: Mapping[str, Any], body: bytes) -> bytes:
-    # ASCII, so that bytes of a target that are no UTF-8 (surrogates in Python) come out as they were.
+    # ASCII escapes preserve the surrogates that stand for invalid UTF-8 in a target.
     packed = json.dumps(head, separators=(",", ":")).encode()
     return _LENGTH.pack(len(packed)) + packed + body
 
@@ -202,7 +201,7 @@ def _split(data: bytes) -> tuple[dict[str, Any], bytes]:
 
 
 def _headers(head: Mapping[str, Any]) -> dict[str, str]:
-    """The headers; none that would break out of its line where it is written again."""
+    """Return the headers. Unprintable characters are rejected to prevent header injection."""
     headers = head.get("headers")
     if not isinstance(headers, dict) or not all(
         isinstance(value, str) and value.isprintable() and name.isascii() and name.isprintable()

@@ -20,21 +20,21 @@ if TYPE_CHECKING:
 __all__ = ["FORWARD_PATH", "PostError", "Poster", "RefusedError", "UnreachedError"]
 
 FORWARD_PATH = "/v1/internal/forward"
-"""Where servers take envelopes."""
+"""The path to which envelopes are posted."""
 MAX_ANSWER = 64 * 1024 * 1024
-"""Largest answer, bytes; as much as our own command line takes."""
+"""Largest answer in bytes. The command line has the same limit."""
 MAX_CONNECTIONS = 1024
-"""To all servers together; one for each request in progress."""
+"""Limit across all servers. Each request in progress uses one connection."""
 CONNECT_TIMEOUT = 3.0
-"""Seconds; leaves time for other servers within the usual deadline."""
+"""In seconds. It leaves time to try other servers within the usual deadline."""
 KEEP_ALIVE = 15.0
-"""Seconds for which an idle connection is kept. The other end keeps it longer, so none that is about to be
-closed over there is used again here."""
+"""Seconds to keep an idle connection. Servers keep it longer, so we never reuse a connection
+that they are about to close."""
 MAX_REFUSAL = 200
-"""Bytes shown of what a server says outside of an envelope."""
+"""Bytes of a server's refusal that are quoted in the error message."""
 PIECE = 64 * 1024
 _ALERT = "_ALERT_"
-"""Part of OpenSSL's name for what the other end of a connection did not like."""
+"""Marks the OpenSSL errors that report an alert from the peer."""
 
 
 class PostError(Exception):
@@ -46,15 +46,14 @@ class UnreachedError(PostError):
 
 
 class RefusedError(PostError):
-    """Something that calls itself the server refused the request unprocessed."""
+    """The peer, which may not be authenticated, refused the request without processing it."""
 
 
 class Poster:
     """The connections of one agent to servers.
 
-    Args:
-        source: IP address that they come from; empty leaves it to the system. One with a zone names the
-            link on which all link-local servers are.
+    `source` is the IP address to connect from; if it is empty, the system chooses. Its zone, if
+    any, is used for all link-local servers.
     """
 
     def __init__(self, source: str = "") -> None:
@@ -63,7 +62,7 @@ class Poster:
         self._closed = False
 
     async def close(self) -> None:
-        """Close all of them; what is in progress fails. Idempotent."""
+        """Close all connections. Requests in progress fail. Idempotent."""
         self._closed = True
         if self._session is not None:
             await self._session.close()
@@ -71,23 +70,20 @@ class Poster:
     async def post(
         self, address: Address, data: bytes, tls: Tls | None = None, datacenter: str = ""
     ) -> bytes:
-        """Send an envelope, and wait for the one that comes back.
+        """Send an envelope to a server and return the response envelope.
 
-        Args:
-            address: of a server.
-            data: the envelope.
-            tls: says whether the connection has TLS, and what the server's certificate has to prove.
-            datacenter: of the server, which its certificate names.
+        `tls` decides whether TLS is used and how the server is verified. `datacenter` determines
+        the name expected in the server's certificate.
 
         Raises:
-            PostError: see its subclasses; the text is for people.
-            GossipError: closed.
+            PostError: the request failed; see the subclasses. The text is meant for users.
+            GossipError: the poster is closed.
         """
         session = self._open()
         scheme, name, context = "http", None, None
         if tls is not None and tls.outgoing is not None:
             scheme, name, context = "https", server_name(datacenter, tls.domain), tls.outgoing
-            if not _is_dns_name(name):  # it comes from gossip
+            if not _is_dns_name(name):  # the datacenter name comes from gossip
                 raise UnreachedError("tls: no certificate can name a server of this datacenter")
         try:
             async with session.post(
@@ -119,7 +115,7 @@ class Poster:
                 connector=aiohttp.TCPConnector(
                     limit=MAX_CONNECTIONS,
                     keepalive_timeout=KEEP_ALIVE,
-                    # aiohttp cannot bind to a zone; with a target in it the system takes the address.
+                    # aiohttp cannot bind to a zone. The system picks the address from the target.
                     local_addr=(self._source, 0) if self._source and not self._zone else None,
                 ),
                 cookie_jar=aiohttp.DummyCookieJar(),
@@ -146,7 +142,7 @@ async def _refusal(response: aiohttp.ClientResponse) -> str:
 
 
 def _reason(error: Exception, tls: Tls | None) -> str:
-    cause = _cause(error)  # without aiohttp's words around it
+    cause = _cause(error)  # unwrap aiohttp's exception
     if isinstance(cause, ssl.SSLError) and tls is not None:
         return f"tls: {_tls_reason(cause, tls)}"
     return why_unreachable(cause) if cause is not None else str(error) or type(error).__name__
@@ -160,7 +156,7 @@ def _cause(error: Exception) -> OSError | None:
 
 
 def _tls_reason(error: ssl.SSLError, tls: Tls) -> str:
-    """Which certificate was refused and why, with the file to look at."""
+    """Explain a TLS failure, naming the file or setting to check."""
     reason = error.reason or ""
     if isinstance(error, ssl.SSLCertVerificationError):
         refused = error.verify_message.rstrip(".")
@@ -182,6 +178,6 @@ def _is_dns_name(name: str) -> bool:
 
 
 def _is_alert(error: Exception) -> bool:
-    """Whether the server ended the connection by an alert, which it does before it reads a request."""
+    """Whether the server sent a TLS alert, which it does before reading a request."""
     cause = _cause(error)
     return isinstance(cause, ssl.SSLError) and _ALERT in (cause.reason or "")

@@ -1,12 +1,12 @@
-"""Who is trusted with what: members with requests, and proved servers also with tokens.
+"""Trust rules: members may exchange requests, but only verified servers receive tokens.
 
-A member is whoever holds a key of a pool, or, where a pool has none, has the address of one. That does not
-make it a server: the tags that say so are its own word, and every member has the gossip key. A token acts
-with the rights of its owner, so it travels only over TLS to a server whose certificate names a server.
+A peer is a member if it has a pool's key or, in a pool without a key, a member's address. Any
+member can claim to be a server in its tags. Tokens are therefore sent only over TLS, to a peer with
+a server certificate.
 
-The rules for members are those of the gossip layer, and follow its keys while they are rotated: what a pool encrypts
-is sealed here with its primary key, whatever key it accepts opens an envelope, and while encryption is
-rolled out (``encrypt_verify_incoming`` or ``_outgoing`` off) the clear is still taken or sent.
+Keys follow the gossip layer, also during rotation: the primary key seals, and any installed key
+opens. While encryption is being rolled out (``encrypt_verify_incoming`` or ``_outgoing`` off),
+unsealed requests are still accepted or sent.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ __all__ = ["believes_address", "may_send_token", "opening_keys", "sealing_key", 
 
 
 def may_send_token(tls: Tls | None) -> bool:
-    """Whether a token may travel over a connection that is made with these certificates."""
+    """Whether a token may be sent on a connection with these TLS settings."""
     return tls is not None and tls.proves_servers
 
 
 def without_token(target: str) -> str:
-    """A request target without ``?token=``: tokens travel in a header, or not at all."""
+    """Remove ``?token=`` from a request target. Tokens are only forwarded in a header."""
     path, mark, query = target.partition("?")
     if "=" not in query:
         return target
@@ -38,12 +38,10 @@ def without_token(target: str) -> str:
 
 
 def sealing_key(cluster: Cluster, *, secret: bool = False) -> bytes | None:
-    """The key that requests to servers of this pool are sealed with; None sends them in the clear.
+    """Return the key that seals requests to this pool's servers, or None to send unsealed.
 
-    Args:
-        cluster: our member of the pool.
-        secret: the request must not travel in the clear: it is sealed also while encryption is rolled
-            out, and None means that it cannot be sent.
+    A `secret` request is sealed even while encryption is being rolled out. For such a request, None
+    means that it cannot be sent.
     """
     keyring = cluster.node.keyring
     if not keyring or not (secret or cluster.config.verify_outgoing):
@@ -52,13 +50,13 @@ def sealing_key(cluster: Cluster, *, secret: bool = False) -> bytes | None:
 
 
 def opening_keys(servers: Servers) -> tuple[bytes, ...]:
-    """Every key that proves membership, in the order in which they are tried."""
+    """Return every key that proves membership, in the order to try them."""
     rings = (cluster.node.keyring for cluster in servers.clusters)
     return tuple(dict.fromkeys(key for ring in rings if ring for key in ring.keys))
 
 
 def believes_address(servers: Servers, ip: str) -> bool:
-    """Whether a request in the clear from this address is answered."""
+    """Whether an unsealed request from this address is accepted."""
     return any(
         not cluster.node.keyring or not cluster.config.verify_incoming
         for cluster in servers.clusters_with(ip)

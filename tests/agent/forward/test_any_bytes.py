@@ -1,4 +1,4 @@
-"""Whatever bytes come, forwarding gives a value or a WireError."""
+"""Any input decodes to a value or raises WireError."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A sealed request is obeyed once, and only for a while."""
+"""A sealed request is accepted once, and only for a limited time."""
 
 from __future__ import annotations
 
@@ -16,24 +16,24 @@ def counting() -> Challenges:
     return Challenges(lambda: f"challenge {next(numbers)}")
 
 
-def test_an_unknown_challenge_is_not_obeyed() -> None:
+def test_an_unknown_challenge_is_rejected() -> None:
     found = counting()
     for challenge in ("", "challenge 2", "x"):
         assert not found.use(challenge, b"a", 0.0)
     assert found.use(found.current(0.0), b"a", 0.0)
 
 
-def test_a_request_is_obeyed_once() -> None:
+def test_a_request_is_accepted_once() -> None:
     found = counting()
     first = found.current(0.0)
     assert found.use(first, b"a", 0.0)
     assert found.use(first, b"b", 0.0)
     for now in (0.0, LIFE - 1, LIFE + 1, 2 * LIFE - 1):
-        with pytest.raises(WireError, match="was here before"):
+        with pytest.raises(WireError, match="is a replay"):
             found.use(first, b"a", now)
 
 
-def test_the_previous_challenge_is_obeyed_still_and_the_one_before_is_not() -> None:
+def test_the_previous_challenge_is_accepted_but_older_ones_are_not() -> None:
     found = counting()
     first = found.current(0.0)
     second = found.current(LIFE)
@@ -44,14 +44,14 @@ def test_the_previous_challenge_is_obeyed_still_and_the_one_before_is_not() -> N
     assert not found.use(first, b"c", 2 * LIFE)
 
 
-def test_a_request_held_back_for_two_lives_is_void_even_if_nothing_else_came() -> None:
+def test_a_request_expires_after_two_lifetimes_even_on_an_idle_server() -> None:
     found = counting()
     first = found.current(0.0)
     assert not found.use(first, b"a", 2 * LIFE)
     assert not found.use(first, b"a", 1000 * LIFE)
 
 
-def test_what_is_remembered_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_memory_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(challenges, "USES", 10)
     found = counting()
     obeyed = 0

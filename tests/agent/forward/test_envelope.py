@@ -1,4 +1,4 @@
-"""Envelopes: only a key opens them, unchanged, and answers only for their request."""
+"""Envelopes need a key, detect tampering, and bind answers to their requests."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SALT, LATER = b"s" * 16, b"t" * 16
 MESSAGE = b"a secret token"
 
 
-def test_a_sealed_message_comes_out_as_it_went_in_and_shows_nothing() -> None:
+def test_a_sealed_message_round_trips_and_is_unreadable() -> None:
     sealed = seal(MESSAGE, KEY, SALT)
     assert open_sealed(sealed, [KEY]) == (MESSAGE, KEY)
     assert len(sealed) == len(MESSAGE) + OVERHEAD
@@ -34,14 +34,14 @@ def test_every_changed_bit_is_noticed() -> None:
                 open_sealed(bytes(changed), [KEY])
 
 
-def test_every_missing_end_is_noticed() -> None:
+def test_every_truncation_is_detected() -> None:
     sealed = seal(MESSAGE, KEY, SALT)
     for length in range(len(sealed)):
         with pytest.raises(WireError):
             open_sealed(sealed[:length], [KEY])
 
 
-def test_another_key_does_not_open_it_and_the_error_shows_none() -> None:
+def test_a_wrong_key_fails_and_the_error_shows_no_key() -> None:
     with pytest.raises(WireError, match="no key opens") as caught:
         open_sealed(seal(MESSAGE, KEY, SALT), [OTHER])
     assert KEY.decode() not in str(caught.value)
@@ -50,7 +50,7 @@ def test_another_key_does_not_open_it_and_the_error_shows_none() -> None:
         open_sealed(seal(MESSAGE, KEY, SALT), [])
 
 
-def test_r46_every_key_of_the_ring_opens_and_tells_which_it_was() -> None:
+def test_r46_any_key_of_the_ring_opens_and_is_returned() -> None:
     assert open_sealed(seal(MESSAGE, OTHER, SALT), [KEY, OTHER]) == (MESSAGE, OTHER)
 
 
@@ -60,7 +60,7 @@ def test_an_answer_opens_only_as_the_answer_to_its_request() -> None:
     for wrong in (LATER, b"", SALT[1:] + b"x"):
         with pytest.raises(WireError):
             open_sealed(answer, [KEY], answers=wrong)
-    with pytest.raises(WireError):  # nor does a request that comes back
+    with pytest.raises(WireError):  # a reflected request is not an answer
         open_sealed(seal(MESSAGE, KEY, SALT), [KEY], answers=SALT)
 
 
@@ -68,7 +68,7 @@ def test_equal_messages_look_different() -> None:
     assert seal(MESSAGE, KEY, SALT)[17:] != seal(MESSAGE, KEY, LATER)[17:]
 
 
-def test_the_clear_is_never_taken_for_sealed_nor_the_other_way_round() -> None:
+def test_clear_and_sealed_envelopes_are_never_confused() -> None:
     clear = seal(MESSAGE, None, b"")
     assert open_clear(clear) == MESSAGE
     with pytest.raises(WireError):
@@ -79,7 +79,7 @@ def test_the_clear_is_never_taken_for_sealed_nor_the_other_way_round() -> None:
 
 
 def test_the_key_is_hkdf_of_the_gossip_key_and_the_salt() -> None:
-    """Members of different versions have to agree; another format needs another form byte."""
+    """All versions must agree on this. A new format needs a new first byte."""
     purpose = b"gossip-agent forward 1 request"
     pseudo_random_key = hmac.digest(SALT, KEY, "sha256")
     key = hmac.digest(pseudo_random_key, purpose + b"\x01", "sha256")

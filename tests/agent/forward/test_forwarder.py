@@ -1,4 +1,4 @@
-"""Requests that travel: from a client to a server, and to a server of another datacenter."""
+"""Forwarding from a client to a server, and on to another datacenter."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def test_an_event_travels_over_a_server_into_the_other_datacenter(key: byt
         assert shown["consul"]["known_datacenters"] == "2"
 
 
-async def test_the_leader_of_another_datacenter_is_told_by_it() -> None:
+async def test_another_datacenter_reports_its_own_leader() -> None:
     async with server("one", "dc1") as one, server("two", "dc2", bootstrap=True) as two:
         await join_wan(two, one)
         leader = (await two.get("/v1/status/leader")).json
@@ -65,7 +65,7 @@ async def test_the_leader_of_another_datacenter_is_told_by_it() -> None:
 
 async def test_a_client_lists_the_datacenters_that_a_server_of_its_own_knows() -> None:
     async with two_datacenters(KEY) as (web1, one, _, _):
-        for query in ("", "?dc=mars"):  # which means nothing here, as in Consul
+        for query in ("", "?dc=mars"):  # ignored here, as in Consul
             assert (await web1.get(f"/v1/catalog/datacenters{query}")).json == ["dc1", "dc2"]
         # A datacenter is listed once the first ping has brought a coordinate from there.
         await eventually(lambda: len(one.agent.datacenter_coordinates()) == 2)
@@ -76,7 +76,7 @@ async def test_a_client_lists_the_datacenters_that_a_server_of_its_own_knows() -
         ]
         assert listed[0]["AreaID"] == "wan"
         answer = await web1.get("/v1/catalog/datacenters?stale&consistent")
-        assert answer.status == 400  # a mistake is reported without a journey
+        assert answer.status == 400  # rejected before forwarding
 
 
 @pytest.mark.parametrize("key", [None, KEY])
@@ -101,7 +101,7 @@ async def test_a_client_without_a_server_knows_none(one: TestAgent) -> None:
     assert (answer.status, answer.text) == (500, "No known Consul servers")
 
 
-async def test_an_error_is_prefixed_for_each_hop_and_a_mistake_of_the_client_is_not() -> None:
+async def test_server_errors_are_prefixed_per_hop_and_client_errors_are_not() -> None:
     async with two_datacenters(KEY) as (web1, _, _, _):
         answer = await web1.put("/v1/event/fire/x?dc=dc2", b"a" * 470)
         assert answer.status == 500
@@ -159,12 +159,12 @@ async def test_a_request_goes_to_another_server_when_one_is_not_reached() -> Non
         await two.listener.close()
         for _ in range(10):
             assert (await one.put("/v1/event/fire/x?dc=dc2")).status == 200
-        # Found out once at most: a server that failed is asked last from then on.
+        # At most one attempt fails, because a failed server is then tried last.
         assert stats(one).get("failed_attempts", 0) <= 1
         assert stats(three)["served"] == 10
 
 
-async def test_when_no_server_is_reached_the_last_reason_is_told() -> None:
+async def test_the_last_error_is_reported_when_no_server_is_reachable() -> None:
     async with two_datacenters() as (web1, one, two, _):
         await two.listener.close()
         answer = await one.put("/v1/event/fire/x?dc=dc2")
@@ -178,7 +178,7 @@ async def test_when_no_server_is_reached_the_last_reason_is_told() -> None:
 
 @asynccontextmanager
 async def hanging_up() -> AsyncIterator[tuple[int, list[bytes]]]:
-    """A port where requests are read and never answered, and what came."""
+    """Yield a port that reads requests without answering, and the data it received."""
     came: list[bytes] = []
 
     async def take(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -268,7 +268,7 @@ async def test_a_request_has_a_deadline(monkeypatch: pytest.MonkeyPatch) -> None
 # Loops
 
 
-async def test_agents_that_disagree_do_not_pass_a_request_around() -> None:
+async def test_agents_that_disagree_do_not_forward_in_a_loop() -> None:
     async with two_datacenters() as (web1, one, two, _):
         (first,), (second,) = one.agent.servers.of("dc1"), two.agent.servers.of("dc2")
         know(one, second)
@@ -284,7 +284,7 @@ async def test_agents_that_disagree_do_not_pass_a_request_around() -> None:
 # Blocking queries
 
 
-async def test_a_blocking_query_waits_at_the_server_and_its_end_comes_back() -> None:
+async def test_a_forwarded_blocking_query_waits_at_the_server_and_returns() -> None:
     change = asyncio.Event()
 
     async def handler(call: Call) -> Reply:
@@ -303,7 +303,9 @@ async def test_a_blocking_query_waits_at_the_server_and_its_end_comes_back() -> 
         assert (answer.json, answer.index) == ("7", 8)
 
 
-async def test_a_blocking_query_may_take_its_wait_longer(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_wait_of_a_blocking_query_extends_the_deadline(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr("agent.http.dispatcher.FORWARD_TIMEOUT", 0.2)
 
     async def handler(_call: Call) -> Reply:
@@ -339,7 +341,7 @@ async def test_a_client_that_hangs_up_frees_the_whole_chain() -> None:
             await eventually(lambda gate=gate: not gate.blocked)
 
 
-async def test_a_wrong_wait_is_refused_where_it_is_asked() -> None:
+async def test_an_invalid_wait_is_rejected_before_forwarding() -> None:
     async with two_datacenters() as (web1, one, two, _):
         serve(lambda _call: None, web1, one, two)
         answer = await web1.get("/x?dc=dc2&index=7&wait=soon")
@@ -350,7 +352,7 @@ async def test_a_wrong_wait_is_refused_where_it_is_asked() -> None:
 # Tokens
 
 
-async def test_a_token_that_is_none_is_refused_where_it_is_given() -> None:
+async def test_an_invalid_token_is_rejected_before_forwarding() -> None:
     async with server("one", "dc1") as one, running("web") as web:
         await join(web, one)
         serve(lambda _call: None, one, web)
@@ -358,10 +360,10 @@ async def test_a_token_that_is_none_is_refused_where_it_is_given() -> None:
         assert stats(web) == {}
 
 
-# The parts themselves
+# Starting and stopping
 
 
-async def test_a_closed_forwarder_asks_nobody() -> None:
+async def test_a_closed_forwarder_sends_nothing() -> None:
     async with server("one", "dc1") as one, running("web") as web:
         await join(web, one)
         await web.agent.forwarder.close()

@@ -83,9 +83,7 @@ def test_an_answer_keeps_consuls_headers_and_its_type_only() -> None:
     ],
 )
 @pytest.mark.parametrize("name", ["Content-Type", "content-type"])
-def test_the_body_of_an_answer_is_json_or_plain_text_whatever_its_server_says(
-    name: str, sent: str, kept: str
-) -> None:
+def test_the_content_type_is_forced_to_json_or_plain_text(name: str, sent: str, kept: str) -> None:
     received = decode_answer(packed({"status": 200, "headers": {name: sent}}))
     sandbox = {"Content-Security-Policy": "sandbox"} if kept == "text/plain" else {}
     assert received == Answer(200, b"", {"Content-Type": kept} | sandbox)
@@ -97,7 +95,7 @@ def test_an_answer_has_one_content_type() -> None:
     assert received == Answer(200, b"", {"Content-Type": "text/plain; charset=utf-8"})
 
 
-def test_a_challenge_is_no_answer() -> None:
+def test_a_challenge_decodes_as_a_challenge() -> None:
     assert decode_answer(encode_challenge("c")) == Challenge("c")
 
 
@@ -127,7 +125,7 @@ def test_a_challenge_is_no_answer() -> None:
         packed(GOOD, b"x" * (MAX_BODY + 1)),
     ],
 )
-def test_what_is_no_request_is_a_wire_error(data: bytes) -> None:
+def test_a_malformed_request_is_a_wire_error(data: bytes) -> None:
     with pytest.raises(WireError):
         decode_request(data)
 
@@ -145,6 +143,6 @@ def test_what_is_no_request_is_a_wire_error(data: bytes) -> None:
         {"challenge": 1},
     ],
 )
-def test_what_is_no_answer_is_a_wire_error(head: object) -> None:
+def test_a_malformed_answer_is_a_wire_error(head: object) -> None:
     with pytest.raises(WireError):
         decode_answer(packed(head))

@@ -1,4 +1,4 @@
-"""Who is sent tokens: servers that are proved, and nobody else in any form."""
+"""Tokens are sent to verified servers only."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ WITHOUT = "its request is forwarded without"
 
 
 class LookAlike:
-    """A plain member of the pool that calls itself a server, answers like one, and records everything."""
+    """An ordinary member that poses as a server and records all requests."""
 
     def __init__(self) -> None:
         self.address = ""
@@ -61,7 +61,7 @@ class LookAlike:
             writer.close()
 
     def answer(self, envelope: bytes) -> bytes:
-        """Say that the catalog is empty, and that it takes every write."""
+        """Report an empty catalog and accept every write."""
         key, salt = (KEY, salt_of(envelope)) if is_sealed(envelope) else (None, b"")
         message = open_sealed(envelope, [KEY])[0] if key else open_clear(envelope)
         self.received += message
@@ -128,7 +128,7 @@ async def test_a_member_that_calls_itself_a_server_gets_no_token(
 
 
 @pytest.mark.promise("A token is sent only over TLS, and only to a server that proved to be one.")
-async def test_with_names_to_verify_a_look_alike_is_told_nothing_at_all(tmp_path: Path) -> None:
+async def test_with_hostname_verification_an_impostor_receives_nothing(tmp_path: Path) -> None:
     certificates = Certificates(tmp_path)
     tls = certificates.settings(**PROVED)
     async with look_alike(None) as other, running("web", tls=tls, **OWN) as web:
@@ -162,7 +162,7 @@ async def test_a_certificate_of_a_client_does_not_make_a_server(tmp_path: Path) 
         (("/x", {"Authorization": "Bearer bearer-secret"}), "bearer-secret"),
     ],
 )
-async def test_tokens_reach_proved_servers_and_are_never_logged(
+async def test_tokens_reach_verified_servers_and_are_never_logged(
     key: bytes | None,
     asked: tuple[str, dict[str, str]],
     token: str,
@@ -194,7 +194,7 @@ async def test_tokens_reach_proved_servers_and_are_never_logged(
 
 @pytest.mark.usefixtures("no_sync")
 @pytest.mark.parametrize("given", ["", "the-client+token"])
-async def test_a_server_lends_its_own_token_to_no_request_of_others(
+async def test_a_server_does_not_use_its_own_token_for_forwarded_requests(
     given: str, tmp_path: Path
 ) -> None:
     seen: list[str] = []
@@ -221,7 +221,7 @@ async def test_a_server_lends_its_own_token_to_no_request_of_others(
 
 @pytest.mark.usefixtures("no_sync")
 @pytest.mark.parametrize("settings", [None, {}, {"verify_outgoing": True}])
-async def test_a_clients_token_that_stays_is_said_once(
+async def test_a_dropped_client_token_causes_one_warning(
     settings: dict[str, bool] | None, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     seen: list[Any] = []

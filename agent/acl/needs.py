@@ -1,6 +1,6 @@
 """The permissions that reading and writing the store's entries require.
 
-A write also needs the permission for whatever it replaces. Otherwise a token could take over another
+A write also needs permission for the entries it replaces. Otherwise a token could take over another
 service by reusing its ID.
 """
 
@@ -47,7 +47,7 @@ def may_read(rights: Rights, entry: Entry | Instance | KeyEntry | SessionEntry) 
 
 
 def to_write(entry: Entry) -> Need:
-    """Return the permission to change a stored entry: that of its service, if any, else of its node."""
+    """Return the permission to change an entry: write on its service, or else on its node."""
     match entry:
         case ServiceEntry(service=service) | CheckEntry(service_name=service) if service:
             return Need("service", Policy.WRITE, service)
@@ -56,7 +56,7 @@ def to_write(entry: Entry) -> Need:
 
 
 def to_register(catalog: Catalog, write: Registration) -> Iterator[Need]:
-    """Yield the permissions for a registration. A node that stays as it is needs none."""
+    """Yield the permissions for a registration. An unchanged node needs none."""
     old = catalog.node_entry(write.node.node)
     services = [write.service] if write.service else []
     if old is None or not (write.keep_node or _is_same(write.node, old)):
@@ -67,14 +67,14 @@ def to_register(catalog: Catalog, write: Registration) -> Iterator[Need]:
 
 
 def to_deregister(catalog: Catalog, write: Deregistration, rights: Rights) -> Need:
-    """Return the permission for a deregistration. That of the node covers everything on the node."""
+    """Return the permission for a deregistration. Write on a node covers all its entries."""
     whole = Need("node", Policy.WRITE, write.node)
     entry = _stored(catalog, write)
     return whole if entry is None or rights.grants(whole) else to_write(entry)
 
 
 def to_run(catalog: Catalog, op: Operation, earlier: Sequence[Operation]) -> Iterator[Need]:
-    """Yield the permissions for an operation of a transaction. Gets need none: their results are filtered."""
+    """Yield the permissions for a transaction operation. Gets are filtered instead."""
     if op.verb in {"get", "get-tree"}:
         return
     if isinstance(op, KeyOperation):
@@ -92,7 +92,7 @@ def to_run(catalog: Catalog, op: Operation, earlier: Sequence[Operation]) -> Ite
 
 
 def _to_put(catalog: Catalog, entry: Entry, written: Sequence[Entry]) -> Iterator[Need]:
-    """Yield the permissions to store an entry after `written`, which belong to the same request."""
+    """Yield the permissions to store an entry. `written` are the request's earlier entries."""
     old = _stored(catalog, Deregistration.of(entry))
     if old is not None:
         yield to_write(old)
@@ -124,6 +124,6 @@ def _stored(catalog: Catalog, target: Deregistration) -> Entry | None:
 
 
 def _is_same(node: NodeEntry, old: NodeEntry) -> bool:
-    if not node.id:  # the store keeps ID and spelling then
+    if not node.id:  # the store then keeps the old ID and spelling
         node = replace(node, id=old.id, node=old.node)
     return node == replace(old, create_index=0, modify_index=0)

@@ -1,8 +1,8 @@
 """Finds the rights of a token.
 
-The leader of the ACL datacenter looks tokens up in its store. Every other agent asks that leader and caches
-the answer for ``acl_ttl``. While the leader cannot be reached, ``acl_down_policy`` decides. With
-``extend-cache``, tokens in the cache keep their rights and all others are refused; Consul 1.8.7 lets
+The leader of the ACL datacenter looks tokens up in its store. Every other agent asks that leader
+and caches the answer for ``acl_ttl``. While the leader is unreachable, ``acl_down_policy`` decides.
+With ``extend-cache``, cached tokens keep their rights and all others are refused. Consul 1.8.7 lets
 unknown tokens through in that situation.
 """
 
@@ -43,9 +43,9 @@ TIMEOUT = 5.0
 RETRY_INTERVAL = 2.0
 """Seconds between attempts to look up one token while the ACL datacenter is unreachable."""
 MAX_CACHED = 4096
-"""Entries in each cache. Unknown tokens have a cache of their own, so they cannot evict known ones."""
+"""Entries per cache. Unknown tokens are cached separately, so they cannot evict known ones."""
 MAX_LOOKUPS = 256
-"""Different tokens being looked up at the same time."""
+"""Maximum number of concurrent token lookups."""
 
 UNREACHABLE = f"{DENIED}: the ACL datacenter cannot be reached to check the token"
 NEEDS_TLS = (
@@ -64,7 +64,7 @@ class Grant(NamedTuple):
 
 @dataclass(slots=True, frozen=True)
 class _Cached:
-    outcome: Grant | str  # or why the token is refused
+    outcome: Grant | str  # a string is the reason for refusal
     expires_at: float
 
 
@@ -179,7 +179,7 @@ class Resolver:
         _remember(cache, key, _Cached(outcome, expires_at))
 
     async def _fetch(self, token: str) -> Grant | str:
-        """Ask the ACL datacenter. A refusal is an answer; only `GossipError` means that it is down."""
+        """Return the ACL datacenter's grant or refusal. Raise `GossipError` if it is down."""
         config = self._config()
         answer = await self._forwarder.request(
             config.acl_datacenter,
@@ -193,7 +193,7 @@ class Resolver:
         )
         if answer.status == 200:
             body = Body.parse(answer.body)
-            # `deny` on either side counts, so an agent whose file lacks the setting is not open.
+            # `deny` on either side wins, so an agent that lacks the setting is still protected.
             allow = body.truth("allow") and config.acl_allows
             return Grant(body.text("rules"), allow, body.truth("management"))
         text = answer.body[:512].decode("utf-8", "replace")

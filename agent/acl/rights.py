@@ -1,4 +1,4 @@
-"""What a token may do. The rule with the longest matching prefix decides; without one, the default policy."""
+"""The rights of a token. The longest matching prefix decides, or else the default policy."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ MANAGE = Need("acl", Policy.WRITE)
 
 
 class Rights:
-    """The compiled rules of one token. Immutable, so it may be used on any thread and as a cache key.
+    """The compiled rules of one token. Immutable, so thread-safe and usable as a cache key.
 
     Attributes:
         management: everything is allowed.

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 __all__ = ["Policy", "RuleError", "Rules", "comparable", "parse_rules"]
 
 MAX_RULES = 128 * 1024
-"""Characters of one token's rules, enough for about 3,000 of them."""
+"""Maximum length of a token's rules in characters, enough for about 3,000 rules."""
 
 _BY_PREFIX = frozenset({"agent", "event", "key", "node", "query", "service", "session"})
 _WHOLE = frozenset({"keyring", "operator"})
@@ -52,14 +52,14 @@ class Rules:
     ignored: list[str] = field(default_factory=list)
 
     def add(self, resource: str, prefix: str, policy: Policy) -> None:
-        """Add a rule. Of two for the same prefix, ``deny`` wins, and otherwise the higher level."""
+        """Add a rule. For a repeated prefix ``deny`` wins, and otherwise the higher level."""
         policies, prefix = self.policies.setdefault(resource, {}), comparable(resource, prefix)
         both = (policy, policies.get(prefix, policy))
         policies[prefix] = Policy.DENY if Policy.DENY in both else max(both)
 
 
 def comparable(resource: str, name: str) -> str:
-    """Fold the case of node and service names as the catalog does, or ``DB`` would evade a rule for ``db``."""
+    """Fold node and service names like the catalog, so ``DB`` cannot evade a rule for ``db``."""
     return folded(name) if resource in _CASELESS else name
 
 

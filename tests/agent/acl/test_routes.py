@@ -162,7 +162,7 @@ def test_every_route_has_a_case():
 
 
 def expectations(case):
-    """Yield each token, its rules if it has to be created, and whether the request is permitted."""
+    """Yield each token, its rules if it must be created, and whether it is permitted."""
     needed = dict(need.split(":") for need in case.needs.split() if ":" in need)
     everything, anybody = dict.fromkeys(RESOURCES, "write"), case.needs in {"open", "known"}
     yield "", None, anybody

@@ -1,9 +1,9 @@
-"""Tests with the lowest versions that pyproject.toml allows, in an environment of their own.
+"""Run tests with the lowest versions that pyproject.toml allows, in a separate environment.
 
     python3 .ci/lowest.py [PYTEST-ARGUMENTS]
 
-The development versions, those of constraints.txt, are newer than what an application may bring along.
-The tests chosen are those closest to the libraries: sockets, loops, HTTP, encryption and the plugin.
+Applications may use older versions than those in constraints.txt. The selected tests are those
+closest to the libraries: sockets, event loops, HTTP, encryption and the plugin.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[1]
 ENVIRONMENT = ROOT / ".venv-lowest"
 LEFT_OUT = {"matplotlib", "mypy", "numpy", "py-consul", "ruff"}
-"""What the chosen tests do not use."""
+"""Packages that the selected tests do not need."""
 TESTS = (
     "tests/gossip/driver/test_cluster.py",
     "tests/gossip/driver/test_datagrams.py",
@@ -42,7 +42,7 @@ def lowest_versions() -> list[str]:
 
 
 def main() -> int:
-    """Make the environment and run the tests in it; gives pytest's exit status."""
+    """Create the environment, run the tests and return pytest's exit status."""
     python = ENVIRONMENT / "bin" / "python"
     subprocess.run([sys.executable, "-m", "venv", "--clear", ENVIRONMENT], check=True)
     install = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]

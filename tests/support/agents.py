@@ -39,7 +39,7 @@ FAST = {
 
 @dataclass(slots=True)
 class Answer:
-    """What came back for one request."""
+    """An HTTP response."""
 
     status: int
     headers: dict[str, str]
@@ -60,7 +60,7 @@ class Answer:
 
 @dataclass(slots=True)
 class TestAgent:
-    """A running agent and how to ask it."""
+    """A running agent, with helpers for HTTP requests."""
 
     __test__ = False
 
@@ -70,19 +70,19 @@ class TestAgent:
 
     @property
     def listener(self) -> ForwardListener:
-        """Of a server."""
+        """The listener on the server port (servers only)."""
         assert self.forward is not None
         return self.forward
 
     @property
     def store(self) -> Store:
-        """Of a leader."""
+        """The store (leaders only)."""
         assert self.agent.store is not None
         return self.agent.store
 
     @property
     def server_port(self) -> int:
-        """Where a server takes what is forwarded to it."""
+        """The port for forwarded requests."""
         return self.listener.addresses[0][1]
 
     @property
@@ -111,7 +111,7 @@ class TestAgent:
         headers: Mapping[str, str] | None = None,
         host: str = "127.0.0.1",
     ) -> Answer:
-        """One request on a connection of its own, sent exactly as given."""
+        """Send one request on a new connection, exactly as given."""
         own = join_host_port(host, self.port)
         lines = {"Host": own, "Connection": "close"} | dict(headers or {})
         if body is not None and "Transfer-Encoding" not in lines:
@@ -154,8 +154,8 @@ async def running(
 ) -> AsyncIterator[TestAgent]:
     """An agent with fast pools and an HTTP listener, stopped at the end of the block.
 
-    A server whose port is 0 also takes what is forwarded to it. Without a `data_dir` of the caller's
-    the agent has one for the time of the block.
+    A server whose server port is 0 also accepts forwarded requests. `data_dir` defaults to a
+    temporary folder.
     """
     with TemporaryDirectory() as folder:
         config = agent_config(name, **({"data_dir": folder} | settings))
@@ -186,7 +186,7 @@ async def running(
 async def raw_exchange(
     port: int, request: bytes, *, seconds: float = 10, host: str = "127.0.0.1"
 ) -> bytes:
-    """Send bytes, and everything that comes back until the server closes."""
+    """Send bytes, and read until the server closes the connection."""
     async with asyncio.timeout(seconds):
         reader, writer = await asyncio.open_connection(host, port)
         try:
@@ -199,7 +199,7 @@ async def raw_exchange(
 
 
 def parse_answer(data: bytes, method: str = "GET") -> Answer:
-    """Take an answer apart, and check that its length is what it says."""
+    """Parse a response and check its Content-Length."""
     head, _, body = data.partition(b"\r\n\r\n")
     status, *lines = head.decode().split("\r\n")
     headers = {}
@@ -215,7 +215,7 @@ def parse_answer(data: bytes, method: str = "GET") -> Answer:
 async def eventually(
     condition: Callable[[], Any] | Callable[[], Awaitable[Any]], *, seconds: float = 10
 ) -> Any:
-    """Poll until the condition holds, and give what it returned."""
+    """Poll until the condition holds, and return its value."""
     async with asyncio.timeout(seconds):
         while True:
             value = condition()

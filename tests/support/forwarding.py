@@ -48,28 +48,28 @@ def encrypted(key: bytes | None) -> dict[str, Any]:
 def server(
     name: str, dc: str, key: bytes | None = None, **settings: Any
 ) -> AbstractAsyncContextManager[TestAgent]:
-    """A server that takes what is forwarded to it."""
+    """Run a server that accepts forwarded requests."""
     return running(name, datacenter=dc, **SERVER, **encrypted(key), **settings)
 
 
 @pytest.fixture
 def no_sync(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Agents tell the catalog nothing by themselves: its indexes and requests are the test's alone."""
+    """Disable anti-entropy, so that only the test writes to the catalog."""
 
-    async def tell_nothing(_self: Syncer) -> None:
+    async def do_nothing(_self: Syncer) -> None:
         pass
 
-    monkeypatch.setattr(Syncer, "run", tell_nothing)
+    monkeypatch.setattr(Syncer, "run", do_nothing)
 
 
 async def join(agent: TestAgent, other: TestAgent) -> None:
-    """Join a server, and know it."""
+    """Join a server and wait until the agent knows it."""
     await agent.agent.join(other.gossip)
     await eventually(lambda: len(agent.agent.servers.of(agent.agent.config.datacenter)))
 
 
 async def join_wan(agent: TestAgent, other: TestAgent) -> None:
-    """Join the WAN pool of a server of another datacenter; both know each other then."""
+    """Join another server's WAN pool and wait until both know each other."""
     await agent.agent.join(other.wan_gossip, wan=True)
     for one, two in ((agent, other), (other, agent)):
         await eventually(lambda one=one, two=two: one.agent.servers.of(two.agent.config.datacenter))
@@ -104,12 +104,12 @@ def serve(
 
 
 def know(agent: TestAgent, *servers: Server) -> None:
-    """Let an agent take these for the servers of every datacenter."""
+    """Make an agent use these servers for every datacenter."""
     agent.agent.servers.of = lambda _dc: list(servers)  # type: ignore[method-assign, assignment]
 
 
 def stats(agent: TestAgent) -> dict[str, int]:
-    """Counters of both sides."""
+    """Return the counters of the forwarder and the listener."""
     return dict(agent.agent.forwarder.stats)
 
 

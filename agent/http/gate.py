@@ -128,16 +128,6 @@ class Gate:
             bounds = Bounds.with_members(limits.total, per_address=limits.per_client)
         self._places.bounds = replace(bounds, grace=limits.silence)
 
-    @property
-    def refused(self) -> int:
-        """Connections turned away because there were too many."""
-        return self._places.refused
-
-    @property
-    def displaced(self) -> int:
-        """Silent connections cut to make room for others."""
-        return self._places.displaced
-
     def counts(self) -> dict[str, int]:
         """Return the counters for the agent's statistics."""
         return self._places.counts() | {"timed_out": self.timed_out}

@@ -255,12 +255,12 @@ async def test_strangers_cannot_use_the_slots_reserved_for_members() -> None:
         for number in (2, 3):
             for _ in range(5):
                 await connect(f"127.0.0.{number}")
-        await eventually(lambda: one.listener.gate.refused == 4)
+        await eventually(lambda: one.listener.gate.counts()["refused"] == 4)
         assert len(one.listener.gate) == 6
         for _ in range(2):
             await connect("127.0.0.1")  # where this agent itself is a member
         await eventually(lambda: len(one.listener.gate) == 8)
-        assert one.listener.gate.refused == 4
+        assert one.listener.gate.counts()["refused"] == 4
 
 
 @pytest.mark.parametrize("length", [None, 2**40])

@@ -255,7 +255,7 @@ async def test_h10_a_client_has_at_most_its_share_of_connections() -> None:
         for client in clients[:3]:
             client.writer.write(REQUEST)
             assert b"200 OK" in await client.answer()
-        assert agent.http.gate.refused == 1
+        assert agent.http.gate.counts()["refused"] == 1
 
 
 async def test_h10_a_freed_place_can_be_taken_again() -> None:
@@ -281,7 +281,10 @@ async def test_h10_silent_connections_do_not_lock_out_their_own_address() -> Non
             assert b"200 OK" in await client.answer()
             assert await silent[0].closed() == b""  # the oldest
             assert len(agent.http.gate) == 2
-        assert (agent.http.gate.displaced, agent.http.gate.refused) == (1, 0)
+        assert (agent.http.gate.counts()["displaced"], agent.http.gate.counts()["refused"]) == (
+            1,
+            0,
+        )
 
 
 async def test_h10_busy_connections_are_not_displaced() -> None:
@@ -303,7 +306,7 @@ async def test_h10_total_connections_are_limited() -> None:
             await stack.enter_async_context(client)
         async with await Client.connect(agent.port, source="127.0.0.4") as late:
             assert b" 429 " in (await late.closed()).split(b"\r\n")[0]
-        assert agent.http.gate.refused == 1
+        assert agent.http.gate.counts()["refused"] == 1
 
 
 async def test_silent_connections_of_others_do_not_lock_a_client_out() -> None:
@@ -314,7 +317,10 @@ async def test_silent_connections_of_others_do_not_lock_a_client_out() -> None:
             await stack.enter_async_context(client)
         await asyncio.sleep(0.1)
         assert (await agent.get("/v1/agent/members")).status == 200
-        assert (agent.http.gate.displaced, agent.http.gate.refused) == (1, 0)
+        assert (agent.http.gate.counts()["displaced"], agent.http.gate.counts()["refused"]) == (
+            1,
+            0,
+        )
 
 
 async def test_refused_connections_are_in_the_log_once_and_in_the_statistics(
@@ -325,7 +331,7 @@ async def test_refused_connections_are_in_the_log_once_and_in_the_statistics(
         for _ in range(5):
             client = await Client.connect(agent.port, source="127.0.0.2")
             await stack.enter_async_context(client)
-        await eventually(lambda: agent.http.gate.refused == 3)
+        await eventually(lambda: agent.http.gate.counts()["refused"] == 3)
         (line,) = [line for line in caplog.messages if "too many connections" in line]
         assert f"port={agent.port} " in line
         assert "most_from=127.0.0.2 theirs=2" in line

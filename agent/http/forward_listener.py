@@ -1,16 +1,18 @@
-"""The answering side: the port of a server on which members of its pools forward requests.
+"""The server port, on which a server answers the requests that pool members forward.
 
-    connection --gate--> guard --> POST of an envelope --opened--> request --challenge--> endpoint --> answer
-                           |                |             |            |
-                           +---- refused ---+-------------+            +--unknown--> the current challenge
+    gate --> guard --> open the envelope --> check the challenge --> dispatcher --> answer
+               |               |                     |
+               +--> refusal <--+                     +--unknown--> the current challenge
 
-The guard (`agent.http.guard`) lets nothing through that a browser can send, or the pages that a member's
-user opens could write with the rights of that member. Only endpoints that declare it are served here
-(`agent.http.routing.Forwards`), by the same handlers as on the HTTP interface. An endpoint that the
-configuration blocks is blocked for the clients of other agents too; these agents themselves still need it to
-keep their services in the catalog. The networks that may write are those of the agent that took the request;
-here a peer has to be a member, see `agent.forward.trust`. Nobody else learns more than that this is not for
-them, and what strangers send takes up `STRANGERS_BYTES` in all until they are known.
+The guard (`agent.http.guard`) rejects everything that a browser can send. Otherwise a web page
+opened on a member's machine could write with that member's rights.
+
+Only routes that can be forwarded (`agent.http.endpoint.Forwards`) are served here. Endpoints that
+the configuration blocks are also blocked for the clients of other agents. They stay open to those
+agents themselves, which need them to keep their services in the catalog.
+
+The agent that received a request has already checked the client's network. Here the peer must be a
+member; see `agent.forward.trust`. Other peers get only a refusal.
 """
 
 from __future__ import annotations
@@ -44,14 +46,13 @@ from agent.forward.messages import (
 from agent.forward.post import FORWARD_PATH
 from agent.forward.trust import believes_address, opening_keys
 from agent.http.access_log import redact
-from agent.http.app import ROUTES
-from agent.http.endpoints import Endpoints
+from agent.http.api.routes import ROUTES
+from agent.http.dispatcher import Dispatcher
+from agent.http.endpoint import Call, Forwards
 from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.gate import GateLimits
-from agent.http.guard import Caller, Guard, proxy_header
+from agent.http.guard import Caller, proxy_header
 from agent.http.listener import ACCEPTED, Listener, local_ip, remote_ip
-from agent.http.query import parse_parameters
-from agent.http.routing import Call, Forwards, Router, Target
 from agent.logs.lines import Value
 from agent.tls.settings import TLS_ONLY
 from gossip.errors import WireError
@@ -59,8 +60,9 @@ from gossip.errors import WireError
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from aiohttp.web_request import BaseRequest
+
     from agent.agent import Agent
-    from agent.http._aiohttp import BaseRequest
     from agent.http.sending import WholeAnswer
 
 __all__ = ["LIMITS", "ForwardListener"]
@@ -68,24 +70,18 @@ __all__ = ["LIMITS", "ForwardListener"]
 log = logging.getLogger(__name__)
 
 LIMITS = GateLimits(per_client=1024, blocking=4096)
-"""An agent has a connection for each of its clients' blocking queries, of which it takes 1024."""
+"""An agent opens one connection per forwarded blocking query, and accepts 1024 such queries."""
 MAX_ENVELOPE = MAX_BODY + MAX_HEAD + OVERHEAD + 4
 """Largest envelope of a request, bytes."""
 STRANGERS_BYTES = 16 * 1024 * 1024
-"""Of envelopes that are on their way from addresses without a member; further ones are refused."""
+"""Maximum total size of the envelopes being read from addresses that have no member."""
 
 NOT_FOR_YOU = "This port answers members of the pool only"
 NEEDS_PROTECTION = "ACLs are on, so this port needs TLS or a gossip key"
-IN_THE_CLEAR = "Permission denied: this is answered only to requests that come sealed"
 
 
 class ForwardListener(Listener):
-    """Takes what other agents forward to this server.
-
-    Args:
-        agent: the server.
-        limits: of the gate.
-    """
+    """Serves the requests that other agents forward to this server."""
 
     def __init__(self, agent: Agent, *, limits: GateLimits = LIMITS) -> None:
         super().__init__(
@@ -97,15 +93,15 @@ class ForwardListener(Listener):
         self._agent = agent
         self._servers = agent.servers
         self._stats = agent.forwarder.stats
-        self._router = Router([route for route in ROUTES if route.forwards is not Forwards.NEVER])
+        routes = [route for route in ROUTES if route.forwards is not Forwards.NEVER]
+        self.dispatcher = Dispatcher(agent, self.gate, routes)
         self._certificates_read = 0.0
         self.follow_config()
         self._challenges = Challenges(lambda: os.urandom(16).hex())
         self._strangers = 0
-        self.endpoints = Endpoints(agent, self.gate)
 
     async def start(self) -> None:
-        """Listen on the server port, and tell the pool which one it is if the system chose it.
+        """Listen on the server port. If the system chose the port, announce it to the pool.
 
         Raises:
             OSError: the address cannot be bound; nothing is left open.
@@ -124,24 +120,22 @@ class ForwardListener(Listener):
         tls = self._agent.tls
         if tls is None:
             return super()._make_protocol()
-        from agent.http.tls_layer import FirstByte  # noqa: PLC0415 - only where there are certificates
+        from agent.http.tls_layer import FirstByte  # noqa: PLC0415 - only needed with TLS
 
         return FirstByte(tls, super()._make_protocol, self._stats)
 
     def follow_config(self) -> None:
-        """Follow the agent's configuration as it is now.
+        """Apply the agent's current configuration.
 
-        Connections with TLS that were admitted by older certificates end with their next answer: their
-        clients lose no request, and show a certificate when they connect again.
+        Connections admitted under older certificates close after their next answer. Their clients
+        lose no request, and are verified again when they reconnect.
         """
-        config = self._agent.config
-        self._router.strict = bool(config.strict_http_methods)
-        self._guard = Guard.of(config)
+        self.dispatcher.follow_config()
         if self._agent.tls is not None:
             self._certificates_read = asyncio.get_running_loop().time()
 
     async def _finish_work(self, seconds: float) -> None:
-        await self.endpoints.finish_writes(seconds)
+        await self.dispatcher.finish_writes(seconds)
 
     # Envelopes
 
@@ -159,17 +153,17 @@ class ForwardListener(Listener):
         return response
 
     async def _open_and_serve(self, request: BaseRequest) -> bytes:
-        """The envelope that answers one; an `HttpError` is for somebody who may be anybody."""
+        """Return the response envelope. An unauthenticated request raises `HttpError`."""
         ip = remote_ip(request) or ""
         if self._lacks_tls(request):
             raise self._refusal("tls", ip, answer=TLS_ONLY)
         if request.method != "POST" or request.raw_path != FORWARD_PATH:
             raise self._refusal("misdirected", ip)
         try:
-            self._guard.check_agent(Caller(ip, local_ip(request), request.headers))
+            self.dispatcher.guard.check_agent(Caller(ip, local_ip(request), request.headers))
         except HttpError as error:
             raise self._refusal("browsers", ip, error.text) from None
-        # Whoever is behind a proxy has its address, which then tells nothing about a member.
+        # A proxy hides the sender's address, so the peer address does not prove membership.
         sender = "" if proxy_header(request.headers) else ip
         keys = opening_keys(self._servers)
         is_member = bool(self._servers.clusters_with(sender))
@@ -205,7 +199,7 @@ class ForwardListener(Listener):
         return seal(reply, key, os.urandom(SALT_SIZE), answers=salt)
 
     def _lacks_tls(self, request: BaseRequest) -> bool:
-        """Whether a connection is older than the setting that now demands TLS."""
+        """Whether this is a plain connection from before ``verify_incoming`` was turned on."""
         tls, transport = self._agent.tls, request.transport
         if tls is None or not tls.settings.verify_incoming or transport is None:
             return False
@@ -218,7 +212,7 @@ class ForwardListener(Listener):
 
     @contextmanager
     def _room_for(self, size: int) -> Iterator[None]:
-        """Hold room for bytes of a stranger."""
+        """Reserve `size` bytes of `STRANGERS_BYTES`, or raise 429."""
         if self._strangers + size > STRANGERS_BYTES:
             self._stats["refused_strangers_bytes"] += 1
             raise HttpError(429, "Too many requests", {"Retry-After": "1"})
@@ -233,9 +227,7 @@ class ForwardListener(Listener):
     async def _serve(self, request: Request, *, sealed: bool) -> Answer:
         started = time.perf_counter()
         self._stats["served"] += 1
-        answer = await self.endpoints.guarded(
-            self._dispatch(request, sealed=sealed), request.method, request.target
-        )
+        answer = await self.dispatcher.dispatch(self._call_of(request), unsealed=not sealed)
         if log.isEnabledFor(logging.DEBUG):
             log.debug(
                 "forwarded request method=%s url=%s hops=%d status=%d latency=%.3fms",
@@ -247,29 +239,18 @@ class ForwardListener(Listener):
             )
         return answer
 
-    async def _dispatch(self, request: Request, *, sealed: bool) -> Answer:
-        target = Target.parse(request.target)
-        if request.from_client:
-            self._guard.check_path(target.path, self._agent.config.node_name)
-        route, rest = self._router.find(target)
-        route = self._router.check_method(route, request.method)
-        if route.secret and not sealed:
-            raise HttpError(403, IN_THE_CLEAR)
-
+    def _call_of(self, request: Request) -> Call:
         async def read_body(limit: int) -> bytes:
             if len(request.body) > limit:
                 raise TooLargeError(len(request.body), limit)
             return request.body
 
-        call = Call(
+        return Call(
             self._agent,
-            rest,
-            parse_parameters(target.query),
-            read_body,
-            request.headers,
             request.method,
             request.target,
-            request.hops,
+            request.headers,
+            read_body,
+            hops=request.hops,
             from_client=request.from_client,
         )
-        return await self.endpoints.run(route, call)

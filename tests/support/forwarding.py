@@ -10,7 +10,8 @@ import pytest
 
 from agent.config.schema import Ports
 from agent.http.access import OPEN
-from agent.http.routing import Call, Forwards, Methods, Route, Router
+from agent.http.endpoint import Call, Forwards, Methods, Route
+from agent.http.routing import Router
 from agent.local.anti_entropy.schedule import Syncer
 from agent.pools.servers import Server
 from tests.support.agents import TestAgent, eventually, running
@@ -47,28 +48,28 @@ def encrypted(key: bytes | None) -> dict[str, Any]:
 def server(
     name: str, dc: str, key: bytes | None = None, **settings: Any
 ) -> AbstractAsyncContextManager[TestAgent]:
-    """A server that takes what is forwarded to it."""
+    """Run a server that accepts forwarded requests."""
     return running(name, datacenter=dc, **SERVER, **encrypted(key), **settings)
 
 
 @pytest.fixture
 def no_sync(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Agents tell the catalog nothing by themselves: its indexes and requests are the test's alone."""
+    """Disable anti-entropy, so that only the test writes to the catalog."""
 
-    async def tell_nothing(_self: Syncer) -> None:
+    async def do_nothing(_self: Syncer) -> None:
         pass
 
-    monkeypatch.setattr(Syncer, "run", tell_nothing)
+    monkeypatch.setattr(Syncer, "run", do_nothing)
 
 
 async def join(agent: TestAgent, other: TestAgent) -> None:
-    """Join a server, and know it."""
+    """Join a server and wait until the agent knows it."""
     await agent.agent.join(other.gossip)
     await eventually(lambda: len(agent.agent.servers.of(agent.agent.config.datacenter)))
 
 
 async def join_wan(agent: TestAgent, other: TestAgent) -> None:
-    """Join the WAN pool of a server of another datacenter; both know each other then."""
+    """Join another server's WAN pool and wait until both know each other."""
     await agent.agent.join(other.wan_gossip, wan=True)
     for one, two in ((agent, other), (other, agent)):
         await eventually(lambda one=one, two=two: one.agent.servers.of(two.agent.config.datacenter))
@@ -97,18 +98,18 @@ def serve(
     """Give agents one endpoint, /x, that only servers serve."""
     route = Route("/x", methods, handler, OPEN, True, Forwards.SERVER, 1024)
     for agent in agents:
-        agent.http._router = Router([route])
+        agent.http.dispatcher.router = Router([route])
         if agent.forward is not None:
-            agent.listener._router = Router([route])
+            agent.listener.dispatcher.router = Router([route])
 
 
 def know(agent: TestAgent, *servers: Server) -> None:
-    """Let an agent take these for the servers of every datacenter."""
+    """Make an agent use these servers for every datacenter."""
     agent.agent.servers.of = lambda _dc: list(servers)  # type: ignore[method-assign, assignment]
 
 
 def stats(agent: TestAgent) -> dict[str, int]:
-    """Counters of both sides."""
+    """Return the counters of the forwarder and the listener."""
     return dict(agent.agent.forwarder.stats)
 
 

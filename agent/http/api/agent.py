@@ -5,14 +5,13 @@ from __future__ import annotations
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
-from agent.description import Description
 from agent.http.access import lists, own_node, reads, writes
 from agent.http.api.coordinate import render_coordinate
 from agent.http.api.debug_config import debug_config
+from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.filters.fields import MEMBER
 from agent.http.query import blocking
-from agent.http.routing import Call, Methods, Reply, Route
 from agent.logs.lines import level_of
 from agent.logs.stream import LogEntry, lost
 from agent.process.runtime import runtime_stats
@@ -20,8 +19,9 @@ from agent.version import REVISION, VERSION
 from gossip.events import Gap
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Sequence
+    from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 
+    from agent.agent import Agent
     from agent.logs.stream import LogStream
     from agent.pools.pool import Pool
     from gossip.events import Member
@@ -29,14 +29,14 @@ if TYPE_CHECKING:
 __all__ = ["render_member", "routes"]
 
 MEMBERS_WAIT = 300.0
-"""Default wait of a blocking query on the members, seconds (Consul's for everything but events)."""
+"""Default wait of a blocking query in seconds. Consul uses it for everything but events."""
 ALL_SEGMENTS = "_all"
 RESTART_NEEDED = "X-Restart-Needed"
-"""Header of a reload's answer: keys of the configuration, separated by a comma and a space."""
+"""Response header of a reload: the changed keys that need a restart, joined by ", "."""
 
 
 def routes() -> tuple[Route, ...]:
-    """The endpoints, in the order of the API document."""
+    """Return the routes, in the order of the API document."""
     return (
         Route(
             "/v1/agent/members",
@@ -56,9 +56,9 @@ def routes() -> tuple[Route, ...]:
 
 
 async def members(call: Call) -> Reply:
-    """List the members of the LAN pool, or of the WAN pool, which is empty on those who are not in it.
+    """List the members of the LAN or WAN pool. Outside the WAN pool, its list is empty.
 
-    Unlike Consul's, the answer has an index and takes part in blocking queries.
+    Unlike in Consul, the answer has an index and supports blocking queries.
     """
     query = blocking(call.parameters, default=MEMBERS_WAIT)
     segment = call.get("segment")
@@ -86,17 +86,17 @@ async def members(call: Call) -> Reply:
 
 
 async def describe(call: Call) -> Reply:
-    """Show configuration, membership and statistics; never a secret."""
-    description = Description.of(call.agent)
-    coordinate = description.coordinate
+    """Show configuration, membership and statistics, without secrets."""
+    agent = call.agent
+    coordinate = agent.cluster.coordinate
     return Reply(
         {
-            "Config": _config(description),
-            "DebugConfig": debug_config(description),
+            "Config": _config(agent),
+            "DebugConfig": debug_config(agent),
             "Coord": None if coordinate is None else render_coordinate(coordinate),
-            "Member": render_member(description.member),
-            "Stats": _stats(description),
-            "Meta": dict(description.config.node_meta),
+            "Member": render_member(agent.cluster.local_member()),
+            "Stats": _stats(agent),
+            "Meta": dict(agent.config.node_meta),
         }
     )
 
@@ -108,9 +108,9 @@ async def join(call: Call) -> Reply:
 
 
 async def force_leave(call: Call) -> Reply:
-    """Declare that a failed node left; with ``?prune`` it is forgotten.
+    """Mark a failed node as left. ``?prune`` removes it from the member list.
 
-    Unknown nodes are no error, as in Consul's first API, unless its later one is asked for.
+    As in Consul's first API, an unknown node is not an error, except with ``strict_http_methods``.
     """
     found = await call.agent.force_leave(call.rest, prune=call.has("prune"), wan=call.has("wan"))
     if not found and call.agent.config.strict_http_methods:
@@ -125,7 +125,7 @@ async def leave(call: Call) -> Reply:
 
 
 async def monitor(call: Call) -> Reply:
-    """Send the log as it is written, from ``?loglevel=`` up; ``?logjson`` gives a JSON object per line."""
+    """Stream the log from ``?loglevel=`` up. ``?logjson`` gives one JSON object per line."""
     try:
         level = level_of(call.get("loglevel") or "INFO")
     except ValueError as error:
@@ -143,16 +143,16 @@ async def _watch(
 
 
 async def reload(call: Call) -> Reply:
-    """Read the configuration again; 500 with every mistake when it cannot be used.
+    """Reload the configuration. If it is invalid, answer 500 with all errors.
 
-    Unlike Consul's, the answer names what was changed and needs a restart.
+    Unlike in Consul, the answer lists the changed keys that need a restart.
     """
     restart = await call.agent.reload()
     return Reply(headers={RESTART_NEEDED: ", ".join(restart)} if restart else {})
 
 
 def render_member(member: Member) -> dict[str, Any]:
-    """A member as Consul shows it."""
+    """Render a member in Consul's format."""
     return {
         "Name": member.name,
         "Addr": member.addr,
@@ -168,13 +168,13 @@ def render_member(member: Member) -> dict[str, Any]:
     }
 
 
-def _config(description: Description) -> dict[str, Any]:
-    """The keys of Consul's first API and those that newer clients read.
+def _config(agent: Agent) -> dict[str, Any]:
+    """Return the keys of Consul's first API and those that newer clients read.
 
-    What cannot be set here shows Consul's value for "off". Only what is listed is shown, so a setting
-    added later does not leak by being there.
+    Unsupported settings show Consul's value for "off". Keys are listed explicitly so that a new
+    setting cannot leak by accident.
     """
-    config = description.config
+    config, member = agent.config, agent.cluster.local_member()
     return {
         "Bootstrap": config.bootstrap,
         "Server": config.server,
@@ -185,18 +185,18 @@ def _config(description: Description) -> dict[str, Any]:
         "Domain": config.domain,
         "LogLevel": config.log_level,
         "NodeName": config.node_name,
-        "NodeID": description.node_id,
+        "NodeID": agent.node_id,
         "Revision": REVISION,
         "Version": VERSION,
         "ClientAddr": config.client_addr,
         "BindAddr": config.bind_addr,
-        "AdvertiseAddr": description.member.addr,
+        "AdvertiseAddr": member.addr,
         "Ports": {
             "DNS": config.ports.dns,
-            "HTTP": description.http_port,
+            "HTTP": agent.http_port,
             "RPC": config.ports.rpc,
-            "SerfLan": description.member.port,
-            "SerfWan": description.wan_port,
+            "SerfLan": member.port,
+            "SerfWan": agent.wan_port,
             "Server": config.ports.server,
         },
         "LeaveOnTerm": config.leave_on_terminate,
@@ -218,43 +218,51 @@ def _config(description: Description) -> dict[str, Any]:
     }
 
 
-def _stats(description: Description) -> dict[str, dict[str, str]]:
-    """Consul's sections; every value is text, or Go clients cannot read them."""
-    config = description.config
+def _stats(agent: Agent) -> dict[str, dict[str, str]]:
+    """Return the statistics by section. Go clients require every value to be a string."""
+    config = agent.config
     return {
         "agent": {
-            **description.local,
-            "isolated": _truth(description.isolated),
-            "warnings": "; ".join(config.warnings(encrypted=description.encrypted)),
+            **agent.local.counts(),
+            "isolated": _truth(agent.seeds.isolated),
+            "warnings": "; ".join(config.warnings(encrypted=agent.encrypted)),
         },
         "build": {"revision": REVISION, "version": VERSION, "prerelease": ""},
-        "consul": _consul_stats(description),
+        "consul": _consul_stats(agent),
         "raft": {},
         "runtime": runtime_stats(),
-        "serf_lan": description.lan,
-        "serf_wan": description.wan,
-        "forward": description.forwarding,
-        "catalog": description.catalog,
-        "checks": description.checks,
-        "sync": description.sync,
-        "watches": description.watches,
-        "connections": description.connections,
+        "serf_lan": agent.cluster.stats(),
+        "serf_wan": agent.wan.cluster.stats() if agent.wan else {},
+        "forward": _texts(dict(sorted(agent.forwarder.stats.items()))),
+        "catalog": _texts(agent.store.stats()) if agent.store and agent.leads else {},
+        "checks": _texts(agent.local.stats()),
+        "sync": {"in_step": _truth(agent.sync.in_step)} | _texts(agent.sync.stats),
+        "watches": _texts(agent.watches.stats()) if agent.watches else {},
+        "connections": {
+            f"{listener}_{name}": str(count)
+            for listener, counts in agent.connections.items()
+            for name, count in counts().items()
+        },
     }
 
 
-def _consul_stats(description: Description) -> dict[str, str]:
-    config, leader = description.config, description.leader
+def _consul_stats(agent: Agent) -> dict[str, str]:
+    config, leader = agent.config, agent.leader()
     if not config.server:
         return {"server": "false", "known_servers": "1" if leader else "0"}
     return {
         "server": "true",
-        "leader": _truth(description.leads),
+        "leader": _truth(agent.leads),
         "leader_addr": leader,
         "bootstrap": _truth(config.bootstrap),
-        "known_datacenters": str(len(description.datacenters)),
+        "known_datacenters": str(len(agent.datacenters())),
         "acl": "legacy" if config.acl_datacenter else "disabled",
     }
 
 
-def _truth(value: bool) -> str:  # noqa: FBT001 - it renders one
+def _texts(counts: Mapping[str, int]) -> dict[str, str]:
+    return {name: str(count) for name, count in counts.items()}
+
+
+def _truth(value: bool) -> str:  # noqa: FBT001 - the value is data, not a flag
     return "true" if value else "false"

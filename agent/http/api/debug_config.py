@@ -1,7 +1,7 @@
-"""``DebugConfig`` of ``/v1/agent/self``: the configuration in force, under the names of Consul's own structure.
+"""``DebugConfig`` of ``/v1/agent/self``: the current configuration under Consul's names.
 
-Tools read single keys of it. Those that stand for something that this agent does not have are left out, but
-for the few by which tools tell that it is off. Secrets are shown as ``hidden``, whether they are set or not.
+Keys of unsupported features are omitted, except for the few that tools read to see that a feature
+is off. Secrets are shown as ``hidden``, whether or not they are set.
 """
 
 from __future__ import annotations
@@ -14,17 +14,17 @@ from agent.version import REVISION, VERSION
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
+    from agent.agent import Agent
     from agent.config.schema import GossipTuning
-    from agent.description import Description
 
 __all__ = ["debug_config"]
 
 HIDDEN = "hidden"
 
 
-def debug_config(description: Description) -> dict[str, Any]:
-    """The keys in alphabetical order."""
-    config, member = description.config, description.member
+def debug_config(agent: Agent) -> dict[str, Any]:
+    """Return the configuration, sorted by key."""
+    config, member = agent.config, agent.cluster.local_member()
     pools = {"LAN": config.gossip_lan, "WAN": config.gossip_wan}
     shown = {
         "ACLAgentMasterToken": HIDDEN,
@@ -63,16 +63,16 @@ def debug_config(description: Description) -> dict[str, Any]:
         "EncryptVerifyOutgoing": config.encrypt_verify_outgoing,
         "GRPCAddrs": [],
         "GRPCPort": -1,
-        "HTTPAddrs": [_listener(bind, description.http_port) for bind in config.http_binds],
+        "HTTPAddrs": [_listener(bind, agent.http_port) for bind in config.http_binds],
         "HTTPBlockEndpoints": list(config.http_config.block_endpoints),
         "HTTPMaxConnsPerClient": config.limits.http_max_conns_per_client,
-        "HTTPPort": description.http_port,
+        "HTTPPort": agent.http_port,
         "HTTPResponseHeaders": dict(config.http_config.response_headers),
         "HTTPSAddrs": [],
         "HTTPSPort": -1,
         "LeaveOnTerm": config.leave_on_terminate,
         "Logging": {"LogLevel": config.log_level},
-        "NodeID": description.node_id,
+        "NodeID": agent.node_id,
         "NodeMeta": dict(config.node_meta),
         "NodeName": config.node_name,
         "PidFile": config.pid_file,
@@ -91,7 +91,7 @@ def debug_config(description: Description) -> dict[str, Any]:
         "SegmentName": "",
         "SerfAdvertiseAddrLAN": _listener(member.addr, member.port),
         "SerfPortLAN": member.port,
-        "SerfPortWAN": description.wan_port,
+        "SerfPortWAN": agent.wan_port,
         "ServerMode": config.server,
         "ServerPort": config.ports.server,
         "SkipLeaveOnInt": config.skip_leave_on_interrupt,

@@ -11,9 +11,9 @@ from agent.decode import Body, DecodeError
 from agent.durations import format_duration, parse_duration
 from agent.http.access import READABLE, Access
 from agent.http.answers import json_text
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.reading import FAILED_READ, check_read, index_headers, require_name, store_of
-from agent.http.routing import Call, Forwards, Methods, Reply, Route, Rows
 from agent.store.entries import SERF_CHECK, SessionEntry, folded
 from agent.store.sessions import Sessions
 from agent.store.watch import SESSIONS, Topic
@@ -28,7 +28,7 @@ MAX_BODY = 64 * 1024
 MAX_TTL = 24 * 3600.0
 DEFAULT_LOCK_DELAY = "15s"
 SECONDS_BELOW = 1000
-"""A lock delay given as a number means seconds below this value, and nanoseconds from it on."""
+"""A numeric lock delay below this value is in seconds. Otherwise it is in nanoseconds."""
 
 
 def routes() -> tuple[Route, ...]:
@@ -86,7 +86,7 @@ async def create(call: Call) -> Reply:
 
 
 async def destroy(call: Call) -> Reply:
-    """End a session and free its locks. An unknown session is no error."""
+    """End a session and free its locks. An unknown session is not an error."""
     store = store_of(call)
     if session := store.sessions.get(call.rest):
         await store.write(EndSessions((session.id,)))
@@ -155,7 +155,7 @@ async def _forwarded_body(call: Call) -> bytes:
 
 
 async def _requested(call: Call) -> SessionEntry:
-    """Parse the body. Unknown members are ignored, as in Consul."""
+    """Parse the body. Unknown fields are ignored, as in Consul."""
     body = Body.parse(await call.read_body(MAX_BODY) or b"{}")
     checks = tuple(dict.fromkeys(body.texts("NodeChecks") + body.texts("Checks")))
     has_checks = body.mentions("Checks") or body.mentions("NodeChecks")

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import pytest
 
-from agent.http.app import ROUTES
+from agent.http.api.routes import ROUTES
 from agent.http.routing import Router, Target
 from tests.support.agents import eventually
 from tests.support.forwarding import KEY, server
@@ -162,7 +162,7 @@ def test_every_route_has_a_case():
 
 
 def expectations(case):
-    """Yield each token, its rules if it has to be created, and whether the request is permitted."""
+    """Yield each token, its rules if it must be created, and whether it is permitted."""
     needed = dict(need.split(":") for need in case.needs.split() if ":" in need)
     everything, anybody = dict.fromkeys(RESOURCES, "write"), case.needs in {"open", "known"}
     yield "", None, anybody

@@ -1,4 +1,4 @@
-"""Connections in front of the parser: how many, and how long each may take."""
+"""Connection limits and timeouts."""
 
 from __future__ import annotations
 
@@ -15,8 +15,9 @@ import pytest
 
 from agent.config.schema import Ports
 from agent.http.access import OPEN
+from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.gate import GateLimits, client_of
-from agent.http.routing import Call, Methods, Reply, Route, Router
+from agent.http.routing import Router
 from tests.support.agents import TestAgent, eventually, running
 
 if TYPE_CHECKING:
@@ -29,7 +30,7 @@ REQUEST = b"GET /v1/agent/members HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
 
 class Client:
-    """A connection that does as it is told."""
+    """A raw client connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader = reader
@@ -54,7 +55,7 @@ class Client:
         return head + await self.reader.readexactly(length)
 
     async def closed(self, seconds: float = 10) -> bytes:
-        """Everything until the server closes."""
+        """Read until the server closes the connection."""
         async with asyncio.timeout(seconds):
             try:
                 return await self.reader.read()
@@ -62,7 +63,7 @@ class Client:
                 return b""
 
     async def drip(self, data: bytes, interval: float) -> None:
-        """Send a byte at a time, until the server has had enough."""
+        """Send one byte at a time until the server disconnects."""
         with suppress(ConnectionError):
             for byte in data:
                 self.writer.write(bytes([byte]))
@@ -165,12 +166,12 @@ async def test_h10_a_body_that_keeps_the_minimum_rate_may_take_longer() -> None:
 
 @pytest.fixture
 async def big(short: TestAgent) -> TestAgent:
-    """An agent with an endpoint of 8 MiB, more than the kernel takes off our hands."""
+    """An agent with an 8 MiB response, more than the kernel buffers."""
 
     async def megabytes(_call: Call) -> Reply:
         return Reply("x" * (8 << 20), version=1)
 
-    short.http._router = Router([Route("/big", Methods.READ, megabytes, OPEN)])
+    short.http.dispatcher.router = Router([Route("/big", Methods.READ, megabytes, OPEN)])
     return short
 
 
@@ -238,7 +239,7 @@ async def test_h10_pipelined_requests_are_answered_in_order(short: TestAgent) ->
         assert [b'"Name"' in answer for answer in answers] == [True, False, True]
 
 
-# Numbers
+# Connection limits
 
 
 async def test_h10_a_client_has_at_most_its_share_of_connections() -> None:
@@ -254,7 +255,7 @@ async def test_h10_a_client_has_at_most_its_share_of_connections() -> None:
         for client in clients[:3]:
             client.writer.write(REQUEST)
             assert b"200 OK" in await client.answer()
-        assert agent.http.gate.refused == 1
+        assert agent.http.gate.counts()["refused"] == 1
 
 
 async def test_h10_a_freed_place_can_be_taken_again() -> None:
@@ -280,7 +281,10 @@ async def test_h10_silent_connections_do_not_lock_out_their_own_address() -> Non
             assert b"200 OK" in await client.answer()
             assert await silent[0].closed() == b""  # the oldest
             assert len(agent.http.gate) == 2
-        assert (agent.http.gate.displaced, agent.http.gate.refused) == (1, 0)
+        assert (agent.http.gate.counts()["displaced"], agent.http.gate.counts()["refused"]) == (
+            1,
+            0,
+        )
 
 
 async def test_h10_busy_connections_are_not_displaced() -> None:
@@ -294,7 +298,7 @@ async def test_h10_busy_connections_are_not_displaced() -> None:
             assert b" 429 " in (await late.closed()).split(b"\r\n")[0]
 
 
-async def test_h10_all_clients_together_have_a_bound() -> None:
+async def test_h10_total_connections_are_limited() -> None:
     limits = GateLimits(total=2, silence=60)
     async with running(limits=limits) as agent, AsyncExitStack() as stack:
         for number in (2, 3):
@@ -302,7 +306,7 @@ async def test_h10_all_clients_together_have_a_bound() -> None:
             await stack.enter_async_context(client)
         async with await Client.connect(agent.port, source="127.0.0.4") as late:
             assert b" 429 " in (await late.closed()).split(b"\r\n")[0]
-        assert agent.http.gate.refused == 1
+        assert agent.http.gate.counts()["refused"] == 1
 
 
 async def test_silent_connections_of_others_do_not_lock_a_client_out() -> None:
@@ -313,7 +317,10 @@ async def test_silent_connections_of_others_do_not_lock_a_client_out() -> None:
             await stack.enter_async_context(client)
         await asyncio.sleep(0.1)
         assert (await agent.get("/v1/agent/members")).status == 200
-        assert (agent.http.gate.displaced, agent.http.gate.refused) == (1, 0)
+        assert (agent.http.gate.counts()["displaced"], agent.http.gate.counts()["refused"]) == (
+            1,
+            0,
+        )
 
 
 async def test_refused_connections_are_in_the_log_once_and_in_the_statistics(
@@ -324,7 +331,7 @@ async def test_refused_connections_are_in_the_log_once_and_in_the_statistics(
         for _ in range(5):
             client = await Client.connect(agent.port, source="127.0.0.2")
             await stack.enter_async_context(client)
-        await eventually(lambda: agent.http.gate.refused == 3)
+        await eventually(lambda: agent.http.gate.counts()["refused"] == 3)
         (line,) = [line for line in caplog.messages if "too many connections" in line]
         assert f"port={agent.port} " in line
         assert "most_from=127.0.0.2 theirs=2" in line
@@ -343,7 +350,7 @@ async def test_the_kernel_keeps_512_connections_until_they_are_accepted() -> Non
 
 
 def backlog_of(port: int) -> int:
-    """The length of a listening socket's queue, as the kernel's diagnosis tells it."""
+    """Return the backlog of a listening socket, as reported by the kernel."""
     shown = subprocess.run(
         ["ss", "-Hltn", f"sport = :{port}"], capture_output=True, text=True, check=True, timeout=10
     )
@@ -384,7 +391,7 @@ def test_h10_ipv6_clients_are_counted_by_network(peer: object, client: str | Non
 # Blocking queries
 
 
-async def test_h10_blocking_queries_beyond_the_bound_are_told_to_come_back() -> None:
+async def test_h10_blocking_queries_beyond_the_limit_are_429() -> None:
     limits = GateLimits(blocking=2)
     async with running(limits=limits) as agent:
         waiting = [

@@ -1,0 +1,282 @@
+"""The dispatcher, which turns a request into an answer.
+
+Requests have three sources: clients of the HTTP interface, other agents (through the server port),
+and this agent's own watches. They all pass these steps, in this order:
+
+    step                              client   other agent           this agent
+    host name                         yes      -                     -
+    parse the target                  yes      yes                   yes
+    redirect to the clean path        yes      -                     -
+    blocked endpoints                 yes      if sent for a client  -
+    find the route, check the method  yes      yes                   yes
+    origin and network of a write     yes      -                     -
+    secret routes need sealing        -        yes                   -
+    parse and check the parameters    yes      yes                   yes
+
+The request is then forwarded to a server, or its token is checked and its handler runs here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import TYPE_CHECKING
+
+from agent.acl.resolver import NEEDS_TLS
+from agent.acl.rights import ANONYMOUS, AclError
+from agent.catalog.definitions import DefinitionError
+from agent.decode import DecodeError
+from agent.forward.messages import Answer
+from agent.http.access import OPEN, run_authorized
+from agent.http.access_log import redact
+from agent.http.answers import Renderer
+from agent.http.endpoint import NOTHING, Forwards
+from agent.http.error_responses import HttpError
+from agent.http.guard import Caller, Guard
+from agent.http.query import blocking, check_scope, parse_parameters, token_of
+from agent.http.reading import JITTER, with_own_name
+from agent.http.routing import Router, Target
+from agent.overload import BusyError
+from agent.secrets.credentials import can_be_sent
+from gossip.errors import GossipError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from agent.agent import Agent
+    from agent.http.endpoint import Call, Route
+    from agent.http.gate import Gate
+
+__all__ = ["FORWARD_TIMEOUT", "Dispatcher"]
+
+log = logging.getLogger(__name__)
+
+FORWARD_TIMEOUT = 10.0
+"""Timeout of a forwarded request in seconds. A blocking query's wait is added to it."""
+
+IN_THE_CLEAR = "Permission denied: this request must be sealed with the gossip key"
+UNVERIFIED_SERVERS = (
+    "a client sent a token, but its request is forwarded without it: tokens go only to verified"
+    " servers, which needs verify_server_hostname and ca_file"
+)
+
+
+class Dispatcher:
+    """Answers the requests of one listener. Its gate limits the number of blocking queries.
+
+    Attributes:
+        writes: the writes in progress. They continue if their client disconnects.
+    """
+
+    def __init__(self, agent: Agent, gate: Gate, routes: Iterable[Route]) -> None:
+        self._agent = agent
+        self._gate = gate
+        self._warned_about_url_token = False
+        self._warned_about_dropped_token = False
+        self.router = Router(routes)
+        self.renderer = Renderer()
+        self.writes: set[asyncio.Task[Answer]] = set()
+        self.follow_config()
+
+    def follow_config(self) -> None:
+        """Apply the agent's current configuration."""
+        config = self._agent.config
+        self.router.strict = bool(config.strict_http_methods)
+        self.guard = Guard.of(config)
+
+    async def finish_writes(self, seconds: float) -> None:
+        """Wait up to `seconds` for the writes in progress."""
+        if self.writes:
+            await asyncio.wait(self.writes, timeout=seconds)
+
+    async def dispatch(
+        self, call: Call, caller: Caller | None = None, *, unsealed: bool = False
+    ) -> Answer:
+        """Answer a request. Exceptions become the error responses that Consul gives.
+
+        Args:
+            call: the request. Its `rest` and `parameters` are filled in here.
+            caller: the client, if the request came through the HTTP interface.
+            unsealed: another agent forwarded the request without sealing it.
+        """
+        try:
+            target = self._checked_target(call, caller)
+            route, call.rest = self.router.find(target)
+            if caller is not None and call.method == "OPTIONS":
+                return Answer(200, headers=self.router.allow(route))
+            route = self.router.check_method(route, call.method)
+            if caller is not None and route.writes:
+                self.guard.check_write(caller, by_get=route.changes_by_get(call.method))
+                call.local = caller.on_this_machine
+            if unsealed and route.secret:
+                return Answer(403, IN_THE_CLEAR.encode())
+            if target.query:
+                call.parameters = parse_parameters(target.query)
+                if caller is not None and call.get("token"):
+                    self._warn_about_url_token()
+            return await self._run(route, call)
+        except (HttpError, GossipError) as error:
+            return _error_answer(error)
+        except Exception:
+            log.exception("request failed method=%s url=%s", call.method, redact(call.target))
+            return Answer(500, b"Internal error")
+
+    def _checked_target(self, call: Call, caller: Caller | None) -> Target:
+        """Parse the request target, and apply the guard's rules for host names and paths."""
+        if caller is not None:
+            self.guard.check_host(caller)
+        target = Target.parse(call.target)
+        if caller is not None:
+            if target.host:
+                self.guard.check_host(caller, target.host)
+            target.check_clean()
+            self.guard.check_path(target.path)
+        elif call.from_client:
+            self.guard.check_path(target.path, self._agent.config.node_name)
+        return target
+
+    def _warn_about_url_token(self) -> None:
+        if not self._warned_about_url_token:
+            self._warned_about_url_token = True
+            log.warning("a client sends its token in the URL, where logs and proxies keep it")
+
+    async def _run(self, route: Route, call: Call) -> Answer:
+        if call.parameters and not route.writes:
+            _prepare_filter(route, call)
+        if route.check is not None:
+            route.check(call)
+        if route.blocks and call.waits:
+            with self._gate.blocking_slot():
+                return await self._serve(route, call)
+        if not route.writes:
+            return await self._serve(route, call)
+        # A write runs to completion even if its client disconnects.
+        task = asyncio.ensure_future(self._serve(route, call))
+        self.writes.add(task)
+        task.add_done_callback(self.writes.discard)
+        return await asyncio.shield(task)
+
+    async def _serve(self, route: Route, call: Call) -> Answer:
+        try:
+            return await self._handle_or_forward(route, call)
+        except GossipError as error:
+            answer = _error_answer(error)
+            answer.headers.update(route.error_headers)
+            return answer
+
+    async def _handle_or_forward(self, route: Route, call: Call) -> Answer:
+        datacenter = await self._datacenter(route, call)
+        if self._must_forward(route, datacenter):
+            return await self._forward(route, call, datacenter)
+        has_acls = self._agent.config.acl_datacenter
+        reply = await (run_authorized(route, call) if has_acls else route.handler(call))
+        if reply.lines is not None:
+            return Answer(200, lines=reply.lines)
+        if reply.data is NOTHING:
+            return Answer(reply.status, reply.text.encode("utf-8", "replace"), reply.headers)
+        if isinstance(reply.data, bytes):
+            return Answer(reply.status, reply.data, reply.headers)
+        body = await self.renderer.render(route, reply, pretty=call.pretty, rights=call.rights)
+        return Answer(reply.status, body, {"Content-Type": "application/json"} | reply.headers)
+
+    async def _datacenter(self, route: Route, call: Call) -> str:
+        """Return the datacenter that a request is for."""
+        if route.forwards is Forwards.ACL:
+            return self._agent.config.acl_datacenter
+        named = route.datacenter(await call.read_body(route.max_body)) if route.datacenter else ""
+        return named or call.get("dc") or self._agent.config.datacenter
+
+    def _must_forward(self, route: Route, datacenter: str) -> bool:
+        match route.forwards:
+            case Forwards.NEVER | Forwards.HANDLER:
+                return False
+            case Forwards.WAN:
+                config, servers = self._agent.config, self._agent.servers
+                # A client that knows no server answers locally, with its own datacenter only.
+                return not config.server and any(s.ours for s in servers.of(config.datacenter))
+            case _ if datacenter != self._agent.config.datacenter:
+                return True
+            case Forwards.DATACENTER:
+                return False
+            case Forwards.SERVER:
+                return not self._agent.config.server
+            case Forwards.LEADER | Forwards.LEADER_IF_ANY | Forwards.ACL:
+                return not self._agent.leads and (
+                    route.forwards is not Forwards.LEADER_IF_ANY
+                    or self._agent.servers.has_leader_of_ours()
+                )
+
+    async def _forward(self, route: Route, call: Call, datacenter: str) -> Answer:
+        wait = 0.0
+        if route.blocks:
+            query = blocking(call.parameters)  # rejects invalid parameters before forwarding
+            wait = query.wait * (1 + JITTER) if query.index else 0.0
+        if route.body is not None:
+            body = await route.body(call)
+        else:
+            body = await call.read_body(route.max_body) if route.max_body else b""
+        self._check_token_forwarding(route, call)
+        return await self._agent.forwarder.request(
+            datacenter,
+            call.method,
+            with_own_name(call),
+            body,
+            token=call.token,
+            deadline=asyncio.get_running_loop().time() + FORWARD_TIMEOUT + wait,
+            hops=call.hops,
+            from_client=call.from_client,
+            leader=route.forwards in {Forwards.LEADER, Forwards.LEADER_IF_ANY, Forwards.ACL},
+            bare_errors=route.bare_errors,
+        )
+
+    def _check_token_forwarding(self, route: Route, call: Call) -> None:
+        """Refuse a request whose token cannot be forwarded. Without ACLs a warning is enough."""
+        if not can_be_sent(call.token):
+            raise HttpError(400, "The token is too long or has invalid characters")
+        if self._agent.forwarder.sends_tokens:
+            return
+        reads_token = route.access is not OPEN or route.forwards is Forwards.ACL
+        needs_token = reads_token and call.token not in {"", ANONYMOUS}
+        if self._agent.config.acl_datacenter and (route.has_tokens or needs_token):
+            raise AclError(NEEDS_TLS)
+        if token_of(call.parameters, call.headers) and not self._warned_about_dropped_token:
+            self._warned_about_dropped_token = True
+            log.warning("%s", UNVERIFIED_SERVERS)
+
+
+def _error_answer(error: HttpError | GossipError) -> Answer:
+    if isinstance(error, HttpError):
+        return Answer(error.status, error.text.encode("utf-8", "replace"), error.headers)
+    text = str(error).encode("utf-8", "replace")
+    match error:
+        case DecodeError():
+            return Answer(400, b"Request decode failed: " + text)
+        case DefinitionError():
+            return Answer(400, text)
+        case AclError():
+            return Answer(403, text)
+        case BusyError():
+            return Answer(429, text, {"Retry-After": "1"})
+        case _:
+            return Answer(500, text)
+
+
+def _prepare_filter(route: Route, call: Call) -> None:
+    """Compile ``?filter=``. Unsupported filters and scopes fail rather than return too much.
+
+    Raises:
+        HttpError: 400.
+    """
+    check_scope(call.parameters)
+    if text := call.get("filter"):
+        if route.filters is None:
+            raise HttpError(
+                400, 'Invalid query parameter: "filter" - Not supported by this endpoint'
+            )
+        from agent.http.filters.matching import compile_filter  # noqa: PLC0415 - rarely needed
+        from agent.http.filters.syntax import FilterError  # noqa: PLC0415
+
+        try:
+            call.matches = compile_filter(text, route.filters)
+        except FilterError as error:
+            raise HttpError(400, str(error)) from None

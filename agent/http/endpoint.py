@@ -1,0 +1,247 @@
+"""Endpoint types. A `Route` declares a handler, which turns a `Call` into a `Reply`."""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from agent.http.query import parse_all, token_of
+
+if TYPE_CHECKING:
+    from collections.abc import (
+        AsyncGenerator,
+        Awaitable,
+        Callable,
+        Hashable,
+        Mapping,
+        Sequence,
+    )
+
+    from agent.acl.rights import Rights
+    from agent.agent import Agent
+    from agent.http.access import Access
+    from agent.http.filters.fields import Record
+
+__all__ = ["NOTHING", "Call", "Forwards", "Methods", "Reply", "Route", "Rows"]
+
+T = TypeVar("T")
+
+NOTHING: Final = object()
+"""The data of a reply without a body; None is JSON's null."""
+
+
+class Methods(enum.Enum):
+    """The HTTP methods that a route accepts. Strict mode accepts only those of modern Consul."""
+
+    READ = enum.auto()
+    GET = enum.auto()
+    """Like `READ`, but the Allow header omits HEAD, as Consul's does."""
+    DELETE = enum.auto()
+    CONTROL = enum.auto()
+    """Changes state. Also accepts GET, as Consul's first API did."""
+    UPDATE = enum.auto()
+    """Changes state. Never accepts GET, which browsers may prefetch."""
+    REGISTER = enum.auto()
+    """Like `UPDATE`, but also accepts POST."""
+    KEYRING = enum.auto()
+    """Each method is a different operation. Even GET counts as a write, as it reveals keys."""
+
+    def allowed(self, *, strict: bool) -> tuple[str, ...]:
+        """Return the accepted methods, in the order of the Allow header."""
+        return (_STRICT if strict else _DEFAULT)[self]
+
+
+_DEFAULT = {
+    Methods.READ: ("GET", "HEAD"),
+    Methods.GET: ("GET", "HEAD"),
+    Methods.DELETE: ("DELETE",),
+    Methods.CONTROL: ("PUT", "GET", "POST"),
+    Methods.UPDATE: ("PUT",),
+    Methods.REGISTER: ("PUT", "POST"),
+    Methods.KEYRING: ("GET", "POST", "PUT", "DELETE"),
+}
+_STRICT = {
+    Methods.READ: ("GET",),
+    Methods.GET: ("GET",),
+    Methods.DELETE: ("DELETE",),
+    Methods.CONTROL: ("PUT",),
+    Methods.UPDATE: ("PUT",),
+    Methods.REGISTER: ("PUT",),
+    Methods.KEYRING: ("GET", "POST", "PUT", "DELETE"),
+}
+
+
+class Forwards(enum.Enum):
+    """Where the requests for a route are served. See `agent.forward`."""
+
+    NEVER = enum.auto()
+    """On this agent. ``?dc=`` is ignored."""
+    DATACENTER = enum.auto()
+    """On any agent of the datacenter that ``?dc=`` names, by default our own."""
+    SERVER = enum.auto()
+    """On a server of that datacenter."""
+    LEADER = enum.auto()
+    """On the leader of that datacenter, which keeps the catalog."""
+    LEADER_IF_ANY = enum.auto()
+    """Like `LEADER` if our datacenter's leader is a gossip-agent, else like `DATACENTER`."""
+    ACL = enum.auto()
+    """On the leader of the ACL datacenter. ``?dc=`` is ignored."""
+    WAN = enum.auto()
+    """On a server if one is known, as only servers see the WAN pool. ``?dc=`` is ignored."""
+    HANDLER = enum.auto()
+    """On this agent. The handler itself calls the same route in other datacenters."""
+
+
+@dataclass(slots=True)
+class Call:
+    """A request, as a handler receives it. A listener creates it and the dispatcher completes it.
+
+    Attributes:
+        target: the path and query string, not decoded.
+        read_body: returns the body. Raises `HttpError` 413 if the body exceeds the given number of
+            bytes, and 408 if it arrives too slowly.
+        rest: the decoded part of the path after a prefix route.
+        parameters: the decoded query string.
+        hops: the number of agents that have forwarded the request.
+        local: the sender is on this machine. For HTTP clients this is only set on writes.
+        from_client: false if an agent made the request on its own behalf.
+        matches: the predicate compiled from ``?filter=``, if there is one.
+        rights: the rights of the request's token; None while ACLs are off.
+        shows: the predicate for items that the token may see; None allows all.
+    """
+
+    agent: Agent
+    method: str
+    target: str
+    headers: Mapping[str, str]
+    read_body: Callable[[int], Awaitable[bytes]]
+    rest: str = ""
+    parameters: Mapping[str, str] = field(default_factory=dict)
+    hops: int = 0
+    local: bool = False
+    from_client: bool = True
+    matches: Callable[[Any], bool] | None = None
+    rights: Rights | None = None
+    shows: Callable[[Any], bool] | None = None
+
+    @property
+    def token(self) -> str:
+        """The effective token. ``acl_token`` is the default, except for forwarded requests."""
+        given = token_of(self.parameters, self.headers)
+        return given or ("" if self.hops else self.agent.config.acl_token)
+
+    @property
+    def waits(self) -> bool:
+        """Whether this is a blocking query."""
+        return bool(self.get("index").strip("0") or self.get("hash"))
+
+    @property
+    def pretty(self) -> bool:
+        """Whether JSON is indented."""
+        return self.agent.config.dev or self.has("pretty")
+
+    def visible(self, items: Sequence[T]) -> Sequence[T]:
+        """Return the items that the token may see."""
+        return items if self.shows is None else list(filter(self.shows, items))
+
+    def has(self, name: str) -> bool:
+        """Whether a parameter is present, with or without a value."""
+        return name in self.parameters
+
+    def get(self, name: str) -> str:
+        """Return the value of a parameter, or an empty string."""
+        return self.parameters.get(name, "")
+
+    def filtered(self, items: Sequence[T], data_of: Callable[[T], object]) -> Sequence[T]:
+        """Return the visible items whose fields, given by `data_of`, match ``?filter=``."""
+        matches, items = self.matches, self.visible(items)
+        return items if matches is None else [item for item in items if matches(data_of(item))]
+
+    def all(self, name: str) -> list[str]:
+        """Return every value of a repeated parameter."""
+        return parse_all(self.target.partition("?")[2], name)
+
+
+@dataclass(slots=True)
+class Rows:
+    """A list that is rendered item by item. For a long list the callbacks run on a thread.
+
+    Attributes:
+        items: immutable values.
+        render: returns the JSON of one item.
+        select: filters and sorts the items.
+        key: returns an item's key. If given, the JSON is an object sorted by key, not an array.
+        large: the items are so big that even a short list is rendered on a thread.
+    """
+
+    items: Sequence[Any]
+    render: Callable[[Any], str]
+    select: Callable[[Sequence[Any]], Sequence[Any]] = tuple
+    key: Callable[[Any], str] | None = None
+    large: bool = False
+
+
+@dataclass(slots=True)
+class Reply:
+    """The result of a handler: JSON data, plain text (possibly empty), or a stream of lines.
+
+    Attributes:
+        data: a value, `Rows`, or a function that returns either. Bytes are sent unchanged.
+        version: unless None, replies of this route with equal versions must have equal data. Their
+            JSON is rendered once and cached.
+        lines: streamed until they end or the client disconnects.
+    """
+
+    data: Any = NOTHING
+    headers: dict[str, str] = field(default_factory=dict)
+    text: str = ""
+    version: Hashable = None
+    lines: AsyncGenerator[str] | None = None
+    status: int = 200
+
+
+@dataclass(slots=True, frozen=True, eq=False)
+class Route:
+    """One endpoint. A path that ends in a slash matches as a prefix.
+
+    Attributes:
+        access: the permissions that the token needs while ACLs are on.
+        blocks: the route supports blocking queries; see `agent.http.query.blocking`.
+        forwards: where requests are served.
+        max_body: the largest body that is forwarded, in bytes.
+        body: returns the body to forward, for routes where `max_body` is not enough.
+        bare_errors: errors from a server get no ``rpc error making call`` prefix.
+        error_headers: sent when the token is refused or no server answers.
+        has_tokens: the path, body or answer contains tokens, so forwarding needs verified TLS.
+        datacenter: returns the datacenter named in a body, or "". It overrides ``?dc=``.
+        filters: the fields that ``?filter=`` may use. If None, filters are rejected.
+        secret: the request or answer contains keys, so a forwarded request must be sealed.
+        check: validates a request before it is forwarded or handled. Raises `HttpError` or
+            `GossipError`.
+    """
+
+    path: str
+    methods: Methods
+    handler: Callable[[Call], Awaitable[Reply]]
+    access: Access
+    blocks: bool = False
+    forwards: Forwards = Forwards.NEVER
+    max_body: int = 0
+    body: Callable[[Call], Awaitable[bytes]] | None = None
+    bare_errors: bool = False
+    error_headers: Mapping[str, str] = field(default_factory=dict)
+    has_tokens: bool = False
+    datacenter: Callable[[bytes], str] | None = None
+    filters: Record | None = None
+    secret: bool = False
+    check: Callable[[Call], None] | None = None
+
+    @property
+    def writes(self) -> bool:
+        """Whether the route changes state, or reveals secrets and is guarded as if it did."""
+        return self.methods is not Methods.READ and self.methods is not Methods.GET
+
+    def changes_by_get(self, method: str) -> bool:
+        """Whether a request with this method changes state although it is a GET."""
+        return self.methods is Methods.CONTROL and method == "GET"

@@ -1,4 +1,4 @@
-"""The how-tos of the documentation do what they say, command by command."""
+"""Runs the how-tos of the documentation, command by command."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ from tests.support.pages import ROOT, blocks, section
 from tests.support.peers import missing, require
 
 LIMIT = 200
-"""Seconds for all the commands of one; most take ten."""
+"""Timeout of one how-to, in seconds. Most take ten."""
 
 
 @dataclass(frozen=True)
 class HowTo:
-    """One block of commands and what has to come of it.
+    """One block of commands and its expected results.
 
     Attributes:
-        page: of docs/.
-        section: the heading that it stands under.
-        number: of its blocks of commands.
-        before: commands that set the stage.
-        shows: what commands print, by how they begin.
-        after: commands that look at what came of it.
-        peers: genuine programs that it needs.
+        page: the page's name in docs/.
+        section: the heading above the block.
+        number: the block's index in that section.
+        before: setup commands.
+        shows: a pattern for the output of a command, keyed by the start of the command.
+        after: commands that check the result.
+        peers: the genuine programs that it needs.
     """
 
     page: str

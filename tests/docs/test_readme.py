@@ -1,4 +1,4 @@
-"""What the documentation shows works: its programs, its commands and its requests."""
+"""Runs the programs, commands and requests in the documentation."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ EVERYTHING = "\n".join(path.read_text() for path in ALL)
 
 
 def output_of(program: str) -> list[str]:
-    """The lines that a program of the README prints."""
+    """Run a Python program and return its output lines."""
     done = subprocess.run(
         [sys.executable, "-c", program],
         capture_output=True,
@@ -47,7 +47,7 @@ def test_the_library_example_runs_and_prints_what_it_says() -> None:
     assert members == "[('one', 'ALIVE', {}), ('two', 'ALIVE', {'role': 'web'})]"
 
 
-def test_the_query_of_the_documentation_is_answered_as_it_says() -> None:
+def test_the_query_example_is_answered() -> None:
     (program,) = blocks("python", section("library", "Queries"))
 
     printed = output_of(program)
@@ -55,7 +55,7 @@ def test_the_query_of_the_documentation_is_answered_as_it_says() -> None:
     assert printed == ["QueryAck(node='one')", "QueryAnswer(node='one', payload=b'42')"]
 
 
-def test_a_join_goes_on_until_the_seed_of_the_documentation_runs() -> None:
+def test_the_retry_join_example_waits_for_its_seed() -> None:
     (program,) = blocks("python", section("library", "Join before the seeds run"))
 
     assert output_of(program.replace("basicConfig", "disable")) == ["1"]
@@ -72,7 +72,7 @@ def test_programs_without_asyncio_work_as_the_documentation_says() -> None:
     assert output_of(f"{wsgi}\n{answer}") == ["ALIVE"]
 
 
-def test_the_test_of_the_documentation_passes_in_a_project_of_somebody_elses(
+def test_the_fixture_example_passes_in_another_project(
     tmp_path: Path,
 ) -> None:
     (example,) = blocks("python", section("library", "Test your own service"))
@@ -172,7 +172,7 @@ async def test_the_agents_of_the_readme_find_each_other(tmp_path: Path) -> None:
     assert "-join=127.0.0.1:8301" in two, "its own port is another one than that of the first"
     with Ports() as leased:
         ports = [leased.take() for _ in range(4)]
-        # The same commands, on ports and in a folder of this test's own.
+        # The same commands, with leased ports and a temporary folder.
         moved = {
             "-data-dir": f"-data-dir={tmp_path}",
             "-serf-lan-port": f"-serf-lan-port={ports[3]}",

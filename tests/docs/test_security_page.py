@@ -1,4 +1,4 @@
-"""Every promise of docs/security.md, a sentence in bold, is kept by a test that names it."""
+"""Every promise in docs/security.md (a sentence in bold) has a test that names it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PROMISES = [
 
 
 def promised(path_text: str) -> set[str]:
-    """What the tests of a file say that they keep: the arguments of ``pytest.mark.promise``."""
+    """Return the arguments of ``pytest.mark.promise`` in the source of a test file."""
     calls = [node for node in ast.walk(ast.parse(path_text)) if isinstance(node, ast.Call)]
     return {
         argument.value

@@ -1,15 +1,4 @@
-"""The floors of the project, read from its imports (tigerbeetle: tidy.zig has the idea).
-
-    5   agent.cli, agent.run, agent.http, agent.rpc, agent.commands, agent.forward.listener
-    4   the rest of agent                            asyncio
-    3   gossip itself: gossip.aio, gossip.streams …  asyncio, sockets; and simulations beside it
-    2   gossip.serf, gossip.events                   pure
-    1   gossip.swim                                  pure
-    0   gossip.wire, arguments, config, errors, …    pure
-
-A module imports its own floor and those below. A pure one has no clock, no network, no threads, no
-operating system and no chance of its own.
-"""
+"""Enforces the import rules of docs/architecture.md. The idea is from TigerBeetle's tidy.zig."""
 
 from __future__ import annotations
 
@@ -59,12 +48,12 @@ ONLY_IN = {  # within gossip
     "asyncio_dgram": {"gossip.datagrams"},
 }
 LAZY = {"cryptography", "re2"}
-"""Imported at first use only: most nodes do without, and starting up is faster."""
+"""Imported at first use to shorten the start. Most nodes never need them."""
 
 
 @dataclass(frozen=True)
 class Import:
-    """One import: by whom, of what, and whether it happens when the importer is imported."""
+    """One name that a module imports."""
 
     importer: str
     imported: str
@@ -85,7 +74,7 @@ def is_type_checking(node: ast.stmt) -> bool:
 
 
 def imports_of(module: str, source: str) -> list[Import]:
-    """Every import of a module, wherever it stands."""
+    """List every import of a module, including those inside functions."""
     found: list[Import] = []
 
     def visit(node: ast.AST, *, top: bool, types: bool) -> None:
@@ -118,7 +107,7 @@ IMPORTS = [
 
 
 def floor_of(module: str) -> int | None:
-    """The floor of a module of ours, by the longest matching name; None for others'."""
+    """Return the floor of the longest matching prefix, or None for a third-party module."""
     if module.partition(".")[0] not in {"gossip", "agent", "simulations"}:
         return None
     prefix = module
@@ -187,32 +176,32 @@ WALL_CLOCK = {
     "date": {"today"},
     "uuid": {"uuid1"},
 }  # fmt: skip
-"""What tells the time of day, by who has it; all else that tells time is monotonic."""
+"""The functions that read the wall clock, by module or class."""
 SHOWS_THE_TIME = {
-    # Certificates are valid from one date to another, which only the wall clock can judge.
+    # The validity of a certificate is a range of dates.
     "agent.tls.certificates": {"now"},
     "agent.commands.lock.watchdog": {"clock_gettime"},  # CLOCK_BOOTTIME, which is monotonic
     "agent.commands.tls": {"now"},
     "agent.tls.contexts": {"now"},
-    "agent.commands.members": {"strftime"},  # of a change that -watch prints
-    # When a server first led: of two that meet, the one that led longer goes on. It is read once and kept
-    # in a file; a wrong clock at that moment lets the other one lead, and both still agree.
+    "agent.commands.members": {"strftime"},  # timestamps of -watch
+    # When a server first led: the server that has led longer wins. The time is read once and
+    # stored, so a wrong clock can change the winner, but both servers still agree.
     "agent.leadership.leader": {"time"},
-    # Until when the status of a TTL check holds, which goes on while no agent runs. Set back or forth,
-    # the clock makes it hold one more TTL, or not at all, which is what happens without the file.
+    # The expiry of a TTL check, which must also pass while the agent is down. A clock step extends
+    # the status by at most one TTL, or discards it.
     "agent.local.files": {"time"},
-    "agent.http.api.host": {"time", "time_ns"},  # what the machine says of itself
+    "agent.http.api.host": {"time", "time_ns"},  # host information
     "agent.logs.file": {"time_ns"},  # in the names of files
-    "agent.logs.stream": {"gmtime", "localtime", "strftime", "time"},  # of a line of the log
-    # Where the index of the members begins, so that it is higher than in the run before. Set back,
-    # the clock makes it lower, which Consul's clients know as a sign to begin anew.
+    "agent.logs.stream": {"gmtime", "localtime", "strftime", "time"},  # log timestamps
+    # The first member index, which should exceed those of the previous run. If the clock was set
+    # back the index falls, which Consul's clients treat as a reset.
     "agent.pools.pool": {"time"},
     "agent.store.catalog_file": {"gmtime", "strftime", "time"},  # age of the copy, for an operator
 }
 
 
 def wall_clock(source: str) -> set[str]:
-    """Every function through which a module asks for the time of day."""
+    """Return the wall-clock functions that a module uses."""
     found: set[str] = set()
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.Attribute):
@@ -224,7 +213,7 @@ def wall_clock(source: str) -> set[str]:
     return found
 
 
-def test_r10_the_wall_clock_is_read_only_to_be_shown() -> None:
+def test_r10_only_listed_modules_read_the_wall_clock() -> None:
     found = {
         module: functions
         for module, path in MODULES.items()
@@ -245,7 +234,7 @@ def test_r10_the_wall_clock_is_read_only_to_be_shown() -> None:
         "import time\nf = time.time_ns",
     ],
 )
-def test_r10_a_look_at_the_wall_clock_is_found(source: str) -> None:
+def test_r10_wall_clock_reads_are_detected(source: str) -> None:
     assert wall_clock(source)
 
 
@@ -257,19 +246,19 @@ def test_no_module_breaks_a_rule() -> None:
     assert breaches(IMPORTS) == []
 
 
-def test_no_modules_import_one_another() -> None:
+def test_there_are_no_import_cycles() -> None:
     assert cycles(IMPORTS) == []
 
 
-def test_every_pure_module_is_looked_at() -> None:
+def test_the_pure_modules_are_checked() -> None:
     pure = [module for module in MODULES if (floor_of(module) or 0) < 3]
 
     assert len(pure) > 30
     assert {"gossip.swim.membership", "gossip.serf.node", "gossip.wire.codec"} <= set(pure)
 
 
-def test_r10_pure_modules_call_no_clock_or_chance_of_the_interpreter() -> None:
-    """What needs no import: `id`-based order, hash-based order and `open` or `input`."""
+def test_r10_pure_modules_call_no_impure_builtins() -> None:
+    """Builtins need no import, but `id` and `hash` vary between runs and `open` does I/O."""
     for module, path in MODULES.items():
         if (floor_of(module) or 0) < 3:
             calls = {
@@ -335,7 +324,7 @@ def test_the_checker_finds_each_kind_of_breach(module: str, source: str, breach:
         ("simulations.peers.rpc", "import msgpack"),
     ],
 )
-def test_the_checker_lets_what_is_right_pass(module: str, source: str) -> None:
+def test_the_checker_accepts_valid_imports(module: str, source: str) -> None:
     assert breaches(imports_of(module, source)) == []
 
 
@@ -351,7 +340,7 @@ def test_the_checker_finds_cycles() -> None:
 
 
 @pytest.mark.parametrize("package", ["gossip", "simulations"])
-def test_the_types_of_what_programs_import_are_shipped(package: str) -> None:
+def test_public_packages_ship_their_types(package: str) -> None:
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text())
     shipped = settings["tool"]["setuptools"]["package-data"][package]
 

@@ -1,4 +1,4 @@
-"""What an installation says about itself."""
+"""The package's metadata and its systemd unit."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_the_library_the_agent_and_the_package_have_one_version() -> None:
     assert gossip.__version__ == VERSION == project["version"]
 
 
-def test_the_versions_developed_with_are_within_the_bounds() -> None:
+def test_pinned_versions_satisfy_the_requirements() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"].values()
     pinned = dict(

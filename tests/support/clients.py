@@ -42,19 +42,19 @@ SETTINGS = {
         "probe_timeout": "200ms",
     },
 }
-"""Of every agent here, ours or genuine: failures are seen within a few seconds."""
+"""Timing for all agents, ours or genuine: failures are detected within a few seconds."""
 WEB = {
     "name": "web",
     "port": 80,
     "tags": ["blue", "v1"],
     "check": {"ttl": "1h", "status": "passing"},
 }
-"""What the server serves, from its configuration."""
+"""The service in the server's configuration."""
 
 
 @dataclass(slots=True)
 class Pool:
-    """A server ``one``, its client ``two``, and where more of ours come from."""
+    """A server ``one`` and its client ``two``. More clients can be added."""
 
     server: LocalAgent
     client: LocalAgent
@@ -64,11 +64,11 @@ class Pool:
 
     @property
     def address(self) -> str:
-        """Where the server's HTTP API answers."""
+        """The server's HTTP address."""
         return "{}:{}".format(*self.server.http)
 
     async def join(self, name: str) -> LocalAgent:
-        """One more client of ours in the pool."""
+        """Start another client and join it to the pool."""
         agent = ours(name, self.folder, self.ports)
         self.stack.push_async_callback(agent.process.close)
         await agent.start()
@@ -78,7 +78,7 @@ class Pool:
         return agent
 
     async def until(self, name: str, status: int | None) -> None:
-        """Wait until the server gives this status to a member; None: until it has forgotten it."""
+        """Wait until the server shows a member with this status or, for None, has forgotten it."""
 
         async def there() -> bool:
             return (await self.server.members()).get(name) == status
@@ -114,7 +114,7 @@ async def complete(pool: Pool) -> Pool:
     async def catalogued() -> bool:
         nodes = (await pool.server.call("GET", "/v1/catalog/nodes")).json()
         web = (await pool.server.call("GET", "/v1/health/service/web")).json()
-        # Both tell the catalog where they can be reached a little after they are in it.
+        # Both register their addresses shortly after they appear in the catalog.
         return len(nodes) == 2 and all(node["TaggedAddresses"] for node in nodes) and bool(web)
 
     await eventually(catalogued, within=30, what="both nodes and web in the catalog")

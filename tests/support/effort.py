@@ -1,4 +1,7 @@
-"""How much the property tests do (G-4): T1 at every change, more by ``EFFORT=T2 pytest --timeout=0 tests/gossip/properties``."""
+"""The number of examples in property tests (G-4).
+
+The default is T1. For more, run ``EFFORT=T2 pytest --timeout=0 tests/gossip/properties``.
+"""
 
 from __future__ import annotations
 
@@ -12,4 +15,4 @@ _SIZES = {"T1": (200, 50), "T2": (5_000, 100), "T3": (50_000, 200)}
 _examples, _steps = _SIZES[os.environ.get("EFFORT", "T1")]
 
 MACHINES = settings(max_examples=_examples, stateful_step_count=_steps, deadline=None)
-"""Of the stateful machines."""
+"""Settings of the stateful machines."""

@@ -1,4 +1,4 @@
-"""Files and folders that belong to somebody else, whoever runs the tests."""
+"""Files and folders owned by another user, with or without root."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ STRANGER = 54321
 
 
 def give_away(path: Path, monkeypatch: pytest.MonkeyPatch) -> int:
-    """Have a path belong to another user than the one that runs this process; returns its owner.
+    """Make a path belong to another user, and return its owner.
 
-    Root gives it away. Another user cannot, and becomes the other one for whoever asks the system.
+    Root changes the owner. Other users cannot, so the process's user ID is patched instead.
     """
     if os.geteuid() == 0:
         os.chown(path, STRANGER, -1)

@@ -1,10 +1,10 @@
-"""Runs the commands of a how-to as they stand in the documentation, on hosts that exist only for them.
+"""Runs the commands of a how-to unchanged, on temporary hosts.
 
-A host is a network namespace with an address of the how-to, a loopback of its own and an empty /var/lib. A
-comment ``# on 10.0.0.2`` moves to another host, as the reader does. An agent is started in the background,
-and the next command waits until it answers and, if it was told whom to join, has joined.
+A host is a network namespace with one of the how-to's addresses, its own loopback and an empty
+/var/lib. The comment ``# on 10.0.0.2`` switches hosts. An agent starts in the background, and the
+next command waits until it answers and has joined its seeds.
 
-    python -m tests.support.howto SCRIPT      runs a bash script in a namespace that connects the hosts
+    python -m tests.support.howto SCRIPT    run a bash script in the namespace that links the hosts
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ gossip() {
 curl() { here curl -sS --fail-with-body "$@"; }
 serf() { here serf "$@"; }
 consul() { here consul "$@"; }
-# before_long SECONDS COMMAND: until it succeeds
+# before_long SECONDS COMMAND: retry the command until it succeeds
 before_long() {
   local deadline=$((SECONDS + $1)); shift
   until "$@"; do
@@ -58,13 +58,13 @@ before_long() {
     sleep 0.05
   done
 }
-# at_least N ADDRESS FLAG...: an agent sees so many members alive
+# at_least N ADDRESS FLAG...: succeed if the agent sees at least N members alive
 at_least() {
   local count
   count=$(CONSUL_HTTP_ADDR=$2 gossip members -status=alive "${@:3}" 2>/dev/null | tail -n +2 | wc -l) || true
   [ "$count" -ge "$1" ]
 }
-# shows PATTERN COMMAND: a command line prints this
+# shows PATTERN COMMAND: succeed if the command's output matches
 shows() {
   local output
   if output=$(eval "$2" 2>&1); then status=0; else status=$?; fi
@@ -76,12 +76,12 @@ shows() {
 
 
 def script(commands: str, shows: dict[str, str]) -> str:
-    """A bash script that does what the commands of a how-to do.
+    """Turn the commands of a how-to into a bash script.
 
     Args:
-        commands: lines as they stand in the documentation.
-        shows: what the output of a command has to contain before long, a regular expression; by how
-            the line begins. Every expectation has to belong to a line.
+        commands: the lines from the documentation.
+        shows: regular expressions, keyed by the start of a line. That line is retried until its
+            output matches. Every key must match a line.
     """
     addresses = dict.fromkeys([FIRST_HOST, *_ADDRESS.findall(commands)])
     lines = [PRELUDE, *(f"new_host {address}" for address in addresses), f"host={FIRST_HOST}"]
@@ -105,7 +105,7 @@ def script(commands: str, shows: dict[str, str]) -> str:
 
 
 def _agent(line: str) -> list[str]:
-    """Start an agent in the background, with the flags that the documentation gives it and no others."""
+    """Start an agent in the background with exactly the documented flags."""
     command = line.partition("#")[0].strip().removesuffix("&").strip()
     flags = dict(re.findall(r" -([a-z-]+)=(\S+)", command))
     host = flags.get("client", "127.0.0.1")
@@ -123,7 +123,7 @@ def _agent(line: str) -> list[str]:
 
 
 def main() -> None:
-    """Become bash, in a namespace."""
+    """Enter a new namespace and exec bash."""
     if not isolate():
         sys.exit("this system allows no network namespaces")
     os.environ["PYTHON"] = sys.executable

@@ -1,4 +1,4 @@
-"""Runs coroutine tests on asyncio's loop and on uvloop, in the folders whose conftest imports this hook."""
+"""Runs coroutine tests on asyncio and uvloop, in folders whose conftest imports this hook."""
 
 import asyncio
 

@@ -1,10 +1,10 @@
-"""Runs tests in a network namespace of their own: ``python -m tests.support.own_network KIND FILE``.
+"""Runs tests in a new network namespace: ``python -m tests.support.own_network KIND FILE``.
 
     nat     every source port is renumbered, see `simulations.local.nat`
     link    loopback has link-local addresses too, which need a zone: LINK_LOCAL
-    hosts   eth0 and eth1 are up and have no address; `ip` gives them some
+    hosts   eth0 and eth1 are up without addresses; `ip` adds them
 
-The namespace is made for the process, which therefore is one of its own, and goes with it.
+A namespace applies to a whole process, so the tests run in a child process.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ __all__ = ["LINK_LOCAL", "ip", "run_in_own_network"]
 
 LINK_LOCAL = ("fe80::1", "fe80::2", "fe80::3")
 UNABLE = 77
-"""Exit code when this system lets us have no such network."""
+"""Exit code when the system does not allow the namespace."""
 _SIOCSIFADDR = 0x8916
 
 
 def run_in_own_network(kind: str, cases: str, *, within: float) -> None:
-    """Run the tests of a file there; skipped where that cannot be, which with INTEROP=required fails."""
+    """Run a test file in a namespace. Without one, skip, or fail if INTEROP=required."""
     command = [sys.executable, "-m", "tests.support.own_network", kind, cases]
     root = ROOT
     done = subprocess.run(
@@ -43,7 +43,7 @@ def run_in_own_network(kind: str, cases: str, *, within: float) -> None:
 
 
 def ip(*commands: str) -> None:
-    """Run commands of iproute2 in the network that this process is in."""
+    """Run iproute2 commands in the current namespace."""
     subprocess.run(["ip", "-batch", "-"], input="\n".join(commands), text=True, check=True)
 
 
@@ -68,7 +68,7 @@ _KINDS = {"nat": _renumber_ports, "link": _add_link_local, "hosts": _add_interfa
 
 
 def main(kind: str, cases: str) -> int:  # noqa: RET503 - at its end it is another program
-    """Make the network and run the tests in it, in place of this program."""
+    """Create the network, then replace this process with pytest."""
     try:
         if not isolate():
             raise OSError("no network namespace can be made")
@@ -80,7 +80,7 @@ def main(kind: str, cases: str) -> int:  # noqa: RET503 - at its end it is anoth
 
 
 def _become_pytest(cases: str) -> NoReturn:
-    """A program of its own: pytest wants to be the first to import what plugins consist of."""
+    """Use a fresh interpreter, because pytest must be the first to import its plugins."""
     arguments = ["-q", "-x", "--durations=5", "-p", "no:cacheprovider", "-p", "no:xdist", cases]
     command = [sys.executable, "-m", "pytest", *arguments]
     os.execv(command[0], command)  # noqa: S606 - no shell is wanted

@@ -1,4 +1,4 @@
-"""What tests need of the machine, genuine programs above all: skipped with a reason where absent, required in CI."""
+"""Prerequisites of tests, such as genuine peers. A missing one skips a test, or fails it in CI."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ __all__ = ["missing", "require"]
 
 
 def require(peer: str) -> str:
-    """The genuine peer's binary; without it the test is skipped, or fails with INTEROP=required."""
+    """Return the peer's binary. Without it, skip the test, or fail if INTEROP=required."""
     try:
         return find_peer(peer)
     except PeerMissingError as error:
@@ -21,7 +21,7 @@ def require(peer: str) -> str:
 
 
 def missing(reason: str) -> NoReturn:
-    """Skip for want of something on this machine; with INTEROP=required its absence is a failure."""
+    """Skip the test for a missing prerequisite, or fail if INTEROP=required."""
     if os.environ.get("INTEROP") == "required":
         pytest.fail(f"INTEROP=required, but {reason}", pytrace=False)
     pytest.skip(reason)

@@ -1,4 +1,4 @@
-"""Pools of nodes under virtual time, for tests of the core: a `World` with what tests often say."""
+"""Pools in virtual time for tests of the core: a `World` with shortcuts."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class Pool(World):
 
     @property
     def packets(self) -> list[tuple[float, str, str, bytes]]:
-        """Every packet that was sent to somebody: when, by whom, to whom, and its bytes."""
+        """Every packet sent: time, sender, receiver and bytes."""
         return self._packets.packets
 
     # Joining
@@ -76,7 +76,7 @@ class Pool(World):
 
     @property
     def loss(self) -> float:
-        """How many of all packets get lost."""
+        """The probability that a packet is lost."""
         return self.network.weather.loss
 
     @loss.setter
@@ -85,7 +85,7 @@ class Pool(World):
 
     @property
     def cut(self) -> Cut:
-        """Tells whether nothing from the first host reaches the second."""
+        """A predicate: whether all traffic from the first host to the second is dropped."""
         return self._cut
 
     @cut.setter
@@ -95,7 +95,7 @@ class Pool(World):
 
     @property
     def udp_cut(self) -> Cut:
-        """Tells the same about packets only."""
+        """A predicate: whether UDP from the first host to the second is dropped."""
         return self._udp_cut
 
     @udp_cut.setter
@@ -105,7 +105,7 @@ class Pool(World):
 
     @property
     def buffers(self) -> bool:
-        """Whether packets to somebody who is paused wait for it, or are lost."""
+        """Whether packets to a paused node are queued instead of lost."""
         return self.max_backlog > 0
 
     @buffers.setter

@@ -1,4 +1,4 @@
-"""Processes of tests: whether one is there, and the output of one that has to end."""
+"""Helpers for the child processes of tests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ __all__ = ["is_alive", "output_of", "pid_in"]
 
 
 def is_alive(pid: int) -> bool:
-    """Whether the process exists and is more than an entry that nobody has collected yet."""
+    """Whether the process exists and is not a zombie."""
     try:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
     except (FileNotFoundError, ProcessLookupError):
@@ -20,12 +20,12 @@ def is_alive(pid: int) -> bool:
 
 
 async def pid_in(file: Path) -> int:
-    """The number that a process writes into a file, once it is there."""
+    """Wait for a process to write a number into a file, and return it."""
     return int(await eventually(lambda: file.exists() and file.read_text().strip()))
 
 
 async def output_of(process: asyncio.subprocess.Process, within: float = 30.0) -> str:
-    """What a process printed by its end; one that does not end in time is killed, and the test fails."""
+    """Wait for a process and return its output. On timeout, kill it and fail the test."""
     try:
         async with asyncio.timeout(within):
             out, _ = await process.communicate()

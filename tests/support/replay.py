@@ -73,7 +73,7 @@ class UnknownNameError(Exception):
 
 @dataclass(slots=True)
 class Answer:
-    """What came back: status, headers by lower-case name, the body, and the seconds it took."""
+    """A response: status, headers by lower-case name, body, and duration in seconds."""
 
     status: int
     headers: dict[str, str]
@@ -122,7 +122,7 @@ def encode(body: Json, names: Names) -> bytes | None:
 
 
 def _encoded(value: Json, names: Names) -> Json:
-    """Make values of what is marked: `$base64:` for transactions' values, `$index:` for numbers."""
+    """Expand the markers `$base64:` (values in transactions) and `$index:` (numbers)."""
     if isinstance(value, dict):
         return {key: _encoded(member, names) for key, member in value.items()}
     if isinstance(value, list):
@@ -320,7 +320,7 @@ def _send(base_url: str, step: Step, names: Names) -> Waiting:
 
 
 def play(base_url: str, steps: list[Step], names: Names) -> list[tuple[Step, list[str]]]:
-    """Play one scenario; the differences of each step that has an answer to check."""
+    """Replay one scenario and return the differences for each checked step."""
     results: list[tuple[Step, list[str]]] = []
     background: dict[str, Waiting] = {}
     for step in steps:

@@ -1,4 +1,4 @@
-"""One machine under test at a time; everything around it is played by the test."""
+"""Rigs that run one state machine while the test plays its peers."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ __all__ = [
 PORT = 7946
 VSN = own_versions(5)
 STRANGER: Address = ("10.250.0.1", PORT)
-"""Where packets come from that do not come from a member."""
+"""The source address of packets from a non-member."""
 
 
 def ip_of(name: str) -> bytes:
@@ -59,7 +59,7 @@ def alive(name: str, incarnation: int = 1, **fields: Any) -> Alive:
 
 
 class Recorder(NullDelegate):
-    """A delegate that remembers what it was told and says what the test wants."""
+    """A delegate that records its calls and returns the values that the test sets."""
 
     def __init__(self) -> None:
         self.calls: list[tuple[str, str]] = []
@@ -111,7 +111,7 @@ class SwimRig:
     """A `Membership` named ``me``, a clock, and everything that it sent."""
 
     def __init__(self, *, seed: int = 1, start: bool = True, **settings: Any) -> None:
-        # No exchanges of its own accord, unless a test asks for them.
+        # No periodic exchanges, unless a test enables them.
         settings = {"push_pull_interval": 0.0} | settings
         keyring = Keyring(settings.get("keys", ()))
         self.config = Config.lan("me", **settings)
@@ -138,21 +138,21 @@ class SwimRig:
         if start:
             self.m.start(self.now)
 
-    # What others do
+    # Inputs
 
     def hear(self, *messages: Message, source: Address = STRANGER) -> None:
-        """One packet with these messages arrives."""
+        """Deliver one packet with these messages."""
         for packet in self.packet_codec.encode([message.encode() for message in messages]):
             self.m.receive_packet(packet, source, self.now)
 
     def learn(self, *names: str, incarnation: int = 1, **fields: Any) -> None:
-        """Members become known, and what that set off is over."""
+        """Add members and discard the resulting output."""
         for name in names:
             self.hear(alive(name, incarnation, **fields))
         self.quiet()
 
     def quiet(self) -> None:
-        """Forget all queued news and everything sent or told so far."""
+        """Discard all queued broadcasts, sent packets and notifications."""
         for queue in self.m.dissemination.queues:
             queue.prune(0, self.now)
         self.m.take_packets()
@@ -162,7 +162,7 @@ class SwimRig:
     # Time
 
     def advance(self, seconds: float) -> None:
-        """Let time pass, stopping wherever something is due."""
+        """Advance the clock, stopping at each timer."""
         end = self.now + seconds
         while (due := self.m.timers.next_at()) is not None and due <= end:
             self.now = max(self.now, due)
@@ -178,14 +178,14 @@ class SwimRig:
             self.now = max(self.now, due)
             self.m.handle_timeout(self.now)
 
-    # What it does
+    # Outputs
 
     def sent(self) -> list[tuple[Message, Address]]:
-        """Every message sent since the last look, with its receiver."""
+        """Take the messages sent so far, each with its receiver."""
         return [(message, to) for messages, to in self.packets() for message in messages]
 
     def packets(self) -> list[tuple[list[Message], Address]]:
-        """Every packet sent since the last look, unwrapped, with its receiver."""
+        """Take the packets sent so far, unwrapped, each with its receiver."""
         return [
             ([decode_message(part) for part in self.packet_codec.decode(data)], to)
             for data, to in self.m.take_packets()
@@ -211,7 +211,7 @@ class SwimRig:
 
 
 class NodeRig:
-    """A `Node` named ``me``, and what it sent and told."""
+    """A `Node` named ``me``, with its packets and events."""
 
     def __init__(
         self,
@@ -243,18 +243,18 @@ class NodeRig:
         self.stats = self.node.stats
 
     def hear(self, *messages: Message, source: Address = STRANGER) -> None:
-        """One packet with these messages arrives."""
+        """Deliver one packet with these messages."""
         parts = [message.encode() for message in messages]
         for packet in self.m.packet_codec.encode(parts):
             self.node.receive_packet(packet, source, self.now)
 
     def hear_serf(self, *messages: SerfMessage, source: Address = STRANGER) -> None:
-        """Serf messages arrive, each in a packet of its own."""
+        """Deliver Serf messages, one per packet."""
         for message in messages:
             self.hear(UserMessage(message.encode()), source=source)
 
     def learn(self, *names: str, incarnation: int = 1, **fields: Any) -> None:
-        """Members become known, and what that set off is over."""
+        """Add members and discard the resulting output."""
         for name in names:
             self.hear(alive(name, incarnation, **fields))
         self.quiet()
@@ -279,7 +279,7 @@ class NodeRig:
         return self.node.take_events()
 
     def told(self) -> list[tuple[str, str]]:
-        """Member events since the last look, as (kind, name)."""
+        """Take the member events so far, as (kind, name)."""
         return [
             (type(event).__name__.removeprefix("Member").lower(), event.member.name)
             for event in self.node.take_events()
@@ -294,7 +294,7 @@ class NodeRig:
         ]
 
     def sent_serf(self) -> list[tuple[SerfMessage, Address]]:
-        """Every Serf message sent since the last look, with its receiver."""
+        """Take the Serf messages sent so far, each with its receiver."""
         return [
             (decode_serf(message.payload), to)
             for message, to in self.sent()
@@ -311,7 +311,7 @@ class NodeRig:
         return None if member is None else member.status
 
     def merge(self, state: StateSync, *, join: bool = False, ignore_old: bool = False) -> None:
-        """The Serf part of a push/pull is merged."""
+        """Merge the Serf part of a push/pull."""
         self.m.delegate.merge_remote_state(
             state.encode(), self.now, join=join, ignore_old=ignore_old
         )
@@ -322,7 +322,7 @@ def write_stream(codec: StreamCodec, message: bytes, *, dialer: bool) -> bytes:
 
 
 def read_stream(codec: StreamCodec, data: bytes, *, dialer: bool) -> Message | None:
-    """What the other end of an exchange reads; `dialer` tells whether that end opened it."""
+    """Decode as the other end of an exchange would. `dialer` is true if that end opened it."""
     reader = StreamReader(codec, dialer=dialer)
     reader.feed(data)
     message = reader.read()

@@ -1,4 +1,4 @@
-"""What hypothesis draws: values within the limits of the wire, messages, and damaged bytes."""
+"""Hypothesis strategies: values within the wire's limits, messages, and damaged bytes."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ u64 = st.integers(0, U64_MAX)
 
 
 def _text(min_size: int, max_size: int) -> st.SearchStrategy[str]:
-    """Text as it comes out of any bytes: UTF-8 where possible, surrogates for the rest."""
+    """Text decoded from arbitrary bytes, with surrogates for invalid UTF-8."""
     as_bytes = st.one_of(
         st.text(max_size=max_size // 4 or 1).map(str.encode), st.binary(max_size=max_size)
     )

@@ -20,7 +20,7 @@ PROVED: dict[str, Any] = {"verify_server_hostname": True}
 
 
 class Certificates:
-    """Files in one folder: two CAs, ``ca`` and ``other``, and what they sign."""
+    """A folder with two CAs, ``ca`` and ``other``, and the certificates that they sign."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -31,13 +31,13 @@ class Certificates:
         return self.folder / f"{name}.pem"
 
     def make(self, name: str, *, ca: str = "ca", days: int = 365, ago: int = 0) -> str:
-        """A certificate for this DNS name, in files called after it; gives their common name.
+        """Create a certificate and its key, and return the stem of their file names.
 
         Args:
-            name: it is for.
-            ca: signs it.
-            days: for which it is valid.
-            ago: days since it was made.
+            name: the certificate's DNS name.
+            ca: the signing CA.
+            days: the validity period.
+            ago: the certificate's age in days.
         """
         authority = Authority(self.path(ca), self.path(f"{ca}-key"))
         clock = SimpleNamespace(now=lambda zone: dt.datetime.now(zone) - dt.timedelta(days=ago))
@@ -48,7 +48,7 @@ class Certificates:
         return name
 
     def settings(self, certificate: str = "", *, ca: str = "ca", **settings: Any) -> TlsSettings:
-        """The settings of an agent that has this certificate, made if there is none yet."""
+        """Return agent settings for this certificate, creating it if necessary."""
         files = {}
         if certificate:
             if not self.path(certificate).exists():
@@ -60,5 +60,5 @@ class Certificates:
         return TlsSettings(ca_file=str(self.path(ca)), **files, **settings)
 
     def server(self, datacenter: str = "dc1", **settings: Any) -> TlsSettings:
-        """The settings of a server that can prove itself."""
+        """Return the settings of a server with a valid server certificate."""
         return self.settings(f"server.{datacenter}.consul", **settings)

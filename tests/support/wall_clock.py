@@ -1,4 +1,4 @@
-"""A wall clock that tests set; the monotonic one goes on as it is (R-10)."""
+"""A fake wall clock. The monotonic clock is unaffected (R-10)."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ _steps = itertools.cycle([0.0, TEN_YEARS, -TEN_YEARS])
 
 
 def jumps() -> float:
-    """The time, ten years ahead or behind; another step with every look at it."""
+    """A time ten years ahead or behind, which jumps at every read."""
     return _real() + next(_steps)
 
 
 def set_wall_clock(monkeypatch: pytest.MonkeyPatch, now: Callable[[], float]) -> None:
-    """Whoever asks for the time gets this, in seconds since 1970."""
+    """Patch the wall clock to return this time, in seconds since 1970."""
     monkeypatch.setattr(time, "time", now)
     monkeypatch.setattr(time, "time_ns", lambda: int(now() * 1e9))

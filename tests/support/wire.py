@@ -1,4 +1,4 @@
-"""What several tests of the wire need: recorded vectors, codecs, hand-made LZW data."""
+"""Helpers for wire tests: recorded vectors, codecs and constructed LZW data."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def read_all(reader: StreamReader, pieces: Iterable[bytes]) -> Message | None:
 
 
 def lzw_zeros(prefix: bytes, zeros: int) -> bytes:
-    """Compress a prefix and at least so many zero bytes, without doing that work per byte.
+    """Compress a prefix and at least the given number of zeros, without work per byte.
 
     Each code after a clear stands for one zero more than the one before it.
     """

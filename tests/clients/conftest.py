@@ -1,4 +1,4 @@
-"""A pool of ours for genuine clients to talk to, and the same one of genuine Consul."""
+"""Pools for genuine clients to talk to: one of our agents, one of genuine Consul agents."""
 
 from __future__ import annotations
 

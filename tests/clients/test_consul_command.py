@@ -1,4 +1,4 @@
-"""Consul's own command line at our agent, beside what it prints at a genuine one."""
+"""Compares the output of the ``consul`` command at our agent and at a genuine one."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ OTHER_BY_NATURE = [
 
 @contextlib.asynccontextmanager
 async def command(agent: LocalAgent, *argv: str) -> AsyncIterator[asyncio.subprocess.Process]:
-    """``consul`` with these arguments, asking this agent; interrupted at the end if it still runs."""
+    """Run ``consul`` against an agent, and interrupt it on exit if it still runs."""
     process = await asyncio.create_subprocess_exec(
         require("consul"),
         *argv,
@@ -69,12 +69,12 @@ async def consul(agent: LocalAgent, *argv: str) -> tuple[int, str, str]:
 
 
 async def both(pool: Pool, genuine: Pool, *argv: str) -> list[tuple[int, str, str]]:
-    """The same at our server and at the genuine one."""
+    """Run a command against our server and the genuine one."""
     return list(await asyncio.gather(*(consul(p.server, *argv) for p in (pool, genuine))))
 
 
 def essence(result: tuple[int, str, str]) -> tuple[int, list[list[str]], str]:
-    """What has to be the same: columns are as wide as the ports and versions in them."""
+    """Normalize output. Column widths depend on ports and versions."""
     code, out, err = result
     for pattern, instead in OTHER_BY_NATURE:
         out = re.sub(pattern, instead, out)
@@ -113,7 +113,9 @@ def without_indexes(value: Any) -> Any:
     ],
     ids=" ".join,
 )
-async def test_it_prints_the_same(argv: list[str], pool: Pool, genuine: Pool) -> None:
+async def test_commands_print_the_same_at_both_agents(
+    argv: list[str], pool: Pool, genuine: Pool
+) -> None:
     ours, theirs = await both(pool, genuine, *argv)
     assert essence(ours) == essence(theirs)
 
@@ -194,7 +196,7 @@ async def test_join_counts_the_nodes_and_shows_why_it_failed(pool: Pool, genuine
         assert "connection refused" in err
 
 
-async def test_keyring_rotates_with_the_same_words(pool: Pool, genuine: Pool) -> None:
+async def test_keyring_rotation_prints_the_same(pool: Pool, genuine: Pool) -> None:
     for argument in (
         "-list",
         f"-install={NEW}",
@@ -214,14 +216,14 @@ async def test_keyring_rotates_with_the_same_words(pool: Pool, genuine: Pool) ->
 
 
 def in_any_order(result: tuple[int, str, str]) -> tuple[int, str, list[str]]:
-    """Members are told of as they answered."""
+    """Members are listed in the order of their answers."""
     code, out, err = result
     return code, out, sorted(err.splitlines())
 
 
 async def test_info_has_consuls_sections_and_keys(pool: Pool, genuine: Pool) -> None:
     ours, theirs = [sections(out) for _, out, _ in await both(pool, genuine, "info")]
-    # Neither Raft nor Go's runtime is there to tell of.
+    # Our agent has neither Raft nor Go's runtime.
     theirs["raft"].clear()
     for key in ("goroutines", "max_procs"):
         del theirs["runtime"][key]
@@ -256,7 +258,7 @@ async def test_monitor_prints_the_log_until_it_is_interrupted(pool: Pool) -> Non
     async with command(pool.server, "monitor", "-log-level=debug") as process:
         assert process.stdout is not None
         waiting = asyncio.ensure_future(process.stdout.readline())
-        while not waiting.done():  # it takes a moment until it listens, and then something happens
+        while not waiting.done():  # repeat until the monitor has connected
             assert (await consul(pool.server, "event", "-name=seen"))[0] == 0
         stamp = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}(Z|[+-]\d{4})"
         assert re.match(rf"{stamp} \[(DEBUG|INFO|WARN)\] +agent\S*: ", (await waiting).decode())
@@ -265,7 +267,7 @@ async def test_monitor_prints_the_log_until_it_is_interrupted(pool: Pool) -> Non
         assert process.returncode == 0
 
 
-async def test_monitor_says_that_there_is_no_such_level(pool: Pool, genuine: Pool) -> None:
+async def test_monitor_rejects_an_unknown_level(pool: Pool, genuine: Pool) -> None:
     ours, theirs = await both(pool, genuine, "monitor", "-log-level=loud")
     code, out, err = theirs
     assert ours == (code, out, err.replace("Bad request: ", ""))
@@ -283,7 +285,7 @@ async def test_force_leave_makes_a_failed_member_left_and_prune_forgets_it(
         await one.until("gone", LEFT)
         assert await consul(one.server, "force-leave", "-prune", "gone") == (0, "", "")
         await one.until("gone", None)
-    # A member that nobody knows is left already: with us that is no error.
+    # Our agent treats an unknown member as already left.
     assert await consul(pool.server, "force-leave", "nobody") == (0, "", "")
 
 

@@ -29,11 +29,7 @@ WAIT = "20s"
 
 
 class CallError(Exception):
-    """What the package rejected its promise with.
-
-    Attributes:
-        status: of the answer; None when there was none.
-    """
+    """A rejected promise. `status` is the HTTP status, or None without a response."""
 
     def __init__(self, error: dict[str, Any]) -> None:
         super().__init__(error["message"])
@@ -41,7 +37,7 @@ class CallError(Exception):
 
 
 class Client:
-    """The package in a process of node, called from here."""
+    """The package, running in a Node.js process."""
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:
         assert process.stdin is not None
@@ -55,14 +51,14 @@ class Client:
         return await self.next(self.send(method, *parameters))
 
     def send(self, method: str, *parameters: Any) -> int:
-        """Call without waiting for the answer, which `next` gives by this number."""
+        """Start a call and return a number to pass to `next`."""
         number = len(self._answers)
         self._answers.append(asyncio.Queue())
         self._stdin.write(json.dumps([number, method, *parameters]).encode() + b"\n")
         return number
 
     async def next(self, number: int) -> Any:
-        """The next answer to what was sent."""
+        """Wait for the next result of a call."""
         async with asyncio.timeout(30):
             error, result = await self._answers[number].get()
         if error is not None:
@@ -193,14 +189,14 @@ async def test_a_watch_of_events_sees_each_as_it_comes(client: Client) -> None:
     for number in range(3):
         before = list(fired)
         fired.append((await client.call("event.fire", "beat", str(number)))["ID"])
-        # The index of events is no counter, and after a smaller one the package asks from the start.
+        # The event index is not a counter, and the package starts over when it falls.
         while (seen := [event["ID"] for event in await client.next(watch)]) == before:
             pass
         assert seen == fired
     await client.call("end", watch)
 
 
-async def test_what_is_put_into_the_catalog_is_found_and_taken_out(client: Client) -> None:
+async def test_catalog_entries_are_registered_found_and_deregistered(client: Client) -> None:
     await client.call(
         "catalog.register",
         {

@@ -33,7 +33,7 @@ def client(pool: Pool) -> consul.Consul:
 
 
 async def meanwhile(query: Callable[[], Any], change: Callable[[], Any]) -> Any:
-    """What a blocking query answers that was waiting when the change came."""
+    """Return the result of a blocking query that was waiting during the change."""
     waiting = asyncio.create_task(asyncio.to_thread(query))
     done, _ = await asyncio.wait([waiting], timeout=0.2)
     assert not done, "it waits as long as there is nothing new"
@@ -138,7 +138,7 @@ async def test_list_of_events_waits_for_a_new_one(client: consul.Consul) -> None
     assert [event["Payload"] for event in events] == [b"1", b"2"]
 
 
-async def test_mistakes_raise_what_callers_catch(client: consul.Consul) -> None:
+async def test_errors_raise_the_expected_exceptions(client: consul.Consul) -> None:
     with pytest.raises(consul.ConsulException, match="500 Invalid node filter"):
         client.event.fire("deploy", node="[")
     with pytest.raises(consul.ConsulException, match="512 bytes"):
@@ -149,7 +149,7 @@ async def test_mistakes_raise_what_callers_catch(client: consul.Consul) -> None:
         client.catalog.nodes(dc="mars")
 
 
-async def test_what_is_put_into_the_catalog_is_found_and_taken_out(client: consul.Consul) -> None:
+async def test_catalog_entries_are_registered_found_and_deregistered(client: consul.Consul) -> None:
     service = {"ID": "db-1", "Service": "db", "Tags": ["primary"], "Port": 5432}
     check = {"Name": "db", "CheckID": "db", "ServiceID": "db-1", "Status": "passing"}
     assert client.catalog.register("outside", "10.0.0.9", service=service, check=check)
@@ -172,13 +172,13 @@ async def test_what_is_put_into_the_catalog_is_found_and_taken_out(client: consu
 
 
 @pytest.mark.parametrize("consistency", ["default", "stale", "consistent"])
-async def test_every_consistency_is_answered(client: consul.Consul, consistency: str) -> None:
+async def test_every_consistency_mode_is_accepted(client: consul.Consul, consistency: str) -> None:
     assert client.catalog.nodes(consistency=consistency)[1]
     assert client.catalog.service("web", consistency=consistency)[1]
     assert client.coordinate.nodes(consistency=consistency)[0]
 
 
-async def test_health_follows_a_check_and_wakes_who_waits(client: consul.Consul) -> None:
+async def test_health_follows_a_check_and_wakes_blocking_queries(client: consul.Consul) -> None:
     index, (entry,) = client.health.service("web", passing=True)
     assert (entry["Node"]["Node"], entry["Service"]["Port"]) == ("one", 80)
     assert [check["CheckID"] for check in entry["Checks"]] == ["serfHealth", "service:web"]
@@ -215,7 +215,7 @@ async def test_keyring_lists_the_key_of_both_pools(client: consul.Consul) -> Non
     assert wan["Keys"].keys() == lan["Keys"].keys()
 
 
-# The library's own use of its HTTP client is what is deprecated.
+# py-consul uses its HTTP client in a deprecated way.
 @pytest.mark.filterwarnings("ignore:ssl_context is deprecated:DeprecationWarning")
 async def test_its_asyncio_client_waits_on_many_queries_at_once(pool: Pool) -> None:
     async with consul.aio.Consul(*pool.server.http) as client:

@@ -1,4 +1,4 @@
-"""Genuine peers for the tests of this folder: skipped with a reason where absent, required in CI."""
+"""Fixtures for genuine peers. A missing peer skips a test, or fails it in CI."""
 
 from __future__ import annotations
 
@@ -24,19 +24,19 @@ StartConsul = Callable[..., Awaitable[ConsulAgent]]
 
 @pytest.fixture
 def genuine_serf() -> str:
-    """For tests that start Serf themselves: its binary."""
+    """Serf's binary, for tests that start it themselves."""
     return require("serf")
 
 
 @pytest.fixture
 def genuine_consul() -> str:
-    """For tests that need nothing but its command line: Consul's binary."""
+    """Consul's binary, for tests that need only its command line."""
     return require("consul")
 
 
 @pytest.fixture
 def ports() -> Iterator[Ports]:
-    """Ports that nobody else picks during the test."""
+    """Ports reserved for the test."""
     with Ports() as leased:
         yield leased
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.interop
 
 
-async def test_r08_a_pool_with_genuine_serf_converges_and_stays(
+async def test_r08_a_pool_with_genuine_serf_converges_and_stays_stable(
     start_serf: StartSerf, start_ours: StartOurs
 ) -> None:
     serf, other = await start_serf("go-1"), await start_serf("go-2")

@@ -1,4 +1,4 @@
-"""The comparisons run against genuine Serf and Consul, and find what is known about them."""
+"""Runs the benchmarks against genuine Serf and Consul, and checks their known figures."""
 
 from __future__ import annotations
 

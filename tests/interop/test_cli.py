@@ -1,4 +1,4 @@
-"""Our command line and Consul's beside each other, at the same genuine agents."""
+"""Compares our command line with Consul's, against the same genuine agents."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ async def run(program: list[str], agent: ConsulAgent, *argv: str) -> tuple[int, 
 
 
 async def both(agent: ConsulAgent, *argv: str) -> tuple[tuple[int, str, str], tuple[int, str, str]]:
-    """What ours does, and what Consul's does."""
+    """Run a command with our command line and with Consul's."""
     ours = run([sys.executable, "-m", "agent"], agent, *argv)
     return await ours, await run([find_peer("consul")], agent, *argv)
 
@@ -66,7 +66,7 @@ async def test_both_show_the_same_members(pool: Any) -> None:
     assert ours == theirs
 
 
-async def test_both_exit_alike(pool: Any) -> None:
+async def test_both_have_the_same_exit_codes(pool: Any) -> None:
     server, _ = pool
     for argv in (
         ["members", "-status=failed"],
@@ -88,7 +88,7 @@ async def test_both_exit_alike(pool: Any) -> None:
         assert ours[0] == theirs[0], argv
 
 
-async def test_both_join_with_the_same_words(pool: Any) -> None:
+async def test_both_print_the_same_for_join(pool: Any) -> None:
     server, client = pool
     address = f"{client.gossip[0]}:{client.gossip[1]}"
     ours, theirs = await both(server, "join", ABSENT, address)
@@ -147,7 +147,7 @@ async def test_consul_takes_a_member_with_our_tags_into_its_catalog(
     other = await start_serf("ours", tags=tags)
     await other.join([server.gossip])
 
-    async def announced() -> Any:  # the server answers a join before it has taken the newcomer in
+    async def announced() -> Any:  # the server answers a join before it adds the new member
         answer = await server.call("GET", "/v1/agent/members")
         return next((m["Tags"] for m in answer.json() if m["Name"] == "ours"), None)
 

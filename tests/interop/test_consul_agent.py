@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.interop
 
-# Probing as fast as the tests of our own pools do is not what a genuine agent does.
+# Genuine agents probe more slowly than our test pools.
 LAN = {key: value for key, value in FAST.items() if key.endswith("delay")}
 
 
@@ -176,7 +176,7 @@ SAME = [
     ("GET", "/v1/%zz"),
     ("GET", "/v1/agent/a%01b"),
 ]
-# What we answer on purpose besides: HEAD, and what Consul 1.8 leaves empty or says in HTML.
+# Intended differences: HEAD, and responses that are empty or HTML in Consul 1.8.
 FREE_BODY = {
     "/v1//agent/members",
     "/v1/agent/../agent/members?a=b",

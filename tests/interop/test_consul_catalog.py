@@ -1,4 +1,4 @@
-"""Our catalog beside genuine Consul's: the same requests, the same answers; and its command line at ours."""
+"""Compares our catalog with Consul's, and reads it with Consul's command line."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ WRONG = [
     registration("n9", Service={"ID": "x"}),
 ]
 SAME_STATUS = [
-    # Told in other words.
+    # The error texts differ.
     ("PUT", "/v1/catalog/register", b""),
     ("PUT", "/v1/catalog/register", b"{"),
     ("PUT", "/v1/catalog/register", b"[]"),
@@ -178,7 +178,7 @@ async def ask(address: tuple[str, int], method: str, target: str, body: Any) -> 
 
 
 def essence(value: Any) -> Any:
-    """An answer without what has to differ: indexes, and all about the servers themselves."""
+    """Remove the parts that must differ: indexes and the servers' own entries."""
     if isinstance(value, list):
         return [essence(one) for one in value if not about_us(one)]
     if isinstance(value, dict):
@@ -201,7 +201,7 @@ def sorted_tags(services: dict[str, list[str]]) -> dict[str, list[str]]:
 
 
 def orders(value: Any) -> Any:
-    """The keys of all entries in their order; how a check is made is in no order."""
+    """List the keys of all entries in order. Check definitions are unordered."""
     if isinstance(value, list):
         return [orders(one) for one in value if not about_us(one)]
     if isinstance(value, dict):
@@ -230,7 +230,7 @@ async def test_the_same_requests_get_the_same_answers(start_consul: Any) -> None
                 theirs, mine = await asyncio.gather(ask(consul.http, *read), ask(address, *read))
                 assert mine.status == theirs.status == 200, read
                 shown = essence(mine.json()), essence(theirs.json())
-                if "catalog/services" in read[1]:  # whose tags are in no order there
+                if "catalog/services" in read[1]:  # Consul does not order these tags
                     shown = sorted_tags(shown[0]), sorted_tags(shown[1])
                 assert shown[0] == shown[1], (write, read)
                 assert orders(mine.json()) == orders(theirs.json()), (write, read)
@@ -334,7 +334,7 @@ NAMES = [
     node("OLD", IDS[2], "10.0.0.3"),
     node("old", "aaaaaaaa-0000-0000-0000-00000000000e", "10.0.0.9"),
 ]
-"""Who may have which name. One that is only respelled is left out: Consul's services keep the old spelling."""
+"""Cases of name ownership. Respelling is omitted: Consul's services keep the old spelling."""
 
 
 async def test_the_same_names_are_reserved(start_consul: Any) -> None:

@@ -1,4 +1,4 @@
-"""Configuration files as people write them: a genuine Consul and our agent take and refuse the same."""
+"""Genuine Consul and our agent accept and reject the same configuration files."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ BAD = {
         *((n, t, False) for n, t in BAD.items()),
     ],
 )
-def test_consul_and_our_agent_judge_a_file_alike(
+def test_consul_and_our_agent_accept_the_same_files(
     tmp_path: Path, name: str, text: str, accepted: bool
 ) -> None:
     file = tmp_path / "a.hcl"

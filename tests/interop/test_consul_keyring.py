@@ -1,4 +1,4 @@
-"""Keys beside genuine Consul: either side rotates the other, and each command line speaks to both."""
+"""Key rotation with genuine Consul, led by either side and by either command line."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def run(program: list[str], address: str, *argv: str) -> tuple[int, str, s
 
 
 def with_fingerprints(result: tuple[int, str, str]) -> tuple[int, str, str]:
-    """What Consul's command prints, with the fingerprints that ours adds behind the keys."""
+    """Consul's output plus the fingerprints that our command prints after the keys."""
     code, out, err = result
     for key in (OLD, NEW):
         out = re.sub(
@@ -145,7 +145,7 @@ MISTAKES = [
 ]
 
 
-async def test_mistakes_read_as_consuls(start_consul: Any) -> None:
+async def test_errors_match_consuls(start_consul: Any) -> None:
     server: ConsulAgent = await start_consul("server", encrypt=OLD)
     await server.elected()
     async with running("server", encrypt=OLD, **WAN) as ours:
@@ -153,13 +153,13 @@ async def test_mistakes_read_as_consuls(start_consul: Any) -> None:
             target = f"/v1/operator/keyring{query}"
             theirs = await request(server.http, method, target, body=body, check=False)
             mine = await ours.ask(method, target, body=body)
-            # Consul before 1.12 says so twice; the one whose texts we follow does not.
+            # Consul before 1.12 prints this twice. We follow the later versions.
             text = theirs.body.decode().removeprefix("Bad request: ").strip()
             assert (mine.status, mine.text.strip()) == (theirs.status, text)
 
 
 async def wan_joined(agents: list[Any], address: str, names: set[str]) -> None:
-    """Have the first join the WAN pool at an address, and wait until all see these members."""
+    """Join the first agent to a WAN address, and wait until all see these members."""
     first = agents[0]
     target = f"/v1/agent/join/{address}?wan=1"
     await (first.put(target) if isinstance(first, TestAgent) else first.call("PUT", target))
@@ -179,7 +179,7 @@ async def wan_joined(agents: list[Any], address: str, names: set[str]) -> None:
     await eventually(complete, within=20, what=f"{names} in the WAN pool")
 
 
-async def test_the_list_over_two_datacenters_is_consuls(start_consul: Any) -> None:
+async def test_the_key_list_of_two_datacenters_matches_consuls(start_consul: Any) -> None:
     theirs = [
         await start_consul(f"s{number}", datacenter=f"dc{number}", encrypt=OLD) for number in (1, 2)
     ]
@@ -201,15 +201,15 @@ async def test_the_list_over_two_datacenters_is_consuls(start_consul: Any) -> No
         await wan_joined([one, two], two.wan_gossip, names)
         await eventually(lambda: one.agent.servers.of("dc2"), within=10, what="the server of dc2")
         mine = (await one.get("/v1/operator/keyring")).json
-    if "PrimaryKeys" not in expected[0]:  # older ones do not tell who encrypts with what
+    if "PrimaryKeys" not in expected[0]:  # older versions do not report primary keys
         assert [pool.pop("PrimaryKeys") for pool in mine] == [pool["Keys"] for pool in mine]
-    # The datacenters come as they answer.
+    # Datacenters are listed in the order of their answers.
     assert mine[0] == expected[0]
     assert sorted(mine[1:], key=str) == sorted(expected[1:], key=str)
     assert [list(pool) for pool in mine] == [list(pool) for pool in expected]
 
 
-async def test_a_datacenter_of_genuine_servers_is_named_and_the_rest_is_done(
+async def test_a_datacenter_of_genuine_servers_is_reported_and_the_others_are_changed(
     start_consul: Any,
 ) -> None:
     genuine: ConsulAgent = await start_consul("theirs", datacenter="dc2", encrypt=OLD)
@@ -224,6 +224,6 @@ async def test_a_datacenter_of_genuine_servers_is_named_and_the_rest_is_done(
             f"1 error occurred:\n\t* dc2 (LAN) error: {NOT_OURS}\n\n",
         )
         assert ring(ours) == [OLD, NEW]
-    # Its WAN ring took the key from ours, its LAN ring is for itself.
+    # The key reached its WAN keyring, but not its LAN keyring.
     rings = {pool: kept(genuine.folder / "data", pool) for pool in ("remote", "local")}
     assert rings == {"remote": [OLD, NEW], "local": [OLD]}

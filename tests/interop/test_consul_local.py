@@ -1,4 +1,4 @@
-"""Our services and checks beside genuine Consul's: the same requests, the same state, and its command line."""
+"""Compares our local services and checks with Consul's, by HTTP and by its command line."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ STEPS = [
     step("check/pass/mine"),
     step("check/pass/"),
     step("service/register", WEB | {"Port": 81}),
-    # With the same tags: Consul's checks keep those that the service had when they were registered.
+    # Use the same tags: Consul's checks keep the service's tags from their registration.
     step("service/register", {"Name": "web", "ID": "web1", "Tags": ["a", "b"]}),
     step("service/register?replace-existing-checks", WEB),
     step("service/register", {}),
@@ -128,7 +128,7 @@ async def both(
 
 
 def fitness(answer: Response) -> Any:
-    """What the status of the answer says, and what the body says about it."""
+    """Extract the health from the response's status and body."""
     told = answer.status, answer.headers.get("X-Consul-Reason")
     if answer.status == 500:
         return *told, answer.body
@@ -137,7 +137,7 @@ def fitness(answer: Response) -> Any:
 
 
 def without_hash(answer: Response) -> tuple[int, Any]:
-    """A service, or that there is none; each side has a hash of its own."""
+    """Normalize a service response. Content hashes differ between the agents."""
     if answer.status != 200:
         return answer.status, answer.body
     service = answer.json()
@@ -172,7 +172,7 @@ async def test_the_same_registrations_give_the_same_answers_and_the_same_state(
                 assert fitness(mine) == fitness(theirs), (target, read)
 
 
-async def test_checks_that_are_made_say_the_same(start_consul: Any) -> None:
+async def test_running_checks_report_the_same_results(start_consul: Any) -> None:
     consul: ConsulAgent = await start_consul(
         OURSELVES, server=False, arguments=["-enable-script-checks"]
     )
@@ -213,11 +213,11 @@ async def test_checks_that_are_made_say_the_same(start_consul: Any) -> None:
             outputs = [output for shown in said for _, output in shown.values()]
             return all(output and output != "last words" for output in outputs) and mine == theirs
 
-        # Checks go on being made, so both are asked again where one is ahead of the other.
+        # Checks keep running, so retry while one agent is ahead of the other.
         await eventually(agree, within=30, what=lambda: f"every check ran on both alike: {said}")
 
 
-async def test_consuls_command_line_registers_and_maintains_with_ours(
+async def test_consuls_command_line_registers_services_and_sets_maintenance(
     genuine_consul: str, tmp_path: Path
 ) -> None:
     file = tmp_path / "web.json"

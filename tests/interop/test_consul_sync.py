@@ -1,4 +1,4 @@
-"""What agents tell the catalog, ours beside genuine Consul's; and ours in a datacenter of Consul's."""
+"""Compares anti-entropy with Consul's, and tests our agent in a Consul datacenter."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ async def ask(address: tuple[str, int], method: str, path: str, body: Any = None
 
 
 def essence(value: Any) -> Any:
-    """An answer without what has to differ: the node's ID, and the service of servers."""
+    """Remove the parts that must differ: the node's ID and the servers' service."""
     if isinstance(value, list):
         found = [essence(one) for one in value]
         are_checks = bool(found) and "CheckID" in found[0]
@@ -88,7 +88,7 @@ def essence(value: Any) -> Any:
     return value
 
 
-async def test_what_is_registered_at_an_agent_stands_in_both_catalogs_alike(
+async def test_local_registrations_give_the_same_catalog_entries(
     start_consul: Any,
 ) -> None:
     consul: ConsulAgent = await start_consul(OURSELVES)
@@ -110,7 +110,7 @@ async def test_what_is_registered_at_an_agent_stands_in_both_catalogs_alike(
                 assert essence(mine) == essence(theirs), (path, read)
 
 
-async def test_in_a_datacenter_of_consuls_an_agent_keeps_its_services_and_says_so_once(
+async def test_in_a_consul_datacenter_services_stay_local_with_one_log_line(
     start_consul: Any, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(schedule, "RETRY_INTERVAL", 0.1)

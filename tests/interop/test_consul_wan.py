@@ -1,4 +1,4 @@
-"""Our servers and genuine Consul servers in one WAN pool, and what neither lets in."""
+"""Our servers and genuine Consul servers in one WAN pool, and the members that they reject."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.interop
 
-# The WAN pool of a genuine agent takes half a minute to call somebody failed.
+# A genuine agent's WAN pool takes half a minute to detect a failure.
 HURRY = (
     '-hcl=gossip_wan { probe_interval = "300ms", probe_timeout = "150ms", suspicion_mult = 2,'
     ' gossip_interval = "50ms" }'
@@ -82,7 +82,7 @@ async def seen(
 
 
 async def consul_joins(agent: ConsulAgent, target: str, *, wan: bool) -> str:
-    """Have a genuine agent join; gives the error, empty if it worked."""
+    """Make a genuine agent join. Return the error, or an empty string."""
     try:
         await agent.call("PUT", f"/v1/agent/join/{target}{'?wan=1' if wan else ''}")
     except HttpError as error:
@@ -96,7 +96,7 @@ async def we_join(agent: TestAgent, target: str, *, wan: bool) -> str:
 
 
 @pytest.mark.parametrize("we_start", [True, False])
-async def test_servers_of_two_datacenters_join_whoever_begins(
+async def test_servers_of_two_datacenters_join_from_either_side(
     genuine: ConsulAgent, we_start: bool
 ) -> None:
     async with ours() as agent:
@@ -270,7 +270,7 @@ async def test_r24_consuls_join_of_a_wrong_pool_is_refused_on_both_sides(
         await unchanged(lists, attempt)
 
 
-async def test_r24_what_consul_would_mix_ours_keeps_apart(
+async def test_r24_our_lan_and_wan_pools_stay_apart_where_consuls_would_merge(
     genuine: ConsulAgent, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Servers of one datacenter satisfy both rules of Consul, and its LAN and WAN pool merge."""
@@ -299,10 +299,10 @@ async def test_a_copied_node_id_is_refused_by_ours_and_by_consul(genuine: Consul
         assert await statuses(genuine) == {"server": ALIVE}
 
 
-async def test_a_name_in_another_spelling_is_refused_to_ours_and_to_consul(
+async def test_a_name_in_another_letter_case_is_refused_from_ours_and_from_consul(
     genuine: ConsulAgent, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Consul's agents let such a name in, and ours refuse it whoever asks."""
+    """Consul's agents accept such a name. Ours refuse it from any agent."""
     async with running("SERVER") as agent:
         error = await we_join(agent, address(genuine), wan=False)
         text = f"Member 'server' at {address(genuine)} has the name of this agent, 'SERVER'"

@@ -1,4 +1,4 @@
-"""Our coordinates and those of genuine agents are points of one space, and the commands agree on them."""
+"""Our coordinates are compatible with those of genuine agents, and the commands agree."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.interop
 
-LOOPBACK = 0.05  # seconds; a busy machine answers later than an idle one, and still in no time
+LOOPBACK = 0.05  # seconds; allows for a busy machine
 
 
 async def run(*command: str) -> tuple[int, str]:
@@ -86,7 +86,7 @@ async def test_serf_and_ours_know_each_others_coordinates_and_serf_rtt_works(
         assert "coordinates_refused" not in stats
 
 
-async def test_serf_takes_members_without_coordinates_and_we_take_its_own(
+async def test_serf_interoperates_with_members_without_coordinates(
     start_serf: Any, ports: Ports
 ) -> None:
     serf: SerfAgent = await start_serf("go-1")

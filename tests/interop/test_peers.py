@@ -1,4 +1,4 @@
-"""The fixtures themselves: genuine pools come up within seconds and tell what they see."""
+"""Tests the fixtures: genuine pools start within seconds and report their state."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ async def test_serf_agents_share_a_keyring(start_serf: Any, tmp_path: Path) -> N
     assert (await two.rpc.keys("list-keys"))["Keys"] == {KEY: 2, other: 2}
 
 
-async def test_serf_with_another_key_is_refused_with_its_words(start_serf: Any) -> None:
+async def test_serf_with_another_key_is_refused_with_serfs_error(start_serf: Any) -> None:
     one = await start_serf("one", encrypt=KEY)
     two = await start_serf("two")
 

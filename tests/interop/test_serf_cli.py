@@ -36,12 +36,12 @@ class Serf:
 
     @property
     def agent(self) -> TestAgent:
-        """Ours."""
+        """Our agent."""
         assert self._agent is not None
         return self._agent
 
     async def start(self, *argv: str) -> asyncio.subprocess.Process:
-        """A command that runs; what it prints is in ``stdout``."""
+        """Start a command with its output piped to ``stdout``."""
         command, *rest = argv
         return await asyncio.create_subprocess_exec(
             self._binary,
@@ -60,7 +60,7 @@ class Serf:
         return process.returncode, out.decode()
 
     async def __call__(self, *argv: str, code: int = 0) -> str:
-        """What a command prints; it ends with `code`."""
+        """Return a command's output, and assert that it exits with `code`."""
         ended, out = await self.outcome(*argv)
         assert ended == code, out
         return out
@@ -132,7 +132,7 @@ async def test_a_failed_member_is_forced_to_leave(genuine_serf: str) -> None:
     assert "left" in members
 
 
-async def test_the_key_of_the_rpc_is_asked_for(genuine_serf: str) -> None:
+async def test_the_rpc_key_is_required(genuine_serf: str) -> None:
     async with commanded(genuine_serf, rpc_auth="secret") as serf:
         without = await serf("members", code=1)
         wrong = await serf("members", "-rpc-auth=guess", code=1)
@@ -171,10 +171,10 @@ COMPARED = [
 ]
 
 
-async def test_commands_print_what_they_print_at_a_genuine_agent(
+async def test_command_output_matches_a_genuine_agents(
     genuine_serf: str, start_serf: StartSerf
 ) -> None:
-    """Also the exit codes; the agents have the same name, so nothing else differs."""
+    """Exit codes match too. The agents have the same name, so nothing differs."""
     theirs = await start_serf("one", encrypt=KEY)
     genuine = Serf(genuine_serf, "{}:{}".format(*theirs.rpc_address))
     async with commanded(genuine_serf) as ours:

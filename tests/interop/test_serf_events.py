@@ -1,4 +1,4 @@
-"""User events between our agents and genuine Serf agents, under the names that Serf's handlers know."""
+"""User events between our agents and genuine Serf agents, under Serf's event names."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.interop
 
 
 async def joined(ours: TestAgent, serf: SerfAgent) -> None:
-    """Both are in one pool, and know it."""
+    """Join the agents and wait until they see each other."""
     host, port = serf.gossip
     assert (await ours.put(f"/v1/agent/join/{host}:{port}")).status == 200
 
@@ -31,7 +31,7 @@ async def joined(ours: TestAgent, serf: SerfAgent) -> None:
     await eventually(both, within=10, what="both see each other")
 
 
-async def test_serf_handlers_run_for_our_serf_events_alone(
+async def test_serf_handlers_run_only_for_events_fired_in_serfs_format(
     start_serf: StartSerf, tmp_path: Path
 ) -> None:
     file = tmp_path / "handled"

@@ -1,4 +1,4 @@
-"""Event handlers of a genuine Serf agent and of ours: their programs are told the same."""
+"""Event handlers get the same input from a genuine Serf agent and from ours."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ TOLD = ["member-join.", "query.load", "user.deploy", "user.empty", "user.lines"]
 
 
 def program(folder: Path) -> Path:
-    """A program that writes what it is told into files beside it, and prints the name of a query."""
+    """A handler that records its input in files and prints the name of a query."""
     folder.mkdir()
     path = folder / "told"
     path.write_text(PROGRAM)
@@ -38,7 +38,7 @@ def program(folder: Path) -> Path:
     return path
 
 
-async def test_programs_of_both_are_told_the_same_and_answer(
+async def test_handlers_of_both_get_the_same_input_and_answer_queries(
     start_serf: StartSerf, genuine_serf: str, tmp_path: Path
 ) -> None:
     theirs, ours = program(tmp_path / "theirs"), program(tmp_path / "ours")

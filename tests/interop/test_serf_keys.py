@@ -91,7 +91,7 @@ def as_file(*keys: str) -> str:
 
 
 async def still_talking(pool: Pool) -> None:
-    """A query of each side is heard by everybody, with the keys that there are."""
+    """Check that a query from each side reaches all members with the current keys."""
     async with asyncio.timeout(10), pool.ours[1].query("_serf_ping", request_ack=True) as acks:
         assert sorted([(await anext(acks)).node for _ in NAMES]) == NAMES
     answers: list[Any] = []
@@ -135,7 +135,7 @@ async def test_r47_our_rotation_rotates_the_keys_of_genuine_agents_too(pool: Poo
     await still_talking(pool)
 
 
-async def test_r47_single_operations_of_ours_end_in_the_same_files(pool: Pool) -> None:
+async def test_r47_our_single_key_operations_give_the_same_keyring_files(pool: Pool) -> None:
     keys = pool.ours[1].keys
 
     installed = await keys.install(NEW)
@@ -145,12 +145,12 @@ async def test_r47_single_operations_of_ours_end_in_the_same_files(pool: Pool) -
 
     assert [r.ok for r in (installed, listed, used)] == [True] * 3
     assert listed.keys == {B_OLD: 4, B_NEW: 4}
-    assert listed.primary_keys[B_OLD] >= 2  # this Serf is too old to say it
+    assert listed.primary_keys[B_OLD] >= 2  # this version of Serf does not report it
     assert files == dict.fromkeys(NAMES, as_file(B_NEW, B_OLD))
     await still_talking(pool)
 
 
-async def test_we_refuse_in_the_same_words_as_serf(pool: Pool) -> None:
+async def test_key_errors_match_serfs(pool: Pool) -> None:
     used = await pool.ours[0].keys.use(NEW)
     removed = await pool.ours[0].keys.remove(OLD)
     status, output = await pool.keys(f"-use={B_NEW}")
@@ -162,7 +162,7 @@ async def test_we_refuse_in_the_same_words_as_serf(pool: Pool) -> None:
     assert pool.files() == dict.fromkeys(NAMES, as_file(B_OLD))
 
 
-async def test_without_encryption_both_say_so_in_the_same_words(
+async def test_the_error_without_encryption_matches_serfs(
     start_serf: StartSerf, start_ours: StartOurs
 ) -> None:
     serf, ours = await start_serf("go-1"), await start_ours("py-1")
@@ -179,8 +179,8 @@ async def test_without_encryption_both_say_so_in_the_same_words(
         assert len(set(result.messages.values())) == 1
 
 
-async def test_r31_a_long_list_is_cut_alike(pool: Pool) -> None:
-    # With fewer than 40 this Serf's own cutting runs out of bounds, and it dies (serf issue 649).
+async def test_r31_both_truncate_a_long_key_list(pool: Pool) -> None:
+    # With fewer than 40, this Serf crashes while truncating the list (serf issue 649).
     for number in range(44):
         assert (await pool.ours[0].keys.install(bytes([number + 100]) * 32)).ok
 
@@ -195,7 +195,7 @@ async def test_r31_a_long_list_is_cut_alike(pool: Pool) -> None:
     assert status == 0
 
 
-async def test_r46_a_restarted_node_of_ours_goes_on_with_the_rotated_keys(
+async def test_r46_our_restarted_node_uses_the_rotated_keys(
     pool: Pool, start_ours: StartOurs, tmp_path: Path
 ) -> None:
     steps = [step async for step in pool.ours[0].keys.rotate(NEW)]

@@ -1,4 +1,4 @@
-"""Queries between our nodes and genuine Serf agents: asked and answered both ways, and name conflicts."""
+"""Queries and name conflicts between our nodes and genuine Serf agents, in both directions."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ async def pool(
 
 
 async def read(replies: QueryReplies, count: int) -> tuple[list[str], dict[str, bytes]]:
-    """Who acked, and who answered what, in the first so many replies."""
+    """Collect the acks and answers from the given number of replies."""
     async with asyncio.timeout(10), replies:
         got = [await anext(replies) for _ in range(count)]
     acks = sorted(reply.node for reply in got if isinstance(reply, QueryAck))
@@ -108,7 +108,7 @@ async def sees(serf: SerfAgent, names: list[str]) -> bool:
 
 
 def answering(name: str) -> Callable[[QueryReceived], bytes]:
-    """What the script of the genuine agents does."""
+    """Answer like the script of the genuine agents."""
     return lambda query: b"py %s %s" % (name.encode(), query.payload)
 
 
@@ -147,11 +147,11 @@ async def test_serf_query_with_a_relay_factor_hears_each_of_us_once(pool: Pool) 
 
     assert sorted(answer["Acks"]) == pool.names
     assert sorted(answer["Responses"]) == pool.names
-    # What others relay comes through us too, and is passed on without a complaint.
+    # Our nodes also relay the replies of others, without errors.
     assert all("relays_refused" not in cluster.stats() for cluster in pool.ours)
 
 
-async def test_serf_query_without_acks_gets_none_of_us(pool: Pool) -> None:
+async def test_serf_query_without_acks_gets_no_acks_from_us(pool: Pool) -> None:
     answer = await pool.query("-no-ack", "who", "?")
 
     assert not answer["Acks"]
@@ -206,7 +206,7 @@ async def test_the_largest_query_reaches_serf(pool: Pool) -> None:
 # Names
 
 
-async def test_r14_a_genuine_agent_keeps_its_name_against_a_pool_that_brings_another(
+async def test_r14_a_genuine_agent_keeps_its_name_when_a_duplicate_joins(
     pool: Pool, start_ours: StartOurs
 ) -> None:
     intruder = await start_ours("go-1", push_pull_interval=1.0)
@@ -228,14 +228,14 @@ async def test_r14_a_genuine_agent_keeps_its_name_against_a_pool_that_brings_ano
     assert {m.name: m.port for m in pool.ours[0].members()}["go-1"] == pool.serfs[0].gossip[1]
 
 
-async def test_r14_a_genuine_agent_that_brings_our_name_loses_the_vote_and_exits(
+async def test_r14_a_genuine_agent_that_joins_with_our_name_loses_the_vote_and_exits(
     pool: Pool, start_serf: StartSerf
 ) -> None:
     intruder = await start_serf("py-1")
     lonely = await start_serf("lonely")
     await lonely.join([intruder.gossip])
 
-    # Its vote runs as soon as a state that it is sent has the other owner.
+    # It starts the vote as soon as it receives a state with the name's other owner.
     with contextlib.suppress(OSError):
         await intruder.join([pool.serfs[0].gossip])
     status = await intruder.process.wait(30)

@@ -1,4 +1,4 @@
-"""Snapshot files that we and a genuine Serf write: each starts from the other's and finds its pool."""
+"""Our nodes and genuine Serf start from each other's snapshot files and rejoin their pool."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ async def test_we_start_from_a_genuine_serfs_file_and_find_its_pool(
         return int((await moving.rpc.stats())["serf"]["event_time"]) == 3
 
     await eventually(caught_up, within=10, what="both events at it")
-    await moving.process.stop()  # without a leave; killed it would lack what it had not flushed
+    await moving.process.stop()  # no leave; a kill would lose unflushed lines
     await stays.rpc.fire("missed")
 
     restored = Snapshot.replay(path.read_bytes())
@@ -149,7 +149,7 @@ async def test_after_our_leave_a_genuine_serf_rejoins_only_when_told_and_keeps_t
     assert int((await serf.rpc.stats())["serf"]["event_time"]) >= 2
 
 
-async def test_one_file_goes_back_and_forth_and_no_clock_goes_back(
+async def test_clocks_never_fall_when_both_use_one_snapshot_in_turn(
     tmp_path: Path, start_serf: Any, start_ours: StartOurs, ports: Ports
 ) -> None:
     path = tmp_path / "moving.snapshot"
@@ -181,6 +181,6 @@ async def test_one_file_goes_back_and_forth_and_no_clock_goes_back(
             within=10,
             what="its event at the node that stays",
         )
-        await serf.process.stop()  # it writes the rest only now
+        await serf.process.stop()  # flushes the snapshot
         assert Snapshot.replay(path.read_bytes()).event_clock == expected - 1
     assert Snapshot.replay(path.read_bytes()).skipped == 0

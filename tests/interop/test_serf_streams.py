@@ -1,4 +1,4 @@
-"""A stream of events at an agent of ours shows what one at a genuine agent shows, merged alike."""
+"""Event streams of our agent and of a genuine one show the same coalesced events."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ LAN |= {"probe_timeout": 0.5, "suspicion_mult": 4}
 
 
 def essence(records: list[Record]) -> list[tuple[Any, ...]]:
-    """Records without those who watch; members that changed alike one after the other are taken together.
+    """Drop the observers from the records, and merge consecutive records of the same kind.
 
-    A machine that stalls for a second splits what is one record otherwise.
+    A stall of one second can split a record in two.
     """
     shown: list[tuple[Any, ...]] = []
     for record in records:
@@ -68,7 +68,7 @@ async def test_a_stream_shows_the_same_merged_events_as_a_genuine_agents(
                 await both_show(("member-join", ("a", "b")))
                 for number in range(3):
                     await nodes[0].set_tags({"n": str(number)})
-                    await asyncio.sleep(0.3)  # each is news of its own
+                    await asyncio.sleep(0.3)  # each is a separate change
                 await both_show(("member-update", ("a",)))
                 fires = [go.rpc.fire("deploy", b"%d" % n, coalesce=True) for n in range(3)]
                 fires += [client.fire("other", b"%d" % n, coalesce=False) for n in range(3)]

@@ -1,4 +1,4 @@
-"""Tags at genuine peers: those of a member that was killed and came back with others, and changes at run time."""
+"""Genuine peers see new tags after a restart and after a change at run time."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ pytestmark = pytest.mark.interop
 TOLD = 5.0
 """Seconds from the restart until every peer has to show the new tags (R-25)."""
 CONSULS = {"role": "node", "dc": "dc1", "segment": "", "vsn": "2", "vsn_min": "2", "vsn_max": "3"}
-"""By which a Consul server lets a node of ours into its pool."""
+"""The tags that a Consul server requires of a member."""
 
 
 class Victim:
@@ -80,7 +80,7 @@ async def told(peers: list[Callable[[], Awaitable[str | None]]], life: str, with
 
 
 @pytest.mark.parametrize("remembers", [True, False], ids=["snapshot", "no-snapshot"])
-async def test_r25_a_restart_with_new_tags_within_the_suspicion_is_told_to_ours_and_serf(
+async def test_r25_new_tags_of_a_restarted_suspect_reach_ours_and_serf(
     start_serf: StartSerf, start_ours: StartOurs, ports: Ports, tmp_path: Path, remembers: bool
 ) -> None:
     serf = await start_serf("go")
@@ -109,7 +109,7 @@ async def test_r25_a_restart_with_new_tags_within_the_suspicion_is_told_to_ours_
         await victim.agent.process.close()
 
 
-async def test_r25_a_restart_with_new_tags_within_the_suspicion_is_told_to_ours_and_consul(
+async def test_r25_new_tags_of_a_restarted_suspect_reach_ours_and_consul(
     start_consul: StartConsul, start_ours: StartOurs, ports: Ports, tmp_path: Path
 ) -> None:
     consul = await start_consul("server")

@@ -1,4 +1,4 @@
-"""``consul watch`` and ``gossip watch`` beside each other, at a genuine agent and at ours: they tell the same."""
+"""Compares ``consul watch`` with ``gossip watch``, at a genuine agent and at ours."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ NODE = {
     ],
 }
 EXACT = [["-type=nodes"], ["-type=event"], ["-type=event", "-name=deploy"]]
-"""Printed byte for byte as Consul prints it, with ASCII in them. Of the others Consul adds to the definition of a check what is
-not there, and has some keys in another order; its agents give the tags of all services in any order."""
+"""Watches whose ASCII output equals Consul's byte for byte. In the others, Consul adds empty fields
+to check definitions, orders some keys differently, and leaves service tags unordered."""
 EQUAL = [
     ["-type=services"],
     ["-type=service", "-service=web"],
@@ -64,7 +64,7 @@ REFUSED = [
 
 @pytest.fixture(params=["genuine", "ours"])
 async def address(request: pytest.FixtureRequest, start_consul: Any) -> AsyncIterator[str]:
-    """Of the agent that both command lines ask: it has a leader and a catalog."""
+    """The address of the agent that both command lines ask. It has a leader and a catalog."""
     async with contextlib.AsyncExitStack() as stack:
         if request.param == "genuine":
             server = await start_consul("server")
@@ -107,7 +107,7 @@ async def run(program: list[str], address: str, *argv: str) -> tuple[int | None,
 
 
 def said(value: Any) -> Any:
-    """A JSON value without what the definitions of checks do not say, and texts in order."""
+    """Normalize JSON: drop the empty fields of check definitions, and sort strings."""
     if isinstance(value, list):
         texts = all(isinstance(one, str) for one in value)
         return sorted(value) if texts else [said(one) for one in value]
@@ -144,14 +144,14 @@ async def test_both_print_the_same(address: str) -> None:
 
 
 @pytest.mark.parametrize("address", ["genuine"], indirect=True)
-async def test_both_refuse_the_same(address: str) -> None:
+async def test_both_reject_the_same_arguments(address: str) -> None:
     consul = [find_peer("consul")]
     for argv in REFUSED:
         ours, theirs = await asyncio.gather(*(run(one, address, *argv) for one in (OURS, consul)))
         assert ours[0] == theirs[0] == 1, argv
 
 
-async def test_handlers_of_both_are_told_the_same(address: str, tmp_path: Path) -> None:
+async def test_handlers_of_both_get_the_same_input(address: str, tmp_path: Path) -> None:
     files = {"ours": tmp_path / "ours", "theirs": tmp_path / "theirs"}
     programs = {"ours": OURS, "theirs": [find_peer("consul")]}
     processes = [

@@ -1,4 +1,4 @@
-"""Any sequence of writes: the mirror says what the tables say, and indexes move with the answers."""
+"""After any writes the mirror matches the tables, and indexes change with the answers."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ writes: st.SearchStrategy[CatalogWrite] = st.builds(
 
 @dataclass
 class Query:
-    """What is asked, and the topic that stands for its answer."""
+    """A query and the topic that tracks its answer."""
 
     topic: Topic
     read: Callable[[Catalog], Any]
@@ -146,7 +146,7 @@ def test_the_mirror_follows_the_tables_and_indexes_follow_the_answers(
             fresh.apply(load(engine._db))
             assert answers(fresh) == after
             assert fresh.counts() == catalog.counts()
-            # Once more, it says nothing new.
+            # Repeating the write changes nothing.
             (again,) = engine.commit([write])
             assert isinstance(again, StoreError) or (
                 again.changes == [] and again.index == engine._index
@@ -157,7 +157,7 @@ def test_the_mirror_follows_the_tables_and_indexes_follow_the_answers(
 
 @dataclass
 class Machine:
-    """What an agent does with the catalog: its reconciliation and its anti-entropy, in short."""
+    """A simplified model of an agent's reconciliation and anti-entropy."""
 
     name: str
     id: str
@@ -189,10 +189,10 @@ machines = st.sampled_from(MACHINES)
         max_size=20,
     )
 )
-def test_a_name_and_what_is_on_it_belong_to_one_machine_until_it_has_failed(
+def test_a_name_and_its_services_belong_to_one_machine_until_it_fails(
     steps: list[tuple[Machine, Status | None, str, bool]],
 ) -> None:
-    """Against a model that is a dictionary from names to their holders."""
+    """The model is a dictionary from names to their owners."""
     engine, catalog = SqliteEngine(None), Catalog()
     engine.open()
     held: dict[str, tuple[Machine, Status | None, set[str]]] = {}

@@ -1,4 +1,4 @@
-"""The copy of a catalog: made while writes go on, checked, and never worse than the last one."""
+"""The catalog's copy: made during writes, verified, and never replaced by a damaged one."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ async def test_writes_are_copied_while_the_agent_runs(store: Store, tmp_path: Pa
     assert names(tmp_path / "catalog.copy.db") == ["a", "b"]
 
 
-async def test_what_was_written_since_the_last_copy_is_copied_at_the_stop(tmp_path: Path) -> None:
+async def test_stopping_copies_the_latest_writes(tmp_path: Path) -> None:
     store = Store(tmp_path / "catalog.db")
     await store.start()
     await copied(store)
@@ -88,7 +88,7 @@ async def test_what_was_written_since_the_last_copy_is_copied_at_the_stop(tmp_pa
 
 
 @pytest.mark.usefixtures("often")
-async def test_without_writes_the_copy_is_kept_and_its_time_goes_on(
+async def test_without_writes_only_the_copys_timestamp_changes(
     store: Store, tmp_path: Path
 ) -> None:
     await copied(store)
@@ -107,7 +107,7 @@ async def test_a_copy_that_was_deleted_is_made_again(store: Store, tmp_path: Pat
 
 
 @pytest.mark.usefixtures("often")
-async def test_a_deleted_secret_leaves_all_files_with_the_next_copy(
+async def test_the_next_copy_removes_a_deleted_secret_from_all_files(
     store: Store, tmp_path: Path
 ) -> None:
     await store.register(node("secret", token=SECRET))
@@ -120,7 +120,7 @@ async def test_a_deleted_secret_leaves_all_files_with_the_next_copy(
 
 
 @pytest.mark.usefixtures("often")
-async def test_a_full_disk_costs_one_line_and_no_copy_that_was_there(
+async def test_a_full_disk_is_logged_once_and_keeps_the_old_copy(
     store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO")
@@ -144,9 +144,7 @@ async def test_a_full_disk_costs_one_line_and_no_copy_that_was_there(
 
 
 @pytest.mark.usefixtures("often")
-async def test_a_catalog_that_gets_damaged_does_not_take_its_copy_along(
-    store: Store, tmp_path: Path
-) -> None:
+async def test_a_damaged_catalog_does_not_overwrite_its_copy(store: Store, tmp_path: Path) -> None:
     await store.register(node("a"))
     await copied(store)
     whole = (tmp_path / "catalog.copy.db").read_bytes()
@@ -185,7 +183,7 @@ async def test_writes_and_readers_do_not_wait_for_a_copy(
         await copying
 
 
-async def test_a_disk_that_hangs_ends_the_wait_for_the_last_copy(
+async def test_the_final_copy_times_out_on_a_hung_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     store = Store(tmp_path / "catalog.db")
@@ -217,7 +215,7 @@ async def main():
     await store.start()
     while store._copies.copied != store.index:
         await asyncio.sleep(0.01)
-    copies.check = killed  # of the new file, before it takes its place
+    copies.check = killed  # of the new file, before the rename
     await store.register(Registration(node=NodeEntry(node="b", address="x")))
     await store.close()
 
@@ -225,7 +223,7 @@ asyncio.run(main())
 """
 
 
-async def test_a_process_killed_while_it_copies_leaves_the_last_copy_and_no_litter(
+async def test_a_kill_during_a_copy_leaves_the_old_copy_and_no_temporary_files(
     tmp_path: Path,
 ) -> None:
     path = tmp_path / "catalog.db"

@@ -1,4 +1,4 @@
-"""A process that is killed while it writes: nothing that was acknowledged is lost, and no index comes twice."""
+"""A kill during writes loses no acknowledged write and reuses no index."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ asyncio.run(main())
 
 
 def killed_while_writing(path: Path, name: str, seconds: float) -> list[tuple[str, str, int]]:
-    """What a writer acknowledged before it was killed, so long after its first acknowledgement."""
+    """Kill a writer some time after its first acknowledgement; return the acknowledged writes."""
     with subprocess.Popen(
         [sys.executable, "-c", WRITER, str(path), name, str(WRITERS)],
         stdout=subprocess.PIPE,
@@ -59,7 +59,7 @@ def killed_while_writing(path: Path, name: str, seconds: float) -> list[tuple[st
         assert writer.stdout is not None
         try:
             first = writer.stdout.readline()
-            time.sleep(seconds)  # of a life that ends anywhere
+            time.sleep(seconds)  # kill at an arbitrary point
         finally:
             writer.kill()
         lines = [first, *writer.stdout]
@@ -106,7 +106,7 @@ def test_nothing_acknowledged_is_lost_whenever_the_process_is_killed(tmp_path: P
         assert last >= max(indexes)
         for node, index in expected.items():
             assert node in unsure or nodes[node].create_index == index
-        # What was not acknowledged may be there, whole.
+        # An unacknowledged write may be present, but only in full.
         assert counts["nodes"] == counts["services"] == counts["checks"]
         assert len(set(nodes) - set(expected)) <= WRITERS
         expected = {name: node.create_index for name, node in nodes.items()}

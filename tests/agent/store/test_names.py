@@ -1,4 +1,4 @@
-"""Whose a name is: nodes are told apart by their IDs, and no two have one name in different spellings."""
+"""Ownership of node names: IDs identify nodes, and names are unique in any letter case."""
 
 from __future__ import annotations
 
@@ -63,9 +63,7 @@ def shown(store: Store) -> list[tuple[str, str, str, list[str]]]:
 
 @pytest.mark.parametrize("status", [Status.PASSING, Status.WARNING, Status.UNKNOWN])
 @pytest.mark.parametrize("write", [{}, {"service": DB}, {"service": DB, "keep_node": True}])
-async def test_the_name_of_a_node_that_gossip_holds_for_alive_is_refused_to_another(
-    status: Status, write: Any
-) -> None:
+async def test_the_name_of_a_live_node_is_refused_to_another(status: Status, write: Any) -> None:
     async with held(status) as store:
         index = store.index
         with pytest.raises(NameTakenError) as caught:
@@ -88,7 +86,7 @@ async def test_a_node_is_not_renamed_to_the_name_of_another() -> None:
         assert [row[0] for row in shown(store)] == ["other", "web1"]
 
 
-async def test_the_name_of_a_failed_node_may_be_taken_and_its_services_go() -> None:
+async def test_taking_the_name_of_a_failed_node_removes_its_services() -> None:
     async with held(Status.CRITICAL) as store:
         await store.register(Registration(node=NEWCOMER))
         assert shown(store) == [("WEB1", B, "10.0.0.2", [])]
@@ -102,7 +100,7 @@ async def test_a_registration_that_keeps_the_node_does_not_replace_a_failed_one(
         assert shown(store) == [("web1", A, "10.0.0.1", ["db"])]
 
 
-async def test_a_node_that_no_agent_tells_of_may_get_another_id_and_keeps_its_services() -> None:
+async def test_an_external_node_may_change_its_id_and_keeps_its_services() -> None:
     async with held(None) as store:
         await store.register(Registration(node=NEWCOMER))
         assert shown(store) == [("WEB1", B, "10.0.0.2", ["db"])]
@@ -121,7 +119,7 @@ async def test_a_node_without_an_id_is_not_replaced_by_one_that_is_renamed() -> 
             await store.register(Registration(node=NEWCOMER))
 
 
-async def test_a_registration_without_an_id_leaves_the_one_that_the_node_has() -> None:
+async def test_a_registration_without_an_id_keeps_the_stored_id() -> None:
     async with held() as store:
         await store.register(Registration(node=replace(HOLDER, id="", address="10.0.0.3")))
         assert shown(store) == [("web1", A, "10.0.0.3", ["db"])]
@@ -129,7 +127,7 @@ async def test_a_registration_without_an_id_leaves_the_one_that_the_node_has() -
             await store.register(Registration(node=NEWCOMER))
 
 
-async def test_a_node_renamed_to_another_spelling_keeps_what_is_on_it() -> None:
+async def test_a_node_renamed_to_another_letter_case_keeps_its_services() -> None:
     async with held() as store:
         again = Registration(node=replace(HOLDER, node="Web1", id=A.upper()))
         index = await store.register(again)
@@ -140,7 +138,7 @@ async def test_a_node_renamed_to_another_spelling_keeps_what_is_on_it() -> None:
 
 
 @pytest.mark.parametrize("ids", [(A, A.upper()), (A.upper(), A), (A.upper(), A.upper())])
-async def test_an_id_in_another_spelling_is_the_same_node(ids: tuple[str, str]) -> None:
+async def test_ids_are_case_insensitive(ids: tuple[str, str]) -> None:
     before, after = ids
     async with held(node=replace(HOLDER, id=before)) as store:
         await store.register(Registration(node=replace(HOLDER, node="renamed", id=after)))
@@ -148,7 +146,7 @@ async def test_an_id_in_another_spelling_is_the_same_node(ids: tuple[str, str]) 
 
 
 @pytest.mark.parametrize("part", [{}, {"service_id": "db"}, {"check_id": SERF_CHECK}])
-async def test_a_node_takes_nothing_of_another_with_it(part: Any) -> None:
+async def test_deregistration_does_not_remove_another_nodes_entries(part: Any) -> None:
     async with held() as store:
         before = store.index
         await store.deregister(Deregistration(node="WEB1", node_id=B, **part))
@@ -157,16 +155,16 @@ async def test_a_node_takes_nothing_of_another_with_it(part: Any) -> None:
         assert store.index == before + 1
 
 
-async def test_a_node_without_an_id_can_be_deregistered_by_any() -> None:
+async def test_a_node_without_an_id_can_be_deregistered_with_any_id() -> None:
     async with held(node=replace(HOLDER, id="")) as store:
         await store.deregister(Deregistration(node="web1", node_id=B))
         assert shown(store) == []
 
 
-async def test_a_file_in_which_ids_are_double_or_missing_opens_and_can_be_written(
+async def test_a_file_with_duplicate_or_missing_ids_opens_and_accepts_writes(
     tmp_path: Path,
 ) -> None:
-    """Nothing in the tables forbids that, and earlier versions had no such rules."""
+    """The schema allows such IDs, so files of released versions may contain them."""
     path = tmp_path / "catalog.db"
     store = Store(path)
     await store.start()

@@ -1,4 +1,4 @@
-"""A catalog that is damaged, missing or open to others: refused, with the command that mends it."""
+"""A damaged, missing or exposed catalog is refused, and the error shows the repair command."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def opened_or_refused(path: Path) -> tuple[int, str]:
 
 
 def run_command_of(message: str, first: str) -> None:
-    """Run the command that a message names, as an operator does who pastes it into a shell."""
+    """Run the command from an error message in a shell."""
     found = re.search(rf"(?:^ +cd .* && |: )({first} .*)$", message, re.MULTILINE)
     assert found, message
     subprocess.run(["sh", "-c", found[0].removeprefix(": ")], check=True, timeout=10)
@@ -79,7 +79,7 @@ def run_command_of(message: str, first: str) -> None:
 
 @pytest.fixture
 async def path(tmp_path: Path) -> Path:
-    """A catalog with some contents that was closed, in a folder whose name a shell has to quote."""
+    """A closed catalog with entries, in a folder whose name needs shell quoting."""
     path = tmp_path / "the data" / "catalog.db"
     async with opened(path) as store:
         await asyncio.gather(*(store.register(registration(number)) for number in range(NODES)))
@@ -94,7 +94,7 @@ def damage(path: Path) -> None:
     path.write_bytes(b"no database " * 1000)
 
 
-async def test_the_command_in_the_error_goes_back_to_the_copy_and_keeps_the_damaged_file(
+async def test_the_command_in_the_error_restores_the_copy_and_keeps_the_damaged_file(
     path: Any,
 ) -> None:
     damage(path)
@@ -113,11 +113,11 @@ async def test_the_command_in_the_error_goes_back_to_the_copy_and_keeps_the_dama
     assert path.stat().st_mode & 0o777 == 0o600
 
 
-async def test_no_index_comes_twice_after_going_back_to_the_copy(path: Any) -> None:
+async def test_no_index_is_reused_after_restoring_the_copy(path: Any) -> None:
     async with opened(path) as store:
         copied = copy_of(path).read_bytes()
         last = await store.register(registration(NODES))  # and a client waits with this index
-    copy_of(path).write_bytes(copied)  # it was made before
+    copy_of(path).write_bytes(copied)  # the copy predates the write
     damage(path)
     run_command_of(await refusal(path), "mkdir")
     async with opened(path) as store:
@@ -125,7 +125,7 @@ async def test_no_index_comes_twice_after_going_back_to_the_copy(path: Any) -> N
         assert await store.register(registration(NODES)) > last
 
 
-async def test_a_refused_catalog_is_left_as_it_is_with_its_write_ahead_log(path: Any) -> None:
+async def test_a_refused_catalog_and_its_write_ahead_log_stay_unchanged(path: Any) -> None:
     with closing(sqlite3.connect(path)) as db:
         db.execute("UPDATE nodes SET body = '{}'")
         db.commit()
@@ -141,7 +141,7 @@ async def test_a_refused_catalog_is_left_as_it_is_with_its_write_ahead_log(path:
     assert (path.read_bytes(), wal.read_bytes()) == (before, log)
 
 
-def test_flipped_bytes_are_refused_or_cost_no_entry(path: Path) -> None:
+def test_flipped_bytes_are_refused_or_lose_no_entry(path: Path) -> None:
     whole, dice = path.read_bytes(), random.Random(11)
     refused = 0
     for _ in range(FLIPS):
@@ -188,14 +188,14 @@ async def test_an_empty_file_is_refused_without_a_copy_too(path: Any) -> None:
     assert "is empty, although it existed before. There is no usable copy" in await refusal(path)
 
 
-async def test_who_wants_an_empty_catalog_deletes_the_copy_too(path: Any) -> None:
+async def test_deleting_the_catalog_and_its_copy_gives_an_empty_catalog(path: Any) -> None:
     path.unlink()
     run_command_of(await refusal(path), "rm")
     async with opened(path) as store:
         assert store.catalog.counts()["nodes"] == 0
 
 
-async def test_a_link_to_a_disk_that_is_not_mounted_is_no_first_start(tmp_path: Path) -> None:
+async def test_a_dangling_link_is_not_treated_as_a_first_start(tmp_path: Path) -> None:
     path = tmp_path / "catalog.db"
     path.symlink_to(tmp_path / "disk" / "catalog.db")
     assert "is its disk mounted?" in await refusal(path)
@@ -214,7 +214,7 @@ async def test_a_catalog_that_lost_its_last_writes_is_refused(path: Any) -> None
         assert store.catalog.counts()["nodes"] == NODES + 1
 
 
-async def test_damage_of_the_marks_is_not_taken_for_another_program(path: Any) -> None:
+async def test_a_damaged_header_is_not_mistaken_for_another_programs_file(path: Any) -> None:
     data = bytearray(path.read_bytes())
     data[70] ^= 1
     path.write_bytes(data)
@@ -227,12 +227,12 @@ async def test_without_a_usable_copy_the_error_says_so(path: Any) -> None:
     assert "there is no usable copy" in await refusal(path)
 
 
-# Rights
+# Permissions
 
 
 @pytest.mark.parametrize("name", ["catalog.db", "catalog.db-wal", "catalog.copy.db"])
 @pytest.mark.parametrize("mode", [0o640, 0o604, 0o620, 0o602])
-async def test_a_file_that_others_may_read_or_write_is_refused_until_it_is_mended(
+async def test_a_file_that_others_may_read_or_write_is_refused_until_its_mode_is_fixed(
     path: Any, name: str, mode: int
 ) -> None:
     file = path.with_name(name)
@@ -272,7 +272,7 @@ async def test_every_folder_that_is_made_for_a_catalog_is_private(tmp_path: Path
         assert [(tmp_path / name).stat().st_mode & 0o777 for name in ("a", "a/b")] == [0o700] * 2
 
 
-async def test_what_was_deleted_is_in_no_file_after_a_stop(path: Any) -> None:
+async def test_deleted_data_is_in_no_file_after_a_stop(path: Any) -> None:
     secret = "token-3f1c" * 8
     async with opened(path) as store:
         node = NodeEntry(node="secret", address="x", meta={"token": secret})

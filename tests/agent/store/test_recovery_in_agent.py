@@ -1,4 +1,4 @@
-"""A server whose catalog was damaged: what its operator reads, runs and gets back."""
+"""An operator restores a server's damaged catalog by following the error message."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A catalog that a released version wrote opens whole: `tests/data` has one of each format."""
+"""Catalogs in released formats open without loss. `tests/data` has a sample of each."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ def rows(path: Path) -> dict[str, list[Any]]:
         return {table: list(db.execute(f"SELECT * FROM {table}")) for table in TABLES}  # noqa: S608
 
 
-async def test_a_catalog_of_version_1_opens_row_by_row_and_goes_on(tmp_path: Path) -> None:
+async def test_a_catalog_of_version_1_keeps_every_row_and_accepts_writes(tmp_path: Path) -> None:
     path = sample(tmp_path / "catalog.db")
     written = rows(path)
 
@@ -155,10 +155,10 @@ async def test_a_catalog_of_version_1_opens_row_by_row_and_goes_on(tmp_path: Pat
         await store.close()
 
 
-async def test_a_server_of_version_1_that_was_killed_in_its_first_life_loses_nothing(
+async def test_a_server_of_version_1_killed_during_its_first_run_loses_nothing(
     tmp_path: Path,
 ) -> None:
-    """Its file has no tables and no marks yet: all that it wrote is in the write-ahead log."""
+    """The main file has no tables or version yet: all writes are in the write-ahead log."""
     path, log = tmp_path / "catalog.db", tmp_path / "catalog.db-wal"
     with closing(sqlite3.connect(tmp_path / "alive.db", isolation_level=None)) as db:
         db.execute("PRAGMA journal_mode = WAL")

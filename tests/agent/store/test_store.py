@@ -1,4 +1,4 @@
-"""The catalog as one: what a write changes, what it leaves alone, and that it outlives the process."""
+"""The store as a whole: effects of writes, blocking queries and persistence."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def check(store: Store, check_id: str) -> CheckEntry:
 # What a write changes
 
 
-async def test_a_registration_is_there_when_it_returns_with_one_index_for_all_of_it() -> None:
+async def test_a_registration_is_visible_on_return_and_has_one_index() -> None:
     async with opened() as store:
         index = await store.register(ALL)
 
@@ -75,7 +75,7 @@ async def test_a_registration_is_there_when_it_returns_with_one_index_for_all_of
         assert index == store.index == 2
 
 
-async def test_the_store_tells_a_check_which_service_it_is_about() -> None:
+async def test_the_store_fills_in_the_service_of_a_check() -> None:
     async with opened() as store:
         lying = replace(PING, service_name="other", service_tags=("x",))
         await store.register(replace(ALL, checks=(lying,)))
@@ -89,7 +89,7 @@ async def test_the_store_tells_a_check_which_service_it_is_about() -> None:
         assert check(store, "ping").modify_index == index
 
 
-async def test_what_is_known_already_moves_no_index_and_wakes_nobody() -> None:
+async def test_an_idempotent_write_changes_no_index_and_wakes_no_query() -> None:
     async with opened() as store:
         index = await store.register(ALL)
         waiting = asyncio.ensure_future(store.watch.outlast(NODES, index, 60))
@@ -101,7 +101,7 @@ async def test_what_is_known_already_moves_no_index_and_wakes_nobody() -> None:
         waiting.cancel()
 
 
-async def test_a_changed_part_keeps_the_index_of_its_creation_and_leaves_the_rest() -> None:
+async def test_an_update_keeps_the_create_index_and_the_other_entries() -> None:
     async with opened() as store:
         first = await store.register(ALL)
         critical = replace(ALIVE, status=Status.CRITICAL)
@@ -126,7 +126,7 @@ async def test_a_changed_part_keeps_the_index_of_its_creation_and_leaves_the_res
         (Deregistration(node=""), "Must provide node"),
     ],
 )
-async def test_a_write_that_makes_no_sense_changes_nothing(write: Any, text: str) -> None:
+async def test_an_invalid_write_changes_nothing(write: Any, text: str) -> None:
     async with opened() as store:
         with pytest.raises(StoreError) as caught:
             await (
@@ -139,7 +139,7 @@ async def test_a_write_that_makes_no_sense_changes_nothing(write: Any, text: str
         assert store.index == 1
 
 
-async def test_one_bad_write_among_many_is_undone_alone() -> None:
+async def test_only_the_invalid_write_of_a_batch_is_rolled_back() -> None:
     async with opened() as store:
         bad = replace(ALL, node=replace(NODE, node="bad"), service=None)
         results = await asyncio.gather(
@@ -155,7 +155,7 @@ async def test_one_bad_write_among_many_is_undone_alone() -> None:
         }
 
 
-async def test_what_is_no_text_is_refused_alone() -> None:
+async def test_invalid_utf8_is_rejected_without_affecting_other_writes() -> None:
     async with opened() as store:
         results = await asyncio.gather(
             *(
@@ -168,11 +168,11 @@ async def test_what_is_no_text_is_refused_alone() -> None:
         assert store.index == 3
 
 
-async def test_a_write_that_breaks_a_rule_nobody_thought_of_fails_alone(
+async def test_an_unexpected_error_in_one_write_does_not_affect_the_others(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with opened() as store:
-        odd = replace(PING, definition={"x": object()})  # no JSON
+        odd = replace(PING, definition={"x": object()})  # not serializable as JSON
         results = await asyncio.gather(
             store.register(replace(ALL, checks=(odd,))),
             store.register(ALL),
@@ -183,7 +183,7 @@ async def test_a_write_that_breaks_a_rule_nobody_thought_of_fails_alone(
     assert "TypeError" in caplog.text
 
 
-async def test_a_service_goes_with_its_checks_a_check_alone_and_a_node_with_everything() -> None:
+async def test_deregistration_cascades_from_nodes_to_services_to_checks() -> None:
     async with opened() as store:
         await store.register(ALL)
         await store.deregister(
@@ -201,7 +201,7 @@ async def test_a_service_goes_with_its_checks_a_check_alone_and_a_node_with_ever
         assert everything(store) == [[], {}, [], None]
 
 
-async def test_names_of_nodes_and_services_are_the_same_in_any_case() -> None:
+async def test_node_and_service_names_are_case_insensitive() -> None:
     async with opened() as store:
         await store.register(ALL)
         again = await store.register(replace(ALL, node=replace(NODE, node="WEB-1")))
@@ -215,7 +215,7 @@ async def test_names_of_nodes_and_services_are_the_same_in_any_case() -> None:
         assert store.catalog.check("web-2", "ping") is None
 
 
-async def test_a_node_that_comes_with_the_id_of_another_was_renamed() -> None:
+async def test_a_known_id_with_a_new_name_renames_the_node() -> None:
     node_id = "aaaaaaaa-0000-0000-0000-000000000001"
     async with opened() as store:
         created = await store.register(replace(ALL, node=replace(NODE, id=node_id)))
@@ -227,7 +227,7 @@ async def test_a_node_that_comes_with_the_id_of_another_was_renamed() -> None:
         assert store.catalog.services() == {}
 
 
-async def test_a_node_is_kept_as_it_is_when_asked_for() -> None:
+async def test_a_registration_can_skip_the_node_update() -> None:
     async with opened() as store:
         await store.register(ALL)
         other = NodeEntry(node="web-1", address="10.9.9.9")
@@ -236,18 +236,18 @@ async def test_a_node_is_kept_as_it_is_when_asked_for() -> None:
         assert store.index == 2
 
 
-async def test_what_a_write_does_not_know_of_a_node_is_kept_when_asked_for() -> None:
+async def test_a_registration_can_keep_the_node_fields_that_it_omits() -> None:
     async with opened() as store:
         full = replace(NODE, meta={"a": "b"}, tagged_addresses={"wan": "1.1.1.1"})
         plain = Registration(node=replace(NODE, address="10.9.9.9"), keep_details=True)
-        # Decided by the order in which they are written, not by what was there when they were made.
+        # The state at commit time decides, not the state when the write was queued.
         await asyncio.gather(store.register(Registration(node=full)), store.register(plain))
         (node,) = store.catalog.nodes()
         assert (node.address, node.meta) == ("10.9.9.9", full.meta)
         assert node.tagged_addresses == full.tagged_addresses
 
 
-async def test_writes_that_nobody_waits_for_any_more_are_done_and_too_many_are_refused(
+async def test_abandoned_writes_complete_and_excess_writes_are_refused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(store_module, "MAX_WAITING", 10)
@@ -268,7 +268,7 @@ async def test_writes_that_nobody_waits_for_any_more_are_done_and_too_many_are_r
         assert len(store.catalog.nodes()) == 11
 
 
-# Who is woken
+# Blocking queries
 
 
 @pytest.mark.parametrize(
@@ -292,9 +292,7 @@ async def test_writes_that_nobody_waits_for_any_more_are_done_and_too_many_are_r
         ),
     ],
 )
-async def test_a_write_wakes_those_whose_answer_changed_and_nobody_else(
-    write: Any, woken: set[Any]
-) -> None:
+async def test_a_write_wakes_only_queries_whose_answer_changed(write: Any, woken: set[Any]) -> None:
     topics: dict[Any, Topic] = {
         NODES: NODES,
         SERVICES: SERVICES,
@@ -326,7 +324,7 @@ async def test_a_write_wakes_those_whose_answer_changed_and_nobody_else(
         assert store.watch.waiting == 0
 
 
-async def test_a_query_gives_what_there_is_when_its_time_is_over() -> None:
+async def test_a_query_returns_the_current_state_on_timeout() -> None:
     async with opened() as store:
         index = await store.register(ALL)
         assert await store.index_of(NODES, exceeding=index, wait=0.01) == index
@@ -334,7 +332,7 @@ async def test_a_query_gives_what_there_is_when_its_time_is_over() -> None:
         assert await store.index_of(NODES) == index
 
 
-async def test_a_query_about_what_is_not_there_is_woken_when_it_comes() -> None:
+async def test_a_query_for_a_missing_entry_wakes_when_it_is_created() -> None:
     async with opened() as store:
         waiting = asyncio.ensure_future(
             store.index_of(Topic("service", "web"), exceeding=1, wait=60)
@@ -347,10 +345,10 @@ async def test_a_query_about_what_is_not_there_is_woken_when_it_comes() -> None:
         assert len(store.catalog.instances("web")) == 1
 
 
-# Outliving the process
+# Persistence
 
 
-async def test_everything_is_there_after_a_restart_and_indexes_go_on(tmp_path: Path) -> None:
+async def test_entries_and_indexes_survive_a_restart(tmp_path: Path) -> None:
     path = tmp_path / "deep" / "catalog.db"
     async with opened(path) as store:
         await store.register(ALL)
@@ -361,13 +359,15 @@ async def test_everything_is_there_after_a_restart_and_indexes_go_on(tmp_path: P
     async with opened(path) as store:
         assert everything(store) == before
         assert store.index == last
-        # A client that waits with an index from before has missed nothing, and waits on.
+        # A client with an index from before the restart has missed nothing and keeps waiting.
         assert store.watch.index(NODES) == store.watch.index(Topic("service", "web")) == last
         assert await store.register(ALL) == last
         assert await store.register(Registration(node=replace(NODE, node="new"))) == last + 1
 
 
-def test_in_memory_nothing_is_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_in_memory_store_writes_no_files(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def write() -> None:
         async with opened() as store:
             await store.register(ALL)
@@ -411,7 +411,7 @@ def orphan(path: Path) -> None:
 @pytest.mark.parametrize(
     "damage", [orphan, damage_header, damage_pages, cut, damage_row, drop_table]
 )
-async def test_a_damaged_file_is_refused_with_what_to_do(tmp_path: Path, damage: Any) -> None:
+async def test_a_damaged_file_is_refused_with_instructions(tmp_path: Path, damage: Any) -> None:
     path = tmp_path / "catalog.db"
     async with opened(path) as store:
         await store.register(ALL)
@@ -445,14 +445,14 @@ async def test_a_file_of_a_newer_version_is_refused(tmp_path: Path) -> None:
             pass
 
 
-async def test_a_place_that_cannot_be_used_is_named(tmp_path: Path) -> None:
+async def test_an_unusable_path_is_named_in_the_error(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(ConfigError, match="cannot be opened"):
         async with opened(tmp_path / "file" / "catalog.db"):
             pass
 
 
-async def test_a_full_catalog_refuses_writes_and_goes_on_answering(
+async def test_a_full_catalog_refuses_writes_and_still_serves_reads(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agent.store.sqlite.MAX_BYTES", 40 * 4096)
@@ -469,7 +469,7 @@ async def test_a_full_catalog_refuses_writes_and_goes_on_answering(
         assert await store.deregister(Deregistration(node="small")) == index + 2
 
 
-async def test_a_disk_that_hangs_stops_no_reader_and_the_writes_that_wait_are_bounded(
+async def test_a_hung_disk_blocks_no_reader_and_pending_writes_are_bounded(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(store_module, "MAX_WAITING", 3)
@@ -493,7 +493,7 @@ async def test_a_disk_that_hangs_stops_no_reader_and_the_writes_that_wait_are_bo
         ]
         await asyncio.sleep(0)
         assert store.stats()["waiting_writes"] == 3
-        # What is not on the disk is nobody's to see.
+        # A write is invisible until it is on disk.
         assert [node.node for node in store.catalog.nodes()] == ["web-1"]
         release.set()
         results = await asyncio.gather(first, *others, return_exceptions=True)
@@ -501,7 +501,7 @@ async def test_a_disk_that_hangs_stops_no_reader_and_the_writes_that_wait_are_bo
         assert store.stats()["refused_writes"] == 2
 
 
-async def test_an_error_nobody_thought_of_fails_the_writes_and_not_those_after_it(
+async def test_an_unexpected_error_fails_its_batch_but_not_later_writes(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with opened() as store:
@@ -514,7 +514,7 @@ async def test_an_error_nobody_thought_of_fails_the_writes_and_not_those_after_i
     assert "ZeroDivisionError" in caplog.text
 
 
-async def test_a_closed_store_finishes_what_waits_and_takes_no_more() -> None:
+async def test_closing_finishes_pending_writes_and_refuses_new_ones() -> None:
     store = Store(None)
     await store.start()
     last = asyncio.ensure_future(store.register(ALL))
@@ -526,7 +526,7 @@ async def test_a_closed_store_finishes_what_waits_and_takes_no_more() -> None:
         await store.register(ALL)
 
 
-async def test_a_disk_that_hangs_holds_up_the_end_for_so_long_and_no_longer(
+async def test_closing_times_out_on_a_hung_disk(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr("agent.store.store.CLOSE_TIMEOUT", 0.05)

@@ -1,4 +1,4 @@
-"""A store whose server does not lead any more refuses everything, also what had begun."""
+"""A store whose server no longer leads refuses all requests, including pending ones."""
 
 from __future__ import annotations
 
@@ -47,10 +47,10 @@ async def test_a_suspended_store_refuses_reads_and_writes_until_it_resumes() -> 
         assert await store.register(node("b")) > index
 
 
-async def test_nobody_is_told_that_a_write_was_done_once_the_store_is_suspended() -> None:
+async def test_no_write_is_acknowledged_after_suspension() -> None:
     async with catalog() as store:
         writes = [asyncio.ensure_future(store.register(node(str(n)))) for n in range(600)]
-        await asyncio.sleep(0)  # the first of them are with the disk now, the others wait
+        await asyncio.sleep(0)  # the first writes are being committed, the others are queued
         store.suspend("because")
         results = await asyncio.gather(*writes, return_exceptions=True)
         assert {type(result) for result in results} == {SuspendedError}
@@ -58,7 +58,7 @@ async def test_nobody_is_told_that_a_write_was_done_once_the_store_is_suspended(
         assert await store.register(node("new"))
 
 
-async def test_who_waits_for_a_change_is_told_at_once() -> None:
+async def test_suspension_ends_blocking_queries_at_once() -> None:
     async with catalog() as store:
         index = await store.register(node("a"))
         waiting = [

@@ -1,4 +1,4 @@
-"""Who is woken by what."""
+"""Topics, their indexes, and the waiters that a change wakes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 A, B, C = Topic("service", "a"), Topic("service", "b"), Topic("service", "c")
 
 
-def test_an_index_is_at_least_1_and_at_least_that_of_the_start() -> None:
+def test_an_index_is_at_least_1_and_at_least_the_start_index() -> None:
     watch = Watch()
     assert watch.index(A) == 1
     watch.start_at(7)
@@ -23,7 +23,7 @@ def test_an_index_is_at_least_1_and_at_least_that_of_the_start() -> None:
     assert (watch.index(A), watch.index(B)) == (8, 7)
 
 
-def test_topics_beyond_the_bound_are_forgotten_oldest_first_and_no_index_goes_back(
+def test_excess_topics_are_evicted_oldest_first_and_no_index_falls(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(watch_module, "MAX_TOPICS", 2)

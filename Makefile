@@ -1,7 +1,6 @@
-# The project's entry points; `make help` lists them. Everything runs from .venv, which the first
-# target that needs it creates from constraints.txt and which is not touched again until one of the
-# files that describe it changes. `make run` installs what agents need, about 40 MB; the other targets
-# add tools for tests, plots and types.
+# The project's entry points; `make help` lists them. The first target that needs .venv creates it from
+# constraints.txt. It is updated when that file or pyproject.toml changes. `make run` installs only
+# the agent's dependencies, about 40 MB; other targets add the tools for tests, plots and types.
 
 VENV   ?= .venv
 PYTHON  = $(VENV)/bin/python
@@ -13,7 +12,7 @@ HTTP_PORT ?= 8500
 BENCH  ?= -n 10
 
 .DEFAULT_GOAL = help
-.PHONY: help run test lowest bench simulate clean
+.PHONY: help run lint check test lowest bench simulate clean
 
 help:  ## This list
 	@echo "usage: make TARGET"
@@ -22,7 +21,7 @@ help:  ## This list
 	@echo "examples:"
 	@echo "  make run                    five agents on loopback, HTTP at 127.0.0.1:$(HTTP_PORT), until Ctrl-C"
 	@echo "  make run DATACENTERS=2      two datacenters of one server and two clients, joined over the WAN"
-	@echo "  make run N=3 EXIT=1         three agents, stop by itself, status 0 only if everything was seen"
+	@echo "  make run N=3 EXIT=1         three agents, then stop; status 0 only if the join and the event succeeded"
 	@echo "  make run HTTP_PORT=9500     another port for the first agent's HTTP"
 	@echo "  make test PYTEST='-k cluster -x'"
 	@echo "  make simulate SIMULATE='--nodes 30 --plan partition-and-heal'"
@@ -31,13 +30,18 @@ help:  ## This list
 run: $(RUNS)  ## Start N agents on this machine, join them and follow them (EXIT=1: stop when shown; DATACENTERS=2)
 	@$(PYTHON) -m simulations agents $(if $(N),-n $(N)) --datacenters $(DATACENTERS) --http-port $(HTTP_PORT) --keep .run $(if $(EXIT),--exit)
 
-test: $(READY)  ## Lint, types and all tests
+lint: $(READY)  ## Lint, formatting and types
 	$(VENV)/bin/ruff check .
 	$(VENV)/bin/ruff format --check .
 	$(VENV)/bin/mypy
+
+check: lint  ## Lint, types and the core's tests, in half a minute
+	$(VENV)/bin/pytest -q -n 2 tests/gossip/wire tests/gossip/swim tests/gossip/serf $(PYTEST)
+
+test: lint  ## Lint, types and all tests
 	$(VENV)/bin/pytest -n 3 --dist worksteal $(PYTEST)
 
-lowest: $(READY)  ## The tests closest to the libraries, with the lowest versions allowed
+lowest: $(READY)  ## Test with the lowest allowed versions of the dependencies
 	@$(PYTHON) .ci/lowest.py
 
 bench: $(READY)  ## Measure our agents beside genuine Serf (BENCH= gives the arguments)
@@ -46,7 +50,7 @@ bench: $(READY)  ## Measure our agents beside genuine Serf (BENCH= gives the arg
 simulate: $(READY)  ## A large pool, slow members and real processes under faults: reports/simulate/report.md
 	@$(PYTHON) -m simulations simulate $(SIMULATE)
 
-clean:  ## Remove the environment and what tools and runs left
+clean:  ## Remove the environment, caches and reports
 	rm -rf $(VENV) .venv-lowest .run reports tests/clients/node_modules .mypy_cache .pytest_cache .ruff_cache .hypothesis *.egg-info
 
 $(RUNS): pyproject.toml constraints.txt

@@ -34,7 +34,6 @@ FLOORS = {
     "agent.process.run": 5,
     "agent.commands": 5,
     "agent.http": 5,
-    "agent.http.forward_listener": 5,
     "agent.rpc": 5,
 }
 IMPURE = {
@@ -246,6 +245,10 @@ def test_no_module_breaks_a_rule() -> None:
     assert breaches(IMPORTS) == []
 
 
+def test_the_rules_name_only_existing_modules() -> None:
+    assert set(FLOORS).union(*ONLY_IN.values()) <= set(MODULES)
+
+
 def test_there_are_no_import_cycles() -> None:
     assert cycles(IMPORTS) == []
 
@@ -297,6 +300,7 @@ def test_r10_pure_modules_call_no_impure_builtins() -> None:
             "(floor 3) imports agent.config",
         ),
         ("gossip.aio", "from simulations.world.world import World", "not part of the protocol"),
+        ("agent.forward.post", "def f():\n    import agent.http", "(floor 4) imports agent.http"),
         ("gossip.wire.serf", "import msgpack", "which belongs in ['gossip.wire.codec']"),
         ("gossip.serf.incoming_queries", "import re2", "imports re2 before it is needed"),
         ("gossip.wire.keyring", "from cryptography import x", "before it is needed"),

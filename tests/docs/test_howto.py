@@ -23,7 +23,7 @@ class HowTo:
     """One block of commands and its expected results.
 
     Attributes:
-        page: the page's name in docs/.
+        page: the page's name in docs/, or README.
         section: the heading above the block.
         number: the block's index in that section.
         before: setup commands.
@@ -56,6 +56,7 @@ LEADER = (
 )
 
 HOW_TOS = [
+    HowTo("README", "Install and run", 1, before=LEADER, shows={"curl http": '"Service": ?"web"'}),
     HowTo("kv", "Keys", before=LEADER, shows={"gossip watch": "app/workers"}),
     HowTo("kv", "Locks", before=LEADER, shows={"gossip lock -n=2": "two at a time"}),
     HowTo("kv", "Sessions", before=LEADER, shows={"gossip lock": "serfHealth"}),
@@ -168,7 +169,7 @@ before_long 60 at_least 2 127.0.0.1:8500
     ),
     HowTo(
         "agent",
-        "Tags and other settings, while it runs",
+        "Reload the configuration",
         shows={"gossip members -detailed": "tier=cache"},
     ),
     HowTo(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import shlex
 import subprocess
 import sys
@@ -38,7 +39,7 @@ def output_of(program: str) -> list[str]:
 
 
 def test_the_library_example_runs_and_prints_what_it_says() -> None:
-    (first,) = blocks("python", page("README"))
+    (first,) = blocks("python", section("README", "The library"))
 
     joined, fired, members = output_of(first)
 
@@ -75,7 +76,7 @@ def test_programs_without_asyncio_work_as_the_documentation_says() -> None:
 def test_the_fixture_example_passes_in_another_project(
     tmp_path: Path,
 ) -> None:
-    (example,) = blocks("python", section("library", "Test your own service"))
+    (example,) = blocks("python", section("README", "Test your own service"))
     (tmp_path / "test_service.py").write_text(example)
 
     done = subprocess.run(
@@ -110,7 +111,7 @@ def test_every_simulation_of_the_documentation_has_only_options_that_exist(
 
 
 def test_the_library_example_is_about_ten_lines_of_work() -> None:
-    (program,) = blocks("python", page("README"))
+    (program,) = blocks("python", section("README", "The library"))
     body = program.split("async def main() -> None:\n")[1].split("\n\n\n")[0]
 
     assert len([line for line in body.splitlines() if line.strip()]) <= 11
@@ -134,6 +135,26 @@ async def test_every_request_of_the_documentation_succeeds() -> None:
             answer = await request(first.http, method, target, body, within=10)
 
             assert answer.status == 200, command
+
+
+def test_make_run_prints_what_the_readme_shows() -> None:
+    (shown,) = blocks("text", page("README"))
+
+    with Ports() as ports:
+        port = str(ports.take())  # released again, because the command leases it itself
+    done = subprocess.run(
+        [sys.executable, "-m", "simulations", "agents", "--http-port", port, "--exit"],
+        capture_output=True,
+        text=True,
+        timeout=100,
+        check=True,
+        cwd=ROOT,
+    )
+
+    def without_numbers(text: str) -> str:
+        return " ".join(re.sub(r"\d+", "N", text).split())
+
+    assert without_numbers(shown) in without_numbers(done.stdout)
 
 
 @pytest.mark.parametrize("command", commands("gossip ", EVERYTHING), ids=shlex.join)
@@ -169,7 +190,7 @@ def test_the_packet_of_the_documentation_decodes() -> None:
 
 async def test_the_agents_of_the_readme_find_each_other(tmp_path: Path) -> None:
     one, two = commands("gossip agent", page("README"))
-    assert "-join=127.0.0.1:8301" in two, "its own port is another one than that of the first"
+    assert "-join=127.0.0.1:8301" in two, "the agents use different ports"
     with Ports() as leased:
         ports = [leased.take() for _ in range(4)]
         # The same commands, with leased ports and a temporary folder.

@@ -1,0 +1,45 @@
+"""The links and paths in the documentation exist."""
+
+import re
+
+import pytest
+
+from tests.support.pages import ALL, ROOT, page
+
+PAGES = [*ALL, ROOT / "CHANGELOG.md", ROOT / "tests" / "RULES.md"]
+
+
+def anchors(path):
+    headings = re.findall(r"(?m)^#+ (.*)", path.read_text())
+    return {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings}
+
+
+@pytest.mark.parametrize("path", PAGES, ids=lambda path: path.name)
+def test_relative_links_resolve(path):
+    for name, anchor in re.findall(r"\]\(([\w./-]*)(?:#([\w-]+))?\)", path.read_text()):
+        target = path.parent / name if name else path
+        assert target.exists()
+        assert not anchor or anchor in anchors(target)
+
+
+@pytest.mark.parametrize("path", PAGES, ids=lambda path: path.name)
+def test_source_paths_exist(path):
+    named = re.findall(r"`((?:gossip|agent|simulations|tests|docs)/[\w./-]*)`", path.read_text())
+
+    assert [name for name in named if not (ROOT / name).exists()] == []
+
+
+def test_the_architecture_page_names_every_package():
+    packages = [
+        f"`{top}/{path.parent.name}/`"
+        for top in ("gossip", "agent", "simulations")
+        for path in (ROOT / top).glob("*/__init__.py")
+    ]
+
+    assert [name for name in packages if name not in page("architecture")] == []
+
+
+def test_the_readme_links_every_page():
+    pages = [f"(docs/{path.name})" for path in (ROOT / "docs").glob("*.md")]
+
+    assert [link for link in pages if link not in page("README")] == []

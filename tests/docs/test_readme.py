@@ -1,8 +1,9 @@
-"""What the documentation shows works: its programs, its commands and its requests."""
+"""Runs the programs, commands and requests in the documentation."""
 
 from __future__ import annotations
 
 import contextlib
+import re
 import shlex
 import subprocess
 import sys
@@ -24,7 +25,7 @@ EVERYTHING = "\n".join(path.read_text() for path in ALL)
 
 
 def output_of(program: str) -> list[str]:
-    """The lines that a program of the README prints."""
+    """Run a Python program and return its output lines."""
     done = subprocess.run(
         [sys.executable, "-c", program],
         capture_output=True,
@@ -38,7 +39,7 @@ def output_of(program: str) -> list[str]:
 
 
 def test_the_library_example_runs_and_prints_what_it_says() -> None:
-    (first,) = blocks("python", page("README"))
+    (first,) = blocks("python", section("README", "The library"))
 
     joined, fired, members = output_of(first)
 
@@ -47,7 +48,7 @@ def test_the_library_example_runs_and_prints_what_it_says() -> None:
     assert members == "[('one', 'ALIVE', {}), ('two', 'ALIVE', {'role': 'web'})]"
 
 
-def test_the_query_of_the_documentation_is_answered_as_it_says() -> None:
+def test_the_query_example_is_answered() -> None:
     (program,) = blocks("python", section("library", "Queries"))
 
     printed = output_of(program)
@@ -55,7 +56,7 @@ def test_the_query_of_the_documentation_is_answered_as_it_says() -> None:
     assert printed == ["QueryAck(node='one')", "QueryAnswer(node='one', payload=b'42')"]
 
 
-def test_a_join_goes_on_until_the_seed_of_the_documentation_runs() -> None:
+def test_the_retry_join_example_waits_for_its_seed() -> None:
     (program,) = blocks("python", section("library", "Join before the seeds run"))
 
     assert output_of(program.replace("basicConfig", "disable")) == ["1"]
@@ -72,10 +73,10 @@ def test_programs_without_asyncio_work_as_the_documentation_says() -> None:
     assert output_of(f"{wsgi}\n{answer}") == ["ALIVE"]
 
 
-def test_the_test_of_the_documentation_passes_in_a_project_of_somebody_elses(
+def test_the_fixture_example_passes_in_another_project(
     tmp_path: Path,
 ) -> None:
-    (example,) = blocks("python", section("library", "Test your own service"))
+    (example,) = blocks("python", section("README", "Test your own service"))
     (tmp_path / "test_service.py").write_text(example)
 
     done = subprocess.run(
@@ -110,7 +111,7 @@ def test_every_simulation_of_the_documentation_has_only_options_that_exist(
 
 
 def test_the_library_example_is_about_ten_lines_of_work() -> None:
-    (program,) = blocks("python", page("README"))
+    (program,) = blocks("python", section("README", "The library"))
     body = program.split("async def main() -> None:\n")[1].split("\n\n\n")[0]
 
     assert len([line for line in body.splitlines() if line.strip()]) <= 11
@@ -134,6 +135,26 @@ async def test_every_request_of_the_documentation_succeeds() -> None:
             answer = await request(first.http, method, target, body, within=10)
 
             assert answer.status == 200, command
+
+
+def test_make_run_prints_what_the_readme_shows() -> None:
+    (shown,) = blocks("text", page("README"))
+
+    with Ports() as ports:
+        port = str(ports.take())  # released again, because the command leases it itself
+    done = subprocess.run(
+        [sys.executable, "-m", "simulations", "agents", "--http-port", port, "--exit"],
+        capture_output=True,
+        text=True,
+        timeout=100,
+        check=True,
+        cwd=ROOT,
+    )
+
+    def without_numbers(text: str) -> str:
+        return " ".join(re.sub(r"\d+", "N", text).split())
+
+    assert without_numbers(shown) in without_numbers(done.stdout)
 
 
 @pytest.mark.parametrize("command", commands("gossip ", EVERYTHING), ids=shlex.join)
@@ -169,10 +190,10 @@ def test_the_packet_of_the_documentation_decodes() -> None:
 
 async def test_the_agents_of_the_readme_find_each_other(tmp_path: Path) -> None:
     one, two = commands("gossip agent", page("README"))
-    assert "-join=127.0.0.1:8301" in two, "its own port is another one than that of the first"
+    assert "-join=127.0.0.1:8301" in two, "the agents use different ports"
     with Ports() as leased:
         ports = [leased.take() for _ in range(4)]
-        # The same commands, on ports and in a folder of this test's own.
+        # The same commands, with leased ports and a temporary folder.
         moved = {
             "-data-dir": f"-data-dir={tmp_path}",
             "-serf-lan-port": f"-serf-lan-port={ports[3]}",

@@ -7,11 +7,11 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from agent.commands.support.base import FORMAT, Command, CommandError
-from agent.config.rules import decode_key
 from agent.flags import Flag, UsageError
 from agent.secrets.in_flags import file_flag, read_secret_file
-from gossip.errors import ConfigError, WireError
+from gossip.errors import WireError
 from gossip.wire.describe import describe_packet, describe_stream
+from gossip.wire.keyring import KeyringError, decode_key
 from gossip.wire.limits import KEY_SIZES
 
 if TYPE_CHECKING:
@@ -75,8 +75,8 @@ def _key(text: str, flag: Flag) -> bytes:
     if len(text) in {2 * size for size in KEY_SIZES} and _HEX.issuperset(text.encode()):
         return bytes.fromhex(text)
     try:
-        return decode_key(text)
-    except ConfigError:
+        return decode_key(text.strip())
+    except KeyringError:
         expected = "base64 or hex of 16, 24 or 32 bytes"
         raise UsageError([f"flag -{flag.name}: the key is not {expected}"]) from None
 

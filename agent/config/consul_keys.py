@@ -1,6 +1,6 @@
 """Keys and flags of Consul 1.8 to 1.22 that this agent does not have as settings, and what becomes of them.
 
-Together with `agent.config.settings.SETTINGS` this is all that Consul knows. Most of it configures what is not
+Together with `agent.config.spellings.SETTINGS` this is all that Consul knows. Most of it configures what is not
 here, such as DNS or the service mesh: it is accepted, and one warning lists it. What would protect somebody
 and does not here is refused with the reason, because an agent that starts looks protected.
 """

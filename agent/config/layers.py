@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from agent.catalog.definitions import check_definition, service_definition
 from agent.config.consul_keys import CONSUL_FLAGS, judge, known_keys
+from agent.config.declaration import Kind
 from agent.config.files import MAX_FILE, DocumentError, read_document
 from agent.config.serf_files import DEFAULTS, WITHOUT_EFFECT, is_serf_file, names_serf, translate
-from agent.config.settings import SETTINGS, Kind
+from agent.config.spellings import SETTINGS
 from agent.decode import Body
 from agent.durations import parse_duration
 from agent.flags import looks_secret, suggest
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from pathlib import Path
 
-    from agent.config.settings import Setting
+    from agent.config.declaration import Setting
 
 __all__ = ["Layers"]
 

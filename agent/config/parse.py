@@ -10,37 +10,61 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from agent.config.consul_keys import explain
+from agent.config.consul_keys import CONSUL_FLAGS, explain
 from agent.config.files import FORMATS, config_files
 from agent.config.layers import Layers
 from agent.config.rules import MISSING_DATA_DIR
-from agent.config.schema import (
-    WAN_TUNING,
-    Addresses,
-    AgentConfig,
-    AgentConfigError,
-    GossipTuning,
-    HttpConfig,
-    Limits,
-    Ports,
-)
-from agent.config.settings import CONFIG_FLAGS, SETTINGS
-from agent.config.spellings import unify_keys
+from agent.config.schema import DECLARED, AgentConfig, AgentConfigError
+from agent.config.spellings import SETTINGS, unify_keys
 from agent.flags import FORMAT, Flag, parse_flags
 from agent.secrets.in_flags import SecretFlags, file_flag
-from agent.tls.settings import TlsSettings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
 __all__ = ["AGENT_FLAGS", "SECRET_FLAGS", "parse"]
 
-SECRET_FLAGS = tuple(
-    setting.as_flag() for setting in SETTINGS.values() if setting.flag and setting.secret
+_CONFIG_FLAGS = (
+    Flag(
+        "config-file",
+        "File with settings, JSON or HCL, or a directory of them.",
+        value="path",
+        many=True,
+    ),
+    Flag(
+        "config-dir",
+        "Directory whose *.json and *.hcl files are read in order.",
+        value="path",
+        many=True,
+    ),
+    Flag(
+        "config-format",
+        "Form of all these files, whatever their names end in: json or hcl.",
+        value="form",
+    ),
+    Flag(
+        "hcl",
+        "Settings as a file has them, in HCL; they override the files.",
+        value="text",
+        many=True,
+        secret=True,
+    ),
+    *(
+        Flag(
+            name,
+            f"Consul's; sets nothing here (key {key}).",
+            value=value,
+            integer=value == "port",
+            many=name in {"recursor", "primary-gateway"},
+            hidden=True,
+        )
+        for name, (key, value) in CONSUL_FLAGS.items()
+    ),
 )
+SECRET_FLAGS = tuple(setting.as_flag() for setting in DECLARED if setting.flag and setting.secret)
 AGENT_FLAGS: tuple[Flag, ...] = (
-    *CONFIG_FLAGS,
-    *(setting.as_flag() for setting in SETTINGS.values() if setting.flag),
+    *_CONFIG_FLAGS,
+    *(setting.as_flag() for setting in DECLARED if setting.flag),
     *map(file_flag, SECRET_FLAGS),
     FORMAT,
 )
@@ -160,20 +184,11 @@ def _build(given: Mapping[str, Any]) -> AgentConfig:
         values |= {"bootstrap": True, "bootstrap_expect": 0}  # the same, as in Consul
     if not values["node_name"]:
         values["node_name"] = socket.gethostname()
-    nested: dict[str, Any] = {
-        "addresses": Addresses(),
-        "ports": Ports(),
-        "gossip_lan": GossipTuning(),
-        "gossip_wan": WAN_TUNING,
-        "http_config": HttpConfig(),
-        "limits": Limits(),
-        "tls": TlsSettings(),
-    }
-    top = {key: value for key, value in values.items() if "." not in key}
-    for block, defaults in nested.items():
-        prefix = f"{block}."
-        top[block] = replace(
-            defaults,
-            **{k.removeprefix(prefix): v for k, v in values.items() if k.startswith(prefix)},
-        )
+    top: dict[str, Any] = {}
+    for key, value in values.items():
+        block, _, name = key.rpartition(".")
+        if block:
+            top[block] = replace(top.get(block, getattr(AgentConfig, block)), **{name: value})
+        else:
+            top[key] = value
     return AgentConfig(**top)

@@ -18,6 +18,7 @@ import logging
 from dataclasses import fields, is_dataclass
 from typing import TYPE_CHECKING, Any
 
+from agent.config.schema import DECLARED
 from agent.pools.seeds import SeedSettings
 from gossip.errors import GossipError
 
@@ -31,41 +32,7 @@ __all__ = ["RELOADABLE", "Reloader", "take_over"]
 
 log = logging.getLogger(__name__)
 
-RELOADABLE = frozenset({
-    "acl_agent_master_token",
-    "acl_agent_token",
-    "acl_replication_token",
-    "acl_token",
-    "checks",
-    "enable_local_script_checks",
-    "enable_script_checks",
-    "event_handlers",
-    "http_config",
-    "leave_on_terminate",
-    "limits",
-    "log_level",
-    "node_meta",
-    "notes",
-    "reconnect_timeout",
-    "reconnect_timeout_wan",
-    "retry_interval",
-    "retry_interval_wan",
-    "retry_join",
-    "retry_join_wan",
-    "retry_max",
-    "retry_max_wan",
-    "rpc_auth",
-    "serf_events",
-    "services",
-    "skip_leave_on_interrupt",
-    "start_join",
-    "start_join_wan",
-    "strict_http_methods",
-    "strict_merge",
-    "tags",
-    "tls",
-    "watches",
-})  # fmt: skip
+RELOADABLE = frozenset(s.key.partition(".")[0] for s in DECLARED if s.reloadable)
 """Settings, or blocks of them, that change while the agent runs; the others need a restart."""
 
 

@@ -6,8 +6,6 @@ value together with what is wrong with it; the caller knows where the value came
 
 from __future__ import annotations
 
-import base64
-import binascii
 import ipaddress
 import re
 import uuid
@@ -31,14 +29,14 @@ from agent.watches.serf_handlers import event_handler_plans
 from gossip.errors import ConfigError
 from gossip.serf.tags import encode_own_tags
 from gossip.wire.address import parse_seed
-from gossip.wire.limits import KEY_SIZES
+from gossip.wire.keyring import KeyringError, decode_key
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from agent.config.schema import AgentConfig
 
-__all__ = ["decode_key", "find_problems", "find_warnings"]
+__all__ = ["find_problems", "find_warnings"]
 
 LOG_LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERR")
 MIN_RECONNECT_TIMEOUT = 8 * 3600.0  # Consul's floor: a maintenance window must not erase members
@@ -80,21 +78,6 @@ RESERVED_TAGS = frozenset(
 _NO_NODE_ID = "00000000-0000-0000-0000-000000000000"
 
 
-def decode_key(text: str) -> bytes:
-    """A gossip key from its base64 text.
-
-    Raises:
-        ConfigError: it is not base64 of 16, 24 or 32 bytes. The message does not quote it.
-    """
-    try:
-        key = base64.b64decode(text.strip(), validate=True)
-    except (binascii.Error, ValueError):
-        raise ConfigError("the key is not base64; `gossip keygen` makes a good one") from None
-    if len(key) not in KEY_SIZES:
-        raise ConfigError(f"the key has {len(key)} bytes, not 16, 24 or 32")
-    return key
-
-
 def find_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
     """Every value that is out of range or contradicts another, as its dotted key and a reason."""
     found = False
@@ -109,9 +92,9 @@ def find_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
 def _own_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
     if config.encrypt:
         try:
-            decode_key(config.encrypt)
-        except ConfigError as error:
-            yield "encrypt", str(error)
+            decode_key(config.encrypt.strip())
+        except KeyringError as error:
+            yield "encrypt", f"the {error}; `gossip keygen` generates a valid key"
     for key in TOKENS:
         if not can_be_sent(getattr(config, key)):  # and it is a secret, so it is not shown
             yield key, f"it has control characters, or more than the limit of {MAX_TOKEN} bytes"

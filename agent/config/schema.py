@@ -1,41 +1,57 @@
-"""The configuration of an agent: all settings, checked as a whole.
+"""The settings of an agent, each declared once as a field of `AgentConfig`.
 
-The attributes of `AgentConfig` are named after Consul's configuration keys; `agent.config.parse` makes one
-from flags and files. `AgentConfig.gossip_config` turns it into the settings of the LAN pool, with the member
-tags by which Consul 1.8 recognises the agents of its datacenter; `AgentConfig.wan_gossip_config` makes those
-of the WAN pool.
+File keys, flags, help, reload, redaction and documentation all derive from these fields. To add a
+setting, add a field here (in `agent.config.blocks` for a nested key), then run
+``python -m agent.config.reference docs/configuration.md``. `agent.config.declaration` lists the
+options of a field, and `agent.config.rules` validates values.
 """
+
+# ruff: noqa: FBT003 - the first argument of `setting` is the default
+# ruff: noqa: RUF009 - `setting` and `block` return dataclass fields
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import MISSING, dataclass, replace
 from itertools import chain
+from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from agent.config.addresses import decode_rpc_addr
-from agent.config.rules import (
-    decode_key,
-    find_problems,
-    find_warnings,
+from agent.config import pools
+from agent.config.addresses import (
+    announced_ip,
+    bound_ip,
+    bound_places,
+    decode_rpc_addr,
+    expanded,
+    joined_addresses,
 )
-from agent.pools.servers import FORWARD_TAG, FORWARD_VERSION
-from agent.process.file_limit import gossip_share
-from agent.secrets.credentials import TOKENS
+from agent.config.blocks import (
+    WAN_TUNING,
+    Addresses,
+    GossipTuning,
+    HttpConfig,
+    Limits,
+    Ports,
+    TlsSettings,
+)
+from agent.config.declaration import Kind, block, setting, settings_of
+from agent.config.rules import find_problems, find_warnings
 from agent.secrets.in_definitions import secrets_in
-from agent.tls.settings import TlsSettings
-from agent.version import BUILD, PROTOCOL, PROTOCOL_MAX, PROTOCOL_MIN
+from agent.version import PROTOCOL
 from agent.watches.serf_handlers import event_handler_plans
-from gossip.config import Config
 from gossip.errors import ConfigError
+from gossip.wire.keyring import decode_key
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from agent.catalog.definitions import CheckDefinition, ServiceDefinition
     from agent.watches.plan import Plan
+    from gossip.config import Config
 
 __all__ = [
+    "DECLARED",
     "Addresses",
     "AgentConfig",
     "AgentConfigError",
@@ -43,7 +59,6 @@ __all__ = [
     "HttpConfig",
     "Limits",
     "Ports",
-    "decode_key",
 ]
 
 
@@ -61,84 +76,8 @@ class AgentConfigError(ConfigError):
         self.problems = tuple(problems)
 
 
-@dataclass(frozen=True, kw_only=True)
-class Ports:
-    """Ports of the agent's interfaces; -1 turns one off."""
-
-    http: int = 8500
-    """HTTP interface; 0 lets the system choose."""
-    serf_lan: int = 8301
-    """LAN gossip, UDP and TCP; 0 lets the system choose."""
-    serf_wan: int = -1
-    """WAN gossip of a server (8302 by default), UDP and TCP; 0 lets the system choose."""
-    server: int = 8300
-    """On which a server takes requests that other agents forward, announced as ``port``, which is how
-    Consul recognises a server; 0 lets the system choose."""
-    dns: int = -1
-    """Reported only; no DNS is served."""
-    https: int = -1
-    """Reported only; no TLS is served."""
-    rpc: int = -1
-    """Reported only; Serf's RPC is at `AgentConfig.rpc_addr`."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class Addresses:
-    """Addresses of single interfaces where they differ from `AgentConfig.client_addr`."""
-
-    http: str = ""
-    """IP addresses or ``unix:///path``, separated by spaces."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class GossipTuning:
-    """Tuning of a pool, here with the values of the LAN; every member should use the same."""
-
-    gossip_interval: float = 0.2
-    """Seconds between gossip ticks; lower spreads news faster and costs packets."""
-    gossip_nodes: int = 3
-    """Members gossiped to in each tick."""
-    probe_interval: float = 1.0
-    """Seconds between probes; lower detects failures sooner and costs packets."""
-    probe_timeout: float = 0.5
-    """Seconds until a probe without an answer turns indirect; keep above the slowest round trip."""
-    suspicion_mult: int = 4
-    """Scales the time that a suspect has to refute; lower detects sooner and errs more often."""
-    retransmit_mult: int = 4
-    """Scales how often each piece of news is sent; higher survives more loss and costs packets."""
-
-
-WAN_TUNING = GossipTuning(
-    gossip_interval=0.5, gossip_nodes=4, probe_interval=5.0, probe_timeout=3.0, suspicion_mult=6
-)
-
-
-@dataclass(frozen=True, kw_only=True)
-class HttpConfig:
-    """Rules of the HTTP interface."""
-
-    allow_write_http_from: tuple[str, ...] = ()
-    """Networks that may change state besides loopback, in CIDR form."""
-    allow_hosts: tuple[str, ...] = ()
-    """Names in the Host header that are answered besides localhost and the agent's own addresses."""
-    allow_origins: tuple[str, ...] = ()
-    """Sites such as ``http://localhost:3000`` whose pages may change state as their users may."""
-    block_endpoints: tuple[str, ...] = ()
-    """Path prefixes such as ``/v1/agent/join`` that answer 403."""
-    response_headers: Mapping[str, str] = field(default_factory=dict)
-    """Headers set on every response, for example for CORS."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class Limits:
-    """Bounds on what clients may take."""
-
-    http_max_conns_per_client: int = 200
-    """Concurrent HTTP connections of one client address; 0 sets no bound."""
-    kv_max_value_size: int = 512 * 1024
-    """Bytes of one value; more than 1 MiB counts as 1 MiB."""
-    txn_max_req_len: int = 512 * 1024
-    """Bytes of one transaction; more than 1 MiB counts as 1 MiB."""
+def _log_level(name: str) -> str:
+    return "ERR" if name.upper() == "ERROR" else name.upper()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -153,168 +92,469 @@ class AgentConfig:
             another.
     """
 
-    node_name: str
-    """Name of this node, unique in its datacenter."""
-    dev: bool = False
-    """Development mode: nothing is written to disk."""
-    server: bool = False
-    """Announce a server. This agent has no Raft, so keep it away from a pool of Consul servers."""
-    bootstrap: bool = False
-    """Lead the datacenter: keep its catalog, which the other agents ask for here."""
-    bootstrap_expect: int = 0
-    """Servers expected before a first election, announced as ``expect``; 0 announces nothing. `parse`
-    takes 1 for `bootstrap`."""
-    datacenter: str = "dc1"
-    """Datacenter, lower case; members of another one are refused."""
-    node_id: str = ""
-    """UUID of this node; empty takes the one kept in the data directory, or makes one."""
-    tags: Mapping[str, str] = field(default_factory=dict)
-    """Tags of this node besides Consul's own; all of them together take at most 512 bytes, encoded."""
-    role: str = ""
-    """What a client announces as its role in a pool of Serf agents; empty is Consul's, ``node``. Catalogs
-    list only members that have Consul's."""
-    node_meta: Mapping[str, str] = field(default_factory=dict)
-    """Free text by key that the catalog shows with this node."""
-    disable_host_node_id: bool = True
-    """Node IDs are never derived from the host; False is refused."""
-    data_dir: str = ""
-    """Directory for snapshot, keyring and node ID; empty only in development mode, or if it is optional."""
-    data_dir_optional: bool = False
-    """Without `data_dir` all that would be in it is kept in memory, as by Serf."""
-    snapshot_file: str = ""
-    """Where the members and clocks of the LAN pool are kept; empty takes `data_dir`. Serf can read it."""
-    pid_file: str = ""
-    """File that receives the process id; empty writes none."""
-    bind_addr: str = "0.0.0.0"  # noqa: S104 - Consul's default: a member listens to its cluster
-    """IP address for gossip."""
-    serf_lan: str = ""
-    """IP address for the gossip of the LAN pool; empty takes `bind_addr`."""
-    serf_wan: str = ""
-    """The same for the WAN pool."""
-    serf_lan_allowed_cidrs: tuple[str, ...] = ()
-    """Networks from which members are let into the LAN pool, in CIDR form; empty allows all."""
-    serf_wan_allowed_cidrs: tuple[str, ...] = ()
-    """The same for the WAN pool."""
-    advertise_addr: str = ""
-    """IP address that others are told; empty takes `bind_addr`, or a private address."""
-    advertise_addr_wan: str = ""
-    """The same for the WAN pool; empty takes `advertise_addr`."""
-    client_addr: str = "127.0.0.1"
-    """IP addresses of the HTTP interface, separated by spaces."""
-    addresses: Addresses = field(default_factory=Addresses)
-    ports: Ports = field(default_factory=Ports)
-    start_join: tuple[str, ...] = ()
-    """Addresses joined once at start; when none answers the agent stops with exit code 1."""
-    retry_join: tuple[str, ...] = ()
-    """Addresses joined at start, again and again until one answers."""
-    retry_interval: float = 30.0
-    """Seconds between those attempts."""
-    retry_max: int = 0
-    """Attempts before the agent gives up with exit code 1; 0 never gives up."""
-    start_join_wan: tuple[str, ...] = ()
-    """As `start_join`, for a server's WAN pool."""
-    retry_join_wan: tuple[str, ...] = ()
-    """As `retry_join`, for a server's WAN pool."""
-    retry_interval_wan: float = 30.0
-    """As `retry_interval`, for a server's WAN pool."""
-    retry_max_wan: int = 0
-    """As `retry_max`, for a server's WAN pool."""
-    strict_merge: bool = False
-    """Refuse also plain Serf nodes, which have no datacenter, in the LAN pool."""
-    rejoin_after_leave: bool = False
-    """Join the members of the last run again even after a graceful leave."""
-    encrypt: str = field(default="", repr=False)
-    """Base64 of the gossip key; empty sends plain text."""
-    encrypt_verify_incoming: bool = True
-    """Refuse plain text; False only while encryption is rolled out."""
-    encrypt_verify_outgoing: bool = True
-    """Send cipher text; False only while encryption is rolled out."""
-    disable_keyring_file: bool = False
-    """Keep keys in memory only; a rotated key is then lost at a restart."""
-    log_level: str = "INFO"
-    """TRACE, DEBUG, INFO, WARN or ERR."""
-    log_json: bool = False
-    """Write the log as JSON, an object a line."""
-    log_file: str = ""
-    """File that gets the log too, with the time of its start in its name; one that ends in ``/`` is the
-    directory of ``gossip-….log``."""
-    log_rotate_bytes: int = 0
-    """A new file is started before one is larger; 0 sets no bound."""
-    log_rotate_duration: float = 24 * 3600.0
-    """A new file is started after so long."""
-    log_rotate_max_files: int = 0
-    """Files that are kept besides the current one; 0 keeps all, -1 none."""
-    leave_on_terminate: bool = True
-    """Leave gracefully on SIGTERM (servers: False)."""
-    skip_leave_on_interrupt: bool = False
-    """Stop without leaving on SIGINT (servers: True)."""
-    reconnect_timeout: float = 72 * 3600.0
-    """A failed member is forgotten after so long; at least 8 hours."""
-    reconnect_timeout_wan: float = 72 * 3600.0
-    """The same for the WAN pool."""
-    gossip_lan: GossipTuning = GossipTuning()
-    gossip_wan: GossipTuning = WAN_TUNING
-    http_config: HttpConfig = field(default_factory=HttpConfig)
-    limits: Limits = field(default_factory=Limits)
-    rpc_addr: str = ""
-    """Where Serf's RPC listens: ``IP:port``, ``[IPv6]:port`` or ``unix:///path``; empty is nowhere."""
-    rpc_auth: str = field(default="", repr=False)
-    """Key that clients of Serf's RPC have to know; empty asks for none."""
-    tls: TlsSettings = field(default_factory=TlsSettings)
-    """TLS on the server port; in files under the keys that Consul has had for it."""
-    session_ttl_min: float = 10.0
-    """Shortest TTL of a session; lower allows faster failover and costs renewals."""
-    acl_datacenter: str = ""
-    """Datacenter that stores the tokens; empty turns ACLs off."""
-    acl_default_policy: str = ""
-    """``allow`` or ``deny``, where no rule matches. Empty allows, with a warning."""
-    acl_down_policy: str = "extend-cache"
-    """What applies while the ACL datacenter is unreachable; see `agent.acl.resolver`."""
-    acl_ttl: float = 30.0
-    """How long the rights of a token are cached; higher delays revocations."""
-    acl_enable_key_list_policy: bool = False
-    """Listing a prefix needs the ``list`` policy on it."""
-    acl_master_token: str = field(default="", repr=False)
-    """Management token that the ACL datacenter creates at start, unless it exists."""
-    acl_token: str = field(default="", repr=False)
-    """Token that stands in for requests without one."""
-    acl_agent_token: str = field(default="", repr=False)
-    """Token for the agent's own work; empty takes `acl_token`."""
-    acl_agent_master_token: str = field(default="", repr=False)
-    """Token that controls this agent alone, even without servers."""
-    acl_replication_token: str = field(default="", repr=False)
-    """Token for copying ACLs between datacenters; nothing uses it yet."""
-    strict_http_methods: bool | None = None
-    """Refuse the state-changing GETs of Consul's first API. None takes them from clients on loopback that
-    ask for a loopback name; False takes them from every client that may change state."""
-    services: tuple[ServiceDefinition, ...] = ()
-    """Services of this node."""
-    checks: tuple[CheckDefinition, ...] = ()
-    """Checks of this node, or of its services."""
-    check_update_interval: float = 300.0
-    """What a check prints while its status stays the same is told to the catalog after about so long; 0
-    tells it at once, which costs a write for every run."""
-    watches: tuple[Plan, ...] = ()
-    """What this agent watches, and what handles the news."""
-    event_handlers: tuple[str, ...] = ()
-    """Programs for events and queries of the pool, as in Serf: ``user:deploy=./deploy.sh``."""
-    serf_events: bool = False
-    """Fire events without filters as plain Serf events, which run the handlers of Serf agents."""
-    enable_script_checks: bool = False
-    """Run programs as checks, also those that clients on this machine register: whoever may do that may
-    run anything here."""
-    enable_local_script_checks: bool = False
-    """Run programs as checks that the configuration defines."""
-    domain: str = "consul."
-    """Reported only; no DNS is served."""
-    protocol: int = PROTOCOL
-    """Consul protocol announced in the ``vsn`` tag."""
-    enable_debug: bool = False
-    """Serve debugging endpoints."""
-    disable_coordinates: bool = False
-    """Keep no network coordinates: acks are shorter, and round trips cannot be estimated."""
-    notes: tuple[str, ...] = ()
-    """What `parse` found worth a warning in files and flags, a sentence each."""
+    node_name: str = setting(
+        MISSING,
+        "Name of this node, unique in its datacenter.",
+        default_text="the host name",
+        flag="node",
+        value="name",
+        heading="Node and roles",
+    )
+    dev: bool = setting(
+        False,
+        "Development mode: an in-memory server on loopback, with fast failure detection.",
+        flag="dev",
+        file=False,
+    )
+    server: bool = setting(
+        False,
+        "Run as a server. This agent has no Raft, so keep it out of a pool of Consul servers.",
+        flag="server",
+    )
+    bootstrap: bool = setting(
+        False,
+        "Lead the datacenter and store its catalog. One server per datacenter does this.",
+        flag="bootstrap",
+    )
+    bootstrap_expect: int = setting(
+        0,
+        "Announce how many servers are expected before the first election. 0 announces nothing; 1"
+        " is the same as -bootstrap.",
+        flag="bootstrap-expect",
+        value="count",
+    )
+    datacenter: str = setting(
+        "dc1",
+        "Datacenter of this agent: letters, digits, dashes and underscores. Members of other"
+        " datacenters are rejected.",
+        flag="datacenter",
+        value="name",
+        aliases=("dc",),
+        normalise=str.lower,
+    )
+    node_id: str = setting(
+        "",
+        "UUID of this node.",
+        default_text="random, stored in the data directory",
+        flag="node-id",
+        value="uuid",
+        normalise=str.lower,
+    )
+    tags: Mapping[str, str] = setting(
+        {},
+        "Member tag, as a flag `name=value`. All tags, including Consul's own, must fit in 512"
+        " encoded bytes.",
+        flag="tag",
+        value="name=value",
+        reloadable=True,
+    )
+    role: str = setting(
+        "",
+        "Role that a client announces to Serf agents. Catalogs omit members with a custom role.",
+        default_text="node",
+    )
+    node_meta: Mapping[str, str] = setting(
+        {},
+        "Metadata that the catalog shows with this node, as a flag `key:value`.",
+        flag="node-meta",
+        value="key:value",
+        separator=":",
+        reloadable=True,
+    )
+    disable_host_node_id: bool = setting(
+        True,
+        "Node IDs are always random. `false` is ignored in a file and rejected as a flag.",
+        flag="disable-host-node-id",
+    )
+    domain: str = setting(
+        "consul.",
+        "Domain in the names of server certificates. No DNS is served.",
+        flag="domain",
+        value="name",
+    )
+    protocol: int = setting(
+        PROTOCOL, "Consul protocol version to announce, 2 or 3.", flag="protocol", value="number"
+    )
+
+    bind_addr: str = setting(
+        "0.0.0.0",  # noqa: S104 - Consul's default
+        "IP address for gossip, UDP and TCP. `::` covers IPv4 and IPv6.",
+        flag="bind",
+        value="ip",
+        normalise=bound_ip,
+        heading="Addresses and ports",
+    )
+    serf_lan: str = setting(
+        "",
+        "IP address for gossip in the LAN pool.",
+        default_text="-bind",
+        flag="serf-lan-bind",
+        value="ip",
+        normalise=bound_ip,
+    )
+    serf_wan: str = setting(
+        "",
+        "IP address for gossip in the WAN pool.",
+        default_text="-bind",
+        flag="serf-wan-bind",
+        value="ip",
+        normalise=bound_ip,
+    )
+    advertise_addr: str = setting(
+        "",
+        "IP address advertised to other members.",
+        default_text="-bind, or a private address",
+        flag="advertise",
+        value="ip",
+        normalise=announced_ip,
+    )
+    advertise_addr_wan: str = setting(
+        "",
+        "IP address advertised in the WAN pool.",
+        default_text="-advertise",
+        flag="advertise-wan",
+        value="ip",
+        normalise=announced_ip,
+    )
+    client_addr: str = setting(
+        "127.0.0.1",
+        "IP addresses for the HTTP interface, separated by spaces. `::` covers IPv4 and IPv6.",
+        flag="client",
+        value="ip",
+        normalise=bound_places,
+    )
+    addresses: Addresses = block(Addresses())
+    ports: Ports = block(Ports())
+
+    start_join: tuple[str, ...] = setting(
+        (),
+        "Address to join once at start. The agent exits with code 1 if none answers.",
+        flag="join",
+        value="address",
+        spread=joined_addresses,
+        reloadable=True,
+        heading="Joining",
+    )
+    retry_join: tuple[str, ...] = setting(
+        (),
+        "Address to join at start, retried until one answers. Cloud auto-join is not supported.",
+        flag="retry-join",
+        value="address",
+        spread=joined_addresses,
+        reloadable=True,
+    )
+    retry_interval: float = setting(
+        30.0,
+        "Time between join attempts.",
+        flag="retry-interval",
+        value="duration",
+        reloadable=True,
+    )
+    retry_max: int = setting(
+        0,
+        "Join attempts before the agent exits with code 1. 0 retries forever.",
+        flag="retry-max",
+        value="count",
+        reloadable=True,
+    )
+    start_join_wan: tuple[str, ...] = setting(
+        (),
+        "Like -join, for a server's WAN pool.",
+        flag="join-wan",
+        value="address",
+        spread=joined_addresses,
+        reloadable=True,
+    )
+    retry_join_wan: tuple[str, ...] = setting(
+        (),
+        "Like -retry-join, for a server's WAN pool.",
+        flag="retry-join-wan",
+        value="address",
+        spread=joined_addresses,
+        reloadable=True,
+    )
+    retry_interval_wan: float = setting(
+        30.0,
+        "Like -retry-interval, for a server's WAN pool.",
+        flag="retry-interval-wan",
+        value="duration",
+        reloadable=True,
+    )
+    retry_max_wan: int = setting(
+        0,
+        "Like -retry-max, for a server's WAN pool.",
+        flag="retry-max-wan",
+        value="count",
+        reloadable=True,
+    )
+    strict_merge: bool = setting(
+        False,
+        "Also reject plain Serf nodes, which have no datacenter, in the LAN pool.",
+        reloadable=True,
+    )
+    rejoin_after_leave: bool = setting(
+        False, "Rejoin the members of the last run even after a graceful leave.", flag="rejoin"
+    )
+    serf_lan_allowed_cidrs: tuple[str, ...] = setting(
+        (),
+        "Network whose members may join the LAN pool.",
+        default_text="all",
+        flag="serf-lan-allowed-cidrs",
+        value="cidr",
+    )
+    serf_wan_allowed_cidrs: tuple[str, ...] = setting(
+        (),
+        "Network whose members may join the WAN pool.",
+        default_text="all",
+        flag="serf-wan-allowed-cidrs",
+        value="cidr",
+    )
+    reconnect_timeout: float = setting(
+        72 * 3600.0, "Time until a failed LAN member is reaped, at least 8h.", reloadable=True
+    )
+    reconnect_timeout_wan: float = setting(
+        72 * 3600.0, "Time until a failed WAN member is reaped, at least 8h.", reloadable=True
+    )
+
+    encrypt: str = setting(
+        "",
+        "Gossip key: base64 of 16, 24 or 32 bytes, as printed by `gossip keygen`.",
+        default_text="no encryption",
+        flag="encrypt",
+        value="key",
+        secret=True,
+        heading="Gossip",
+    )
+    encrypt_verify_incoming: bool = setting(
+        True, "Reject unencrypted gossip. Disable only while rolling out encryption."
+    )
+    encrypt_verify_outgoing: bool = setting(
+        True, "Encrypt outgoing gossip. Disable only while rolling out encryption."
+    )
+    disable_keyring_file: bool = setting(
+        False,
+        "Keep the gossip keys in memory only. A rotated key is then lost on restart.",
+        flag="disable-keyring-file",
+    )
+    gossip_lan: GossipTuning = block(GossipTuning())
+    gossip_wan: GossipTuning = block(WAN_TUNING)
+    disable_coordinates: bool = setting(
+        False, "Disable network coordinates and round-trip estimates. Acks get 130 bytes shorter."
+    )
+
+    http_config: HttpConfig = block(
+        HttpConfig(), reloadable=True, heading="HTTP interface and Serf's RPC"
+    )
+    limits: Limits = block(Limits(), reloadable=True)
+    session_ttl_min: float = setting(
+        10.0, "Shortest session TTL. Lower allows faster failover and costs renewals."
+    )
+    strict_http_methods: bool | None = setting(
+        None,
+        "`true` rejects the state-changing GETs of Consul's first API. `false` accepts them from"
+        " every client that may write. If unset, the client and the Host header must be loopback.",
+        reloadable=True,
+    )
+    enable_debug: bool = setting(False, "Only reported.")
+    rpc_addr: str = setting(
+        "",
+        "Address of Serf's RPC, for the serf command line: IP:port, [IPv6]:port or unix:///path.",
+        default_text="disabled",
+        flag="rpc-addr",
+        value="address",
+        normalise=expanded,
+    )
+    rpc_auth: str = setting(
+        "",
+        "Key that clients of Serf's RPC must present. Required unless -rpc-addr is on loopback.",
+        flag="rpc-auth",
+        value="key",
+        secret=True,
+        reloadable=True,
+    )
+
+    tls: TlsSettings = block(TlsSettings(), reloadable=True, heading="TLS on the server port")
+
+    acl_datacenter: str = setting(
+        "",
+        "Datacenter that stores the tokens. Setting `acl_datacenter` enables [ACLs](acl.md);"
+        " `acl.enabled` overrides that either way.",
+        default_text="the agent's own, if ACLs are enabled",
+        spellings=("primary_datacenter", "acl_datacenter"),
+        normalise=str.lower,
+        heading="ACLs and tokens",
+    )
+    acl_default_policy: str = setting(
+        "",
+        "`allow` or `deny`, applied when no rule matches.",
+        default_text="allow, with a warning",
+        spellings=("acl.default_policy", "acl_default_policy"),
+        normalise=str.lower,
+    )
+    acl_down_policy: str = setting(
+        "extend-cache",
+        "`extend-cache`, `allow` or `deny`, applied while the ACL datacenter is unreachable.",
+        spellings=("acl.down_policy", "acl_down_policy"),
+        normalise=str.lower,
+    )
+    acl_ttl: float = setting(
+        30.0,
+        "How long a token's rights are cached. Higher delays revocations.",
+        spellings=("acl.token_ttl", "acl_ttl"),
+    )
+    acl_enable_key_list_policy: bool = setting(
+        False,
+        "Require the `list` policy for listing a prefix.",
+        spellings=("acl.enable_key_list_policy", "acl_enable_key_list_policy"),
+    )
+    acl_master_token: str = setting(
+        "",
+        "Management token that the ACL datacenter creates at start, unless it exists.",
+        secret=True,
+        spellings=("acl.tokens.initial_management", "acl.tokens.master", "acl_master_token"),
+    )
+    acl_token: str = setting(
+        "",
+        "Token for requests that carry none. It is sent only to servers verified by TLS.",
+        secret=True,
+        spellings=("acl.tokens.default", "acl_token"),
+        reloadable=True,
+    )
+    acl_agent_token: str = setting(
+        "",
+        "Token for the agent's own requests.",
+        default_text="`acl_token`",
+        secret=True,
+        spellings=("acl.tokens.agent", "acl_agent_token"),
+        reloadable=True,
+    )
+    acl_agent_master_token: str = setting(
+        "",
+        "Token that controls only this agent, even without servers.",
+        secret=True,
+        spellings=(
+            "acl.tokens.agent_recovery",
+            "acl.tokens.agent_master",
+            "acl_agent_master_token",
+        ),
+        reloadable=True,
+    )
+    acl_replication_token: str = setting(
+        "",
+        "Kept secret, but not used.",
+        secret=True,
+        spellings=("acl.tokens.replication", "acl_replication_token"),
+        reloadable=True,
+    )
+
+    services: tuple[ServiceDefinition, ...] = setting(
+        (),
+        "[Services](services.md) of this node. Files may also use `service`.",
+        secret=True,
+        reloadable=True,
+        heading="Services, checks and watches",
+    )
+    checks: tuple[CheckDefinition, ...] = setting(
+        (),
+        "Checks of this node or its services. Files may also use `check`.",
+        secret=True,
+        reloadable=True,
+    )
+    check_update_interval: float = setting(
+        300.0,
+        "Approximate delay before new output of a check reaches the catalog if its status is"
+        " unchanged. 0 sends it at once, which costs a write per run.",
+    )
+    watches: tuple[Plan, ...] = setting(
+        (), "Watches, each with the program or URL to notify.", secret=True, reloadable=True
+    )
+    event_handlers: tuple[str, ...] = setting(
+        (),
+        "Program to run for events and queries, as in `serf agent`: `user:deploy=./deploy.sh`,"
+        " `query:load=...`, `member-join,member-leave=...`.",
+        flag="event-handler",
+        value="filters=command",
+        reloadable=True,
+    )
+    serf_events: bool = setting(
+        False,
+        "Fire events without filters as plain Serf events, which run Serf agents' handlers.",
+        flag="serf-events",
+        reloadable=True,
+    )
+    enable_script_checks: bool = setting(
+        False,
+        "Allow checks that run programs, including those registered by clients on this machine."
+        " Such clients can then run any program.",
+        flag="enable-script-checks",
+        reloadable=True,
+    )
+    enable_local_script_checks: bool = setting(
+        False,
+        "Allow checks that run programs, but only from configuration files.",
+        flag="enable-local-script-checks",
+        reloadable=True,
+    )
+
+    data_dir: str = setting(
+        "",
+        "Directory for the agent's state. Required unless -dev is given.",
+        flag="data-dir",
+        value="path",
+        heading="Process, files and log",
+    )
+    data_dir_optional: bool = setting(
+        False, "Without `data_dir`, keep the state in memory, as Serf does.", file=False
+    )
+    snapshot_file: str = setting(
+        "",
+        "File for the members and clocks of the LAN pool. Serf can read it.",
+        default_text="in `data_dir`",
+    )
+    pid_file: str = setting("", "File to write the process ID to.", flag="pid-file", value="path")
+    leave_on_terminate: bool = setting(
+        True, "Leave gracefully on SIGTERM.", default_text="true on clients", reloadable=True
+    )
+    skip_leave_on_interrupt: bool = setting(
+        False, "Stop without leaving on SIGINT.", default_text="true on servers", reloadable=True
+    )
+    log_level: str = setting(
+        "INFO",
+        "TRACE, DEBUG, INFO, WARN or ERR.",
+        flag="log-level",
+        value="level",
+        normalise=_log_level,
+        reloadable=True,
+    )
+    log_json: bool = setting(False, "Write the log as JSON, one object per line.", flag="log-json")
+    log_file: str = setting(
+        "",
+        "Also log to this file, with its creation time added to the name. A path that ends in `/`"
+        " is a directory for `gossip-<time>.log`.",
+        flag="log-file",
+        value="path",
+    )
+    log_rotate_bytes: int = setting(
+        0,
+        "Size at which a new log file is started. 0 means no limit.",
+        flag="log-rotate-bytes",
+        value="bytes",
+    )
+    log_rotate_duration: float = setting(
+        24 * 3600.0,
+        "Time after which a new log file is started.",
+        flag="log-rotate-duration",
+        value="duration",
+    )
+    log_rotate_max_files: int = setting(
+        0,
+        "Number of old log files to keep. 0 keeps all, -1 none.",
+        flag="log-rotate-max-files",
+        value="count",
+    )
+    notes: tuple[str, ...] = setting(
+        (), "Warnings that `parse` found in files and flags.", file=False, reloadable=True
+    )
 
     def __post_init__(self) -> None:
         problems = list(find_problems(self))
@@ -387,13 +627,13 @@ class AgentConfig:
     @property
     def secrets(self) -> tuple[str, ...]:
         """The values that appear nowhere outside, empty ones included."""
-        found = secrets_in(self.services, self.checks, self.watches)
-        return (self.encrypt, self.rpc_auth, *(getattr(self, name) for name in TOKENS), *found)
+        texts = (attrgetter(s.key)(self) for s in DECLARED if s.secret and s.kind is Kind.TEXT)
+        return (*texts, *secrets_in(self.services, self.checks, self.watches))
 
     @property
     def gossip_keys(self) -> tuple[bytes, ...]:
         """The configured gossip key, if any; a keyring file takes precedence over it."""
-        return (decode_key(self.encrypt),) if self.encrypt else ()
+        return (decode_key(self.encrypt.strip()),) if self.encrypt else ()
 
     def snapshot_path(self, pool: str) -> Path | None:
         """Where the members and clocks of a pool are kept; None when nothing is written to disk.
@@ -430,28 +670,7 @@ class AgentConfig:
             server_port: the port that the system chose, for a server whose configured one is 0. A
                 server without a port is none for others.
         """
-        tags = dict(self.tags) | {
-            "role": "consul" if self.server else self.role or "node",
-            "dc": self.datacenter,
-            "segment": "",
-            "id": node_id,
-            "vsn": str(self.protocol),
-            "vsn_min": str(PROTOCOL_MIN),
-            "vsn_max": str(PROTOCOL_MAX),
-            "build": BUILD,
-            "acls": "2" if self.acl_datacenter else "0",
-        }
-        if self.server:
-            tags |= {"raft_vsn": "3", "ft_fs": "1"}
-            if (port := server_port or self.ports.server) > 0:
-                tags |= {"port": str(port), FORWARD_TAG: str(FORWARD_VERSION)}
-            if self.bootstrap:
-                tags["bootstrap"] = "1"
-            if self.bootstrap_expect:
-                tags["expect"] = str(self.bootstrap_expect)
-            if wan_port:
-                tags["wan_join_port"] = str(wan_port)
-        return tags
+        return pools.member_tags(self, node_id, wan_port, server_port)
 
     def gossip_config(
         self, node_id: str, *, keys: Sequence[bytes] | None = None, **settings: Any
@@ -466,44 +685,13 @@ class AgentConfig:
         Raises:
             ConfigError: a setting given here is out of range.
         """
-        values = self._gossip_values(self.gossip_lan, keys) | {
-            "bind": self.lan_bind,
-            "port": self.ports.serf_lan,
-            "advertise": self.advertise_addr or None,
-            "tags": self.member_tags(node_id, wan_port=self.ports.serf_wan if self.runs_wan else 0),
-            "reconnect_timeout": self.reconnect_timeout,
-        }
-        return Config.lan(self.node_name, **(values | settings))
+        return pools.lan_config(self, node_id, keys, settings)
 
     def wan_gossip_config(
         self, node_id: str, *, keys: Sequence[bytes] | None = None, **settings: Any
     ) -> Config:
         """The settings of a server's WAN pool; see `gossip_config`."""
-        values = self._gossip_values(self.gossip_wan, keys) | {
-            "bind": self.wan_bind,
-            "port": self.ports.serf_wan,
-            "advertise": self.advertise_addr_wan or self.advertise_addr or None,
-            "tags": self.member_tags(node_id),
-            "reconnect_timeout": self.reconnect_timeout_wan,
-        }
-        return Config.wan(f"{self.node_name}.{self.datacenter}", **(values | settings))
-
-    def _gossip_values(self, tuning: GossipTuning, keys: Sequence[bytes] | None) -> dict[str, Any]:
-        """What is said alike in both pools."""
-        values: dict[str, Any] = {
-            "max_streams": min(Config.max_streams, gossip_share()),
-            "keys": tuple(keys) if keys is not None else self.gossip_keys,
-            "verify_incoming": self.encrypt_verify_incoming,
-            "verify_outgoing": self.encrypt_verify_outgoing,
-            "rejoin_after_leave": self.rejoin_after_leave,
-            "coordinates": not self.disable_coordinates,
-            "leave_propagate_delay": 3.0,
-            "dead_node_reclaim_time": 30.0,
-            "protocol_version": 4,
-            "min_queue_depth": 4096,
-            "resolve_name_conflicts": False,
-        }
-        return values | {f.name: getattr(tuning, f.name) for f in fields(tuning)}
+        return pools.wan_config(self, node_id, keys, settings)
 
     def warnings(self, *, encrypted: bool | None = None) -> list[str]:
         """What is allowed and yet worth a line in the log, a sentence each.
@@ -513,3 +701,7 @@ class AgentConfig:
                 by `encrypt` alone.
         """
         return list(find_warnings(self, bool(self.encrypt) if encrypted is None else encrypted))
+
+
+DECLARED = tuple(settings_of(AgentConfig))
+"""Every setting, in the order of declaration."""

@@ -1,39 +1,28 @@
-"""Settings that Consul has moved: several keys of a file set one attribute of the configuration.
+"""The keys that files use, and their mapping to attributes of `AgentConfig`.
 
-Files that were written for an older Consul have the old keys. Where a file has both, the newer key counts,
-as in Consul.
+Consul has renamed some keys, so a setting can have several spellings. If more than one is set, the
+newest wins, as in Consul.
 """
 
 from __future__ import annotations
 
-from dataclasses import fields
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from agent.secrets.credentials import TOKENS
-from agent.tls.settings import TlsSettings
+from agent.config.declaration import Kind, Setting
+from agent.config.schema import DECLARED
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["unify_keys"]
+__all__ = ["SETTINGS", "unify_keys"]
 
-_KEYS: Mapping[str, tuple[str, ...]] = {
-    **TOKENS,
-    "acl_datacenter": ("primary_datacenter", "acl_datacenter"),
-    "acl_default_policy": ("acl.default_policy", "acl_default_policy"),
-    "acl_down_policy": ("acl.down_policy", "acl_down_policy"),
-    "acl_enable_key_list_policy": ("acl.enable_key_list_policy", "acl_enable_key_list_policy"),
-    "acl_ttl": ("acl.token_ttl", "acl_ttl"),
-    **{
-        f"tls.{field.name}": (
-            f"tls.internal_rpc.{field.name}",
-            *(["verify_incoming_rpc"] if field.name == "verify_incoming" else []),
-            f"tls.defaults.{field.name}",
-            field.name,
-        )
-        for field in fields(TlsSettings)
-    },
+SETTINGS: Mapping[str, Setting] = {
+    **{setting.key: setting for setting in DECLARED if not setting.spellings},
+    **{key: replace(setting, key=key) for setting in DECLARED for key in setting.spellings},
+    "acl.enabled": Setting("acl.enabled", Kind.BOOL, None, "Folded into `acl_datacenter`."),
 }
+"""The settings by file key. Each spelling is merged separately until `unify_keys` picks one."""
 
 
 def unify_keys(values: dict[str, Any], origins: dict[str, str]) -> None:
@@ -47,10 +36,12 @@ def unify_keys(values: dict[str, Any], origins: dict[str, str]) -> None:
     if not values.get("verify_incoming_rpc"):
         values.pop("verify_incoming_rpc", None)
     has_acls = values.pop("acl.enabled", bool(values.get("acl_datacenter")))
-    for attribute, keys in _KEYS.items():
-        found = [(values.pop(key), origins.get(key, "")) for key in keys if key in values]
+    for setting in DECLARED:
+        found = [
+            (values.pop(key), origins.get(key, "")) for key in setting.spellings if key in values
+        ]
         if found:
-            values[attribute], origins[attribute] = found[0]
+            values[setting.key], origins[setting.key] = found[0]
     primary = values.pop("acl_datacenter", "")
     if has_acls:
         values["acl_datacenter"] = primary or values.get("datacenter", "dc1")

@@ -8,22 +8,18 @@ from typing import TYPE_CHECKING
 from agent.flags import looks_secret
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Iterable, Iterator
 
 __all__ = ["MAX_TOKEN", "TOKENS", "can_be_sent", "credentials", "digest"]
 
-TOKENS: Mapping[str, tuple[str, ...]] = {
-    "acl_token": ("acl.tokens.default", "acl_token"),
-    "acl_agent_token": ("acl.tokens.agent", "acl_agent_token"),
-    "acl_agent_master_token": (
-        "acl.tokens.agent_recovery",
-        "acl.tokens.agent_master",
-        "acl_agent_master_token",
-    ),
-    "acl_master_token": ("acl.tokens.initial_management", "acl.tokens.master", "acl_master_token"),
-    "acl_replication_token": ("acl.tokens.replication", "acl_replication_token"),
-}
-"""The tokens of an agent, and their keys in files; of several keys the first one counts."""
+TOKENS = (
+    "acl_token",
+    "acl_agent_token",
+    "acl_agent_master_token",
+    "acl_master_token",
+    "acl_replication_token",
+)
+"""The settings that hold ACL tokens."""
 
 MAX_TOKEN = 8 * 1024
 """Largest token, bytes; the HTTP interface takes no longer header either."""

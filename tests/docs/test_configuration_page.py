@@ -7,9 +7,10 @@ import re
 from agent.config.consul_keys import CONSUL_FLAGS, REFUSED, WITHOUT_EFFECT
 from agent.config.files import read_document
 from agent.config.parse import AGENT_FLAGS
+from agent.config.reference import updated
 from agent.config.serf_files import SAME, TRANSLATED
 from agent.config.serf_files import WITHOUT_EFFECT as SERF_WITHOUT_EFFECT
-from agent.config.settings import SETTINGS
+from agent.config.spellings import SETTINGS
 from tests import ROOT
 
 PAGE = (ROOT / "docs" / "configuration.md").read_text()
@@ -33,18 +34,13 @@ def quoted(cell: str) -> list[str]:
     return re.findall(r"`([^`]+)`", cell)
 
 
-def test_every_setting_stands_there_with_its_flag() -> None:
-    documented = {}
-    for keys, flags, meaning in rows("Settings"):
-        assert meaning
-        expected = [
-            f"-{SETTINGS[k].flag}" for k in quoted(keys) if k in SETTINGS and SETTINGS[k].flag
-        ]
-        assert quoted(flags) == expected, keys
-        documented |= dict.fromkeys(quoted(keys), meaning)
+def test_the_settings_tables_are_up_to_date() -> None:
+    assert updated(PAGE) == PAGE, "run: python -m agent.config.reference docs/configuration.md"
+
+
+def test_every_file_key_is_documented() -> None:
     in_files = {key for key, setting in SETTINGS.items() if setting.file}
-    elsewhere = {"ports.dns", "ports.https", "ports.rpc"}
-    assert documented.keys() == (in_files - elsewhere) | {"service", "check"}
+    assert in_files | {"service", "check"} <= set(quoted(section("Settings")))
 
 
 def test_every_key_without_effect_stands_there_with_the_reason() -> None:

@@ -12,9 +12,8 @@ from typing import Any
 import pytest
 
 from agent.config.parse import AGENT_FLAGS, parse
-from agent.config.schema import AgentConfig, AgentConfigError, Ports, decode_key
-from agent.config.settings import DECLARED, SETTINGS
-from agent.config.spellings import unify_keys
+from agent.config.schema import DECLARED, AgentConfig, AgentConfigError, Ports
+from agent.config.spellings import SETTINGS, unify_keys
 from agent.version import VERSION
 from gossip.errors import ConfigError
 from tests import ROOT
@@ -204,7 +203,10 @@ def test_a_key_has_16_24_or_32_bytes(size: int) -> None:
 def test_a_key_of_another_size_is_refused_without_showing_it(size: int) -> None:
     text = base64.b64encode(b"\xa7" * size).decode()
     (found,) = errors_of(DATA, f"-encrypt={text}")
-    assert found == f"flag -encrypt: the key has {size} bytes, not 16, 24 or 32"
+    assert found == (
+        f"flag -encrypt: the key size must be 16, 24 or 32 bytes, not {size};"
+        " `gossip keygen` generates a valid key"
+    )
 
 
 @pytest.mark.parametrize("text", ["not/base64!", "c2VjcmV0", "=", "\u00fc"])
@@ -428,8 +430,8 @@ def test_the_version_is_that_of_the_project() -> None:
 
 
 def test_decoding_a_key_fails_with_a_config_error() -> None:
-    with pytest.raises(ConfigError, match="not base64"):
-        decode_key("?")
+    with pytest.raises(ConfigError, match="not base64; `gossip keygen`"):
+        AgentConfig(node_name="n1", dev=True, encrypt="?")
 
 
 @pytest.mark.parametrize("port", ["0", "-1"])
@@ -529,6 +531,7 @@ def test_the_leader_keeps_its_catalog_in_its_data_directory_or_in_memory(tmp_pat
 
 
 def test_every_setting_and_every_flag_is_declared_once() -> None:
-    assert len({setting.key for setting in DECLARED}) == len(DECLARED)
+    keys = [key for setting in DECLARED for key in setting.file_keys]
+    assert len(set(keys)) == len(keys)
     flags = [setting.flag for setting in DECLARED if setting.flag]
     assert len(set(flags)) == len(flags)

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from agent.config.blocks import TlsSettings
 from agent.config.parse import parse
 from agent.config.schema import AgentConfig, AgentConfigError
-from agent.tls.settings import TlsSettings
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -1,0 +1,199 @@
+"""The nested blocks of `agent.config.schema.AgentConfig`, such as ``ports`` and ``limits``."""
+
+# ruff: noqa: FBT003 - the first argument of `setting` is the default
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from agent.config.addresses import bound_places
+from agent.config.declaration import setting
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+__all__ = [
+    "WAN_TUNING",
+    "Addresses",
+    "GossipTuning",
+    "HttpConfig",
+    "Limits",
+    "Ports",
+    "TlsSettings",
+]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Ports:
+    """Ports of the agent's interfaces. -1 disables one; 0 lets the system choose."""
+
+    http: int = setting(
+        8500,
+        "Port of the HTTP interface. -1 disables it; as a flag, 0 picks a free port.",
+        flag="http-port",
+        value="port",
+    )
+    serf_lan: int = setting(
+        8301,
+        "Port for LAN gossip, UDP and TCP. 0 picks a free port.",
+        flag="serf-lan-port",
+        value="port",
+    )
+    serf_wan: int = setting(
+        -1,
+        "Port for gossip among the servers of all datacenters, UDP and TCP. -1 disables it; as a"
+        " flag, 0 picks a free port.",
+        default_text="8302 on servers",
+        flag="serf-wan-port",
+        value="port",
+    )
+    server: int = setting(
+        8300,
+        "Port on which a server accepts requests forwarded by other agents. Consul recognises a"
+        " server by this port's tag. -1 disables it; as a flag, 0 picks a free port.",
+        flag="server-port",
+        value="port",
+    )
+    dns: int = setting(-1, "Only reported: no DNS is served.")
+    https: int = setting(-1, "Only reported: no HTTPS is served.")
+    rpc: int = setting(-1, "Only reported: Serf's RPC listens at `rpc_addr`.")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Addresses:
+    """Per-interface overrides of `AgentConfig.client_addr`."""
+
+    http: str = setting(
+        "",
+        "IP addresses or `unix:///path` for the HTTP interface, separated by spaces.",
+        default_text="-client",
+        normalise=bound_places,
+    )
+
+
+@dataclass(frozen=True, kw_only=True)
+class GossipTuning:
+    """Tuning of a pool, with the LAN defaults. All members should use the same values."""
+
+    gossip_interval: float = setting(
+        0.2, "Time between gossip ticks. Lower spreads news faster and costs packets."
+    )
+    gossip_nodes: int = setting(3, "Members to gossip to in each tick.")
+    probe_interval: float = setting(
+        1.0, "Time between probes. Lower detects failures sooner and costs packets."
+    )
+    probe_timeout: float = setting(
+        0.5, "Wait for an ack before probing indirectly. Keep it above the slowest round trip."
+    )
+    suspicion_mult: int = setting(
+        4, "Scales the time a suspect has to refute. Lower detects sooner and errs more often."
+    )
+    retransmit_mult: int = setting(
+        4, "Scales how often a broadcast is sent. Higher survives more loss and costs packets."
+    )
+
+
+WAN_TUNING = GossipTuning(
+    gossip_interval=0.5, gossip_nodes=4, probe_interval=5.0, probe_timeout=3.0, suspicion_mult=6
+)
+
+
+@dataclass(frozen=True, kw_only=True)
+class HttpConfig:
+    """Access rules and headers of the HTTP interface."""
+
+    allow_write_http_from: tuple[str, ...] = setting(
+        (),
+        "Network that may change state over HTTP, besides loopback.",
+        flag="allow-write-http-from",
+        value="cidr",
+    )
+    allow_hosts: tuple[str, ...] = setting(
+        (),
+        "Name accepted in the HTTP Host header, besides localhost and the agent's addresses.",
+        flag="allow-host",
+        value="name",
+    )
+    allow_origins: tuple[str, ...] = setting(
+        (), "Sites, such as `http://localhost:3000`, whose pages may change state."
+    )
+    block_endpoints: tuple[str, ...] = setting(
+        (), "Path prefixes, such as `/v1/agent/join`, that answer 403."
+    )
+    response_headers: Mapping[str, str] = setting(
+        {}, "Headers added to every response, for example for CORS."
+    )
+
+
+@dataclass(frozen=True, kw_only=True)
+class Limits:
+    """Limits on the resources that clients use."""
+
+    http_max_conns_per_client: int = setting(
+        200, "Concurrent HTTP connections per client address. 0 means no limit."
+    )
+    kv_max_value_size: int = setting(512 * 1024, "Largest value in bytes, capped at 1 MiB.")
+    txn_max_req_len: int = setting(512 * 1024, "Largest transaction in bytes, capped at 1 MiB.")
+
+
+def _tls_keys(name: str) -> tuple[str, ...]:
+    return (f"tls.internal_rpc.{name}", f"tls.defaults.{name}", name)
+
+
+@dataclass(frozen=True, kw_only=True)
+class TlsSettings:
+    """TLS on the server port."""
+
+    ca_file: str = setting(
+        "",
+        "PEM file with the CAs that sign the agents' certificates.",
+        spellings=_tls_keys("ca_file"),
+    )
+    ca_path: str = setting(
+        "", "Directory of CA files. `ca_file` takes precedence.", spellings=_tls_keys("ca_path")
+    )
+    cert_file: str = setting(
+        "",
+        "PEM file with this agent's certificate, followed by any intermediates.",
+        spellings=_tls_keys("cert_file"),
+    )
+    key_file: str = setting(
+        "", "PEM file with the private key, without a password.", spellings=_tls_keys("key_file")
+    )
+    verify_incoming: bool = setting(
+        False,
+        "Accept only TLS connections with a certificate signed by the CA.",
+        spellings=(
+            "tls.internal_rpc.verify_incoming",
+            "verify_incoming_rpc",
+            "tls.defaults.verify_incoming",
+            "verify_incoming",
+        ),
+    )
+    verify_outgoing: bool = setting(
+        False,
+        "Connect to servers over TLS only, and verify their certificate against the CA.",
+        spellings=_tls_keys("verify_outgoing"),
+    )
+    verify_server_hostname: bool = setting(
+        False,
+        "Also verify that the certificate names a server of its datacenter. Implies"
+        " `verify_outgoing`.",
+        spellings=_tls_keys("verify_server_hostname"),
+    )
+
+    @property
+    def calls(self) -> bool:
+        """Whether our connections to servers use TLS."""
+        return self.verify_outgoing or self.verify_server_hostname
+
+    @property
+    def has_ca(self) -> bool:
+        """Whether a CA is named."""
+        return bool(self.ca_file or self.ca_path)
+
+    @property
+    def has_files(self) -> bool:
+        """Whether there are certificates to read."""
+        return self.has_ca or bool(self.cert_file)

@@ -1,0 +1,95 @@
+"""Translate the agent's settings into member tags and a `Config` for each gossip pool."""
+
+from __future__ import annotations
+
+from dataclasses import fields
+from typing import TYPE_CHECKING, Any
+
+from agent.pools.servers import FORWARD_TAG, FORWARD_VERSION
+from agent.process.file_limit import gossip_share
+from agent.version import BUILD, PROTOCOL_MAX, PROTOCOL_MIN
+from gossip.config import Config
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from agent.config.schema import AgentConfig, GossipTuning
+
+__all__ = ["lan_config", "member_tags", "wan_config"]
+
+
+def member_tags(
+    config: AgentConfig, node_id: str, wan_port: int, server_port: int | None
+) -> dict[str, str]:
+    """Return the configured tags plus those by which Consul 1.8 recognises an agent."""
+    tags = dict(config.tags) | {
+        "role": "consul" if config.server else config.role or "node",
+        "dc": config.datacenter,
+        "segment": "",
+        "id": node_id,
+        "vsn": str(config.protocol),
+        "vsn_min": str(PROTOCOL_MIN),
+        "vsn_max": str(PROTOCOL_MAX),
+        "build": BUILD,
+        "acls": "2" if config.acl_datacenter else "0",
+    }
+    if config.server:
+        tags |= {"raft_vsn": "3", "ft_fs": "1"}
+        if (port := server_port or config.ports.server) > 0:
+            tags |= {"port": str(port), FORWARD_TAG: str(FORWARD_VERSION)}
+        if config.bootstrap:
+            tags["bootstrap"] = "1"
+        if config.bootstrap_expect:
+            tags["expect"] = str(config.bootstrap_expect)
+        if wan_port:
+            tags["wan_join_port"] = str(wan_port)
+    return tags
+
+
+def lan_config(
+    config: AgentConfig, node_id: str, keys: Sequence[bytes] | None, settings: dict[str, Any]
+) -> Config:
+    """Build the LAN pool's `Config`; see `AgentConfig.gossip_config`."""
+    values = _shared_values(config, config.gossip_lan, keys) | {
+        "bind": config.lan_bind,
+        "port": config.ports.serf_lan,
+        "advertise": config.advertise_addr or None,
+        "tags": config.member_tags(
+            node_id, wan_port=config.ports.serf_wan if config.runs_wan else 0
+        ),
+        "reconnect_timeout": config.reconnect_timeout,
+    }
+    return Config.lan(config.node_name, **(values | settings))
+
+
+def wan_config(
+    config: AgentConfig, node_id: str, keys: Sequence[bytes] | None, settings: dict[str, Any]
+) -> Config:
+    """Build the WAN pool's `Config`; see `AgentConfig.wan_gossip_config`."""
+    values = _shared_values(config, config.gossip_wan, keys) | {
+        "bind": config.wan_bind,
+        "port": config.ports.serf_wan,
+        "advertise": config.advertise_addr_wan or config.advertise_addr or None,
+        "tags": config.member_tags(node_id),
+        "reconnect_timeout": config.reconnect_timeout_wan,
+    }
+    return Config.wan(f"{config.node_name}.{config.datacenter}", **(values | settings))
+
+
+def _shared_values(
+    config: AgentConfig, tuning: GossipTuning, keys: Sequence[bytes] | None
+) -> dict[str, Any]:
+    values: dict[str, Any] = {
+        "max_streams": min(Config.max_streams, gossip_share()),
+        "keys": tuple(keys) if keys is not None else config.gossip_keys,
+        "verify_incoming": config.encrypt_verify_incoming,
+        "verify_outgoing": config.encrypt_verify_outgoing,
+        "rejoin_after_leave": config.rejoin_after_leave,
+        "coordinates": not config.disable_coordinates,
+        "leave_propagate_delay": 3.0,
+        "dead_node_reclaim_time": 30.0,
+        "protocol_version": 4,
+        "min_queue_depth": 4096,
+        "resolve_name_conflicts": False,
+    }
+    return values | {f.name: getattr(tuning, f.name) for f in fields(tuning)}

@@ -44,6 +44,10 @@ _NEXT_STEPS = {
     "ACL bootstrap no longer allowed": "use the existing management token, or set acl_master_token on the server",
     "Cannot delete anonymous token": "`gossip acl update -rules= anonymous` removes its rules",
     "Cannot modify root ACL": "choose another ID",
+    # These three start with "Permission denied", but another token would not help.
+    "over verified TLS": "",
+    "the ACL datacenter cannot be reached": "",
+    "the server cannot check tokens": "",
     "Permission denied": "pass a token with this permission in -token, -token-file or CONSUL_HTTP_TOKEN",
     "ACL not found": "the token is unknown or was destroyed: check -token, -token-file and CONSUL_HTTP_TOKEN",
     "ACL support disabled": "set acl_datacenter in the configuration of the agents to enable ACLs",

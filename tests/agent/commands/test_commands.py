@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from agent.acl.resolver import NEEDS_TLS, UNREACHABLE
 from agent.cli import COMMANDS
 from agent.commands.support.client import ApiError, Client
 from tests.agent.commands.fake_agent import Answer, FakeAgent, member
@@ -221,6 +222,16 @@ def test_an_error_of_the_agent_ends_with_the_next_step(
     code, out, err = gossip("catalog", "nodes")
     assert (code, out, err.count("\n")) == (1, "", 1)
     assert step in err.partition(said)[2]
+
+
+@pytest.mark.parametrize("reason", [NEEDS_TLS, UNREACHABLE])
+def test_no_other_token_is_suggested_if_tokens_cannot_be_checked(
+    fake: FakeAgent, gossip: Any, reason: str
+) -> None:
+    fake.answer("/v1/catalog/nodes", Answer(403, reason.encode()))
+    code, _, err = gossip("catalog", "nodes")
+    assert code == 1
+    assert err.endswith(f"({reason})\n")
 
 
 def test_white_space_around_what_the_environment_says_is_dropped(

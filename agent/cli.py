@@ -23,7 +23,7 @@ from agent.commands.support.base import (
 )
 from agent.flags import UsageError, parse_flags, suggest
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 

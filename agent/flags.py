@@ -9,7 +9,7 @@ costs a fifth of the time in which a short command has to answer.
 
 from __future__ import annotations
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
     from typing import Any

@@ -11,7 +11,7 @@ from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError
 from agent.secrets.in_flags import STDIN
 
-TYPE_CHECKING = False  # importing `typing` takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 

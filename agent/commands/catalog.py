@@ -9,7 +9,7 @@ from agent.commands.support.reading import NODE_FLAGS, read_query
 from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any

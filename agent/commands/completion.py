@@ -9,7 +9,7 @@ from __future__ import annotations
 from agent.commands.support.base import FORMAT, Command, command_of
 from agent.flags import UsageError
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 

@@ -7,7 +7,7 @@ from agent.commands.support.client import ApiError, segment
 from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from agent.commands.support.base import Context
     from agent.flags import ParsedFlags

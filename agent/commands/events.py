@@ -9,7 +9,7 @@ from agent.commands.support.base import HTTP_FLAGS, Command, columns, no_args, p
 from agent.commands.support.requests import follow, heading
 from agent.flags import Flag
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any, TypeAlias
 

@@ -6,7 +6,7 @@ from agent.commands.support.base import HTTP_FLAGS, Command, no_args, printable
 from agent.commands.support.client import ApiError
 from agent.commands.support.requests import heading
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from agent.commands.support.base import Context
 

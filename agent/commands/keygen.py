@@ -7,7 +7,7 @@ import os
 
 from agent.commands.support.base import FORMAT, Command, no_args
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from agent.commands.support.base import Context
 

@@ -11,7 +11,7 @@ from agent.flags import Flag, UsageError
 from agent.process.loading import load
 from agent.secrets.in_flags import STDIN, read_secret
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 

@@ -12,7 +12,7 @@ from agent.commands.support.reading import DATACENTER_FLAGS, read_query
 from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError
 
-TYPE_CHECKING = False  # importing `typing` takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any

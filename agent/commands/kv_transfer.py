@@ -12,7 +12,7 @@ from agent.commands.support.kv_client import MAX_UINT64, decode_base64, key_prob
 from agent.commands.support.requests import heading
 from agent.flags import UsageError
 
-TYPE_CHECKING = False  # importing `typing` takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from agent.commands.support.base import Context
     from agent.commands.support.kv_client import KvClient

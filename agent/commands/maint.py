@@ -7,7 +7,7 @@ from agent.commands.support.client import ApiError, segment
 from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 

@@ -18,7 +18,7 @@ from agent.commands.support.client import ApiError
 from agent.commands.support.requests import follow, heading, own_name
 from agent.flags import Flag
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any, TypeAlias

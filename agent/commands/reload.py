@@ -5,7 +5,7 @@ from __future__ import annotations
 from agent.commands.support.base import HTTP_FLAGS, Command, no_args
 from agent.commands.support.requests import heading
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from agent.commands.support.base import Context
 

@@ -10,7 +10,7 @@ from agent.commands.support.reading import host_port, worst_state
 from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag, UsageError
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 

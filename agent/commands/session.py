@@ -10,7 +10,7 @@ from agent.commands.support.requests import heading
 from agent.durations import format_duration
 from agent.flags import Flag, UsageError
 
-TYPE_CHECKING = False  # importing `typing` takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 

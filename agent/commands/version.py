@@ -5,7 +5,7 @@ from __future__ import annotations
 from agent.commands.support.base import FORMAT, Command, no_args
 from agent.version import BUILD, PRODUCT, PROTOCOL, PROTOCOL_MAX, PROTOCOL_MIN, VERSION
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from agent.commands.support.base import Context
 

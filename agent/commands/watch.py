@@ -20,7 +20,7 @@ from agent.watches.plan import KV_TYPES, TYPES, PlanError, watch_plan
 from agent.watches.progress import Progress
 from gossip.errors import GossipError
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 

@@ -12,7 +12,7 @@ import sys
 
 from agent.flags import Flag, UsageError
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 

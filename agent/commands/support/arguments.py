@@ -9,7 +9,7 @@ from agent.commands.support.base import CommandError
 from agent.flags import UsageError
 from agent.secrets.in_flags import STDIN
 
-TYPE_CHECKING = False  # importing `typing` takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 

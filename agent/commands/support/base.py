@@ -24,7 +24,7 @@ from agent.flags import (
 from agent.process.loading import load
 from agent.secrets.in_flags import STDIN, read_secret, secret_line
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
     from typing import Any

@@ -12,7 +12,7 @@ import socket
 from contextlib import contextmanager, suppress
 from urllib.parse import quote, urlencode, urlsplit
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Iterator, Mapping

@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 from agent.commands.support.client import DEFAULT_TIMEOUT, ApiError
 
-TYPE_CHECKING = False  # importing `typing` takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any

@@ -5,7 +5,7 @@ from __future__ import annotations
 from agent.commands.support.base import HTTP_FLAGS, printable
 from agent.flags import Flag, UsageError
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from typing import Any

@@ -9,7 +9,7 @@ from agent.commands.support.client import ApiError
 from agent.flags import suggest
 from agent.watches.pacing import pause_after
 
-TYPE_CHECKING = False  # what `typing` has; importing it takes a tenth of the start time
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
     from typing import Any

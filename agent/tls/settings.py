@@ -9,8 +9,9 @@ configured CA signed its certificate for ``server.<datacenter>.<domain>``. This 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
+
+from agent.config.blocks import TlsSettings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -21,44 +22,6 @@ __all__ = ["TLS_ONLY", "TlsSettings", "server_name", "tls_problems", "token_warn
 
 TLS_ONLY = "This server takes TLS only: set verify_outgoing"
 """The response to a plain connection when TLS is required."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class TlsSettings:
-    """The settings of the server port, named after Consul's."""
-
-    ca_file: str = ""
-    """PEM file with the CAs that sign the certificates of agents."""
-    ca_path: str = ""
-    """Directory of such files; `ca_file` takes precedence."""
-    cert_file: str = ""
-    """PEM file with our certificate, followed by any intermediate certificates."""
-    key_file: str = ""
-    """PEM file with its private key, without a password."""
-    verify_incoming: bool = False
-    """Require TLS and a certificate signed by the CA. Otherwise plain TCP is accepted too."""
-    verify_outgoing: bool = False
-    """Connect to servers with TLS only, and check that the CA signed their certificate."""
-    verify_server_hostname: bool = False
-    """Also check that the certificate names a server of its datacenter.
-
-    Implies `verify_outgoing`.
-    """
-
-    @property
-    def calls(self) -> bool:
-        """Whether our connections to servers use TLS."""
-        return self.verify_outgoing or self.verify_server_hostname
-
-    @property
-    def has_ca(self) -> bool:
-        """Whether a CA is configured."""
-        return bool(self.ca_file or self.ca_path)
-
-    @property
-    def has_files(self) -> bool:
-        """Whether there are certificates to read."""
-        return self.has_ca or bool(self.cert_file)
 
 
 def tls_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:

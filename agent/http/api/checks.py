@@ -67,7 +67,7 @@ async def register(call: Call) -> Reply:
     check_scripts(call, [definition])
     token = definition.token or token_of(call.parameters, call.headers)
     await call.agent.local.register_check(replace(definition, token=token))
-    await call.agent.sync.told()
+    await call.agent.sync.wait_synced()
     return Reply()
 
 
@@ -84,15 +84,15 @@ def check_id(kind: str, id_: str) -> None:
 async def deregister(call: Call) -> Reply:
     """Remove a check. An unknown check is not an error."""
     await call.agent.local.deregister_check(call.rest)
-    await call.agent.sync.told()
+    await call.agent.sync.wait_synced()
     return Reply()
 
 
 def _status_handler(status: Status) -> Callable[[Call], Awaitable[Reply]]:
     async def set_status(call: Call) -> Reply:
         """Set the status of a TTL check. Without ``?note=`` the output is cleared."""
-        call.agent.local.tell(call.rest, status, call.get("note"))
-        await call.agent.sync.told()
+        call.agent.local.update_ttl(call.rest, status, call.get("note"))
+        await call.agent.sync.wait_synced()
         return Reply()
 
     return set_status
@@ -104,8 +104,8 @@ async def update(call: Call) -> Reply:
     text = body.text("Status")
     status, output = status_of(text, f"Invalid check status: '{text[:60]}'"), body.text("Output")
     body.refuse_unknown()
-    call.agent.local.tell(call.rest, status, output)
-    await call.agent.sync.told()
+    call.agent.local.update_ttl(call.rest, status, output)
+    await call.agent.sync.wait_synced()
     return Reply()
 
 
@@ -118,7 +118,7 @@ async def maintenance(call: Call) -> Reply:
         reason=reason_of(call),
         token=token_of(call.parameters, call.headers),
     )
-    await call.agent.sync.told()
+    await call.agent.sync.wait_synced()
     return Reply()
 
 

@@ -64,7 +64,7 @@ async def register(call: Call) -> Reply:
             checks=tuple(replace(check, token=check.token or token) for check in definition.checks),
         )
     await call.agent.local.register_service(definition, replace_checks=replace_checks)
-    await call.agent.sync.told()
+    await call.agent.sync.wait_synced()
     return Reply()
 
 
@@ -79,7 +79,7 @@ def _replaces_checks(call: Call) -> bool:
 async def deregister(call: Call) -> Reply:
     """Remove a service with its checks. An unknown service is not an error."""
     await call.agent.local.deregister_service(call.rest)
-    await call.agent.sync.told()
+    await call.agent.sync.wait_synced()
     return Reply()
 
 
@@ -98,5 +98,5 @@ async def maintenance(call: Call) -> Reply:
         )
     except UnknownServiceError as error:
         raise HttpError(404, str(error)) from None
-    await call.agent.sync.told()
+    await call.agent.sync.wait_synced()
     return Reply()

@@ -280,7 +280,7 @@ async def test_reloads_at_once_are_one_after_the_other_and_the_last_read_is_in_f
 
         reloadable(one, read)
         asking = asyncio.gather(*(one.put("/v1/agent/reload") for _ in range(8)))
-        await eventually(lambda: len(one.http.endpoints.writes) == 8)
+        await eventually(lambda: len(one.http.dispatcher.writes) == 8)
         go_on.set()
         answers = await asking
 

@@ -11,7 +11,7 @@ from agent.forward.envelope import is_sealed, open_clear, seal
 from agent.forward.messages import Answer as Forwarded
 from agent.forward.messages import Request, decode_answer, encode_request
 from agent.forward.post import Poster
-from agent.http.routing import Call, Methods, Reply
+from agent.http.endpoint import Call, Methods, Reply
 from agent.pools.keyring import NOT_OURS, PoolKeys
 from gossip.errors import WireError
 from gossip.events import MemberStatus
@@ -135,7 +135,7 @@ async def test_a_plaintext_request_gets_no_keys_even_if_plaintext_is_accepted() 
             received = decode_answer(open_clear(answer.body))
             assert isinstance(received, Forwarded)
             assert received.status == 403
-            assert received.body.startswith(b"Permission denied: this is answered only")
+            assert received.body.startswith(b"Permission denied: this request must be sealed")
 
 
 async def test_an_unreachable_datacenter_is_reported_and_the_others_succeed() -> None:
@@ -204,8 +204,8 @@ async def test_a_malformed_response_is_reported_for_its_datacenter(body: bytes) 
 
     async with two_datacenters(KEY) as (_, one, two, _):
         serve(nonsense, two, methods=Methods.KEYRING)
-        route = two.listener._router._exact.pop("/x")
-        two.listener._router._exact[PATH] = route
+        route = two.listener.dispatcher.router._exact.pop("/x")
+        two.listener.dispatcher.router._exact[PATH] = route
         answer = await one.get(PATH)
     assert answer.status == 500
     assert answer.text.startswith("1 error occurred:\n\t* dc2 (LAN) error: the response ")

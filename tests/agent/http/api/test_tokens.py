@@ -129,7 +129,7 @@ async def test_each_write_uses_the_same_token_as_in_consul(
             "owned": "t-service",
         }
         await put(web, "agent", {"Token": ""})
-        await ForwardedCatalog(web.agent.forwarder, lambda: web.agent.config).held()
+        await ForwardedCatalog(web.agent.forwarder, lambda: web.agent.config).read()
         assert sent["GET /v1/catalog/node/web"] == "t-default"
 
 

@@ -38,15 +38,19 @@ def acl_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
 
 
 def acl_warnings(config: AgentConfig) -> Iterator[str]:
-    """Yield a sentence for each setting that protects less, or permits less, than it seems to."""
+    """Yield a warning for each setting that protects or permits less than it seems to."""
     if not config.acl_datacenter:
         if config.acl_default_policy == "deny" or config.acl_master_token:
             yield "ACLs are off, so their settings have no effect: acl_datacenter turns them on"
         return
     if not config.keeps_tokens and not config.tls.verify_server_hostname:
         yield (
-            "ACLs are on, but requests with a token will be refused here: checking a token at a server"
+            "ACLs are on, but requests with a token will be "
+            "refused here: checking a token at a server"
             " needs verify_server_hostname and ca_file (`gossip tls` makes certificates)"
         )
     if config.keeps_tokens and not config.acl_default_policy:
-        yield 'acl_default_policy is not set, so requests without a token may write: set it to "deny" or "allow"'
+        yield (
+            "acl_default_policy is not set, so requests without "
+            'a token may write: set it to "deny" or "allow"'
+        )

@@ -1,12 +1,12 @@
 """Templates in address settings: ``{{ GetInterfaceIP "eth0" }}`` instead of an address.
 
-This is the part of hashicorp/go-sockaddr's language that gives addresses. A template is text with actions
-in double braces. An action is a pipeline: a function, its arguments, and after each ``|`` a function that
-gets the last result as its last argument.
+This implements the address-producing subset of hashicorp/go-sockaddr. A template is text with
+actions in double braces. An action is a pipeline of function calls separated by ``|``. Each result
+becomes the last argument of the next call.
 
     {{ GetAllInterfaces | include "network" "10.0.0.0/8" | sort "-size" | attr "address" }}
 
-The interfaces are read when an action asks for them.
+Network interfaces are read on first use.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ Value: TypeAlias = "str | int | Found"
 Network: TypeAlias = IPv4Network | IPv6Network
 
 MAX_SHOWN = 8
-"""Addresses of this machine in an error."""
+"""Limit on the local addresses listed in an error."""
 
 _ACTION = re.compile(r"\{\{(.*?)\}\}", re.DOTALL)
 _COMMENT = re.compile(r"\{\{-?\s*/\*.*?\*/\s*-?\}\}", re.DOTALL)
@@ -76,18 +76,18 @@ _RFCS: Mapping[str, tuple[Network, ...]] = {
         "2002::/16", "fc00::/7", "fe80::/10",
     ),
 }  # fmt: skip
-"""Networks by the RFC that sets them apart; 6890 has all that are not public."""
+"""Reserved networks by RFC number. RFC 6890 covers all non-public ones."""
 
 
 class _TemplateError(GossipError):
-    """What is wrong with a template."""
+    """A template cannot be evaluated."""
 
 
 def expand(text: str) -> str:
-    """The text with every action replaced by its result, and without white space around it.
+    """Replace every action with its result, and strip the text.
 
     Raises:
-        ConfigError: the template cannot be understood, or gives nothing on this machine.
+        ConfigError: the template is invalid, or its result is empty on this machine.
     """
     machine = _Machine()
     try:
@@ -113,7 +113,7 @@ class _Machine:
 
     @cached_property
     def default(self) -> str:
-        """The name of the interface to which the default route of IPv4 leads; empty without one."""
+        """The interface of the IPv4 default route; empty if there is none."""
         try:
             lines = _ROUTES.read_text().splitlines()[1:]
         except OSError:
@@ -142,12 +142,14 @@ class _Pipeline:
         self._functions = _functions(machine)
 
     def text(self) -> str:
-        """What stands in place of the action."""
+        """Evaluate the action to text."""
         value = self._pipeline()
         if self._tokens:
             raise _TemplateError(f"{self._tokens[0][1]} is not expected")
         if isinstance(value, list):
-            raise _TemplateError('it gives interfaces: choose what of them, as in | attr "address"')
+            raise _TemplateError(
+                'the result is a list of interfaces: select an attribute, as in | attr "address"'
+            )
         return str(value)
 
     def _pipeline(self) -> Value:
@@ -191,7 +193,7 @@ class _Pipeline:
             return int(word)
         if kind == "word":
             if word not in self._functions or self._functions[word][0]:
-                raise _TemplateError(f'{word} is not expected; texts stand in quotes: "{word}"')
+                raise _TemplateError(f'{word} is not expected; strings need quotes: "{word}"')
             return self._functions[word][1]()
         return _unquoted(word) if kind == "text" else word[1:-1]
 
@@ -213,7 +215,7 @@ def _tokens(source: str) -> Iterator[tuple[str, str]]:
 def _unquoted(text: str) -> str:
     def replace(match: re.Match[str]) -> str:
         if match[1] not in _ESCAPES:
-            raise _TemplateError(rf"{match[0]} in quotes is no escape; a backslash is \\")
+            raise _TemplateError(rf"{match[0]} is not a valid escape; a backslash is \\")
         return _ESCAPES[match[1]]
 
     return re.sub(r"\\(.)", replace, text[1:-1])
@@ -223,7 +225,7 @@ def _unquoted(text: str) -> str:
 
 
 def _functions(machine: _Machine) -> Mapping[str, tuple[tuple[type, ...], Callable[..., Value]]]:
-    """The types of the arguments and the function, by name."""
+    """Map each function name to its argument types and implementation."""
 
     def order(by: str, found: Found) -> Found:
         return _sorted(by, found, machine.default)
@@ -312,18 +314,20 @@ def _attribute(name: str, one: InterfaceAddress) -> str:
         }
     key = name.lower()
     if key not in attributes:
-        raise _TemplateError(f'"{name}" is no attribute of {one.ip.ip}{suggest(key, attributes)}')
+        raise _TemplateError(
+            f'"{name}" is not an attribute of {one.ip.ip}{suggest(key, attributes)}'
+        )
     return str(attributes[key])
 
 
 def _unique(name: str, found: Found) -> Found:
-    """Without those that have the same as the one before."""
+    """Drop each address whose attribute equals that of its predecessor."""
     values = [_attribute(name, one) for one in found]
     return [one for i, one in enumerate(found) if not i or values[i] != values[i - 1]]
 
 
 def _math(operation: str, value: str, found: Found) -> Found:
-    """Addresses that are so many further, counted from their own or from their network's."""
+    """Add an offset to each address, or to its network address."""
     if not re.fullmatch(r"[+-]\d+", value):
         raise _TemplateError(f'math takes a number with its sign, as in "+1", not "{value}"')
     moved = []
@@ -349,13 +353,16 @@ def _include(selector: str, wanted: str, found: Found) -> Found:
 
 
 def _exclude(selector: str, wanted: str, found: Found) -> Found:
-    """Those that pass none of the tests; go-sockaddr would return who fails only some, and twice."""
+    """Keep the addresses that match no alternative.
+
+    go-sockaddr differs: it returns an address once for each alternative that it fails.
+    """
     tests = _tests(selector, wanted)
     return [one for one in found if not any(test(one) for test in tests)]
 
 
 def _tests(selector: str, wanted: str) -> list[Callable[[InterfaceAddress], bool]]:
-    """What an address has to pass one of; several alternatives are separated by ``|``."""
+    """Build the predicates for a selector, one of which must match. ``|`` separates choices."""
     match selector.lower():
         case "name":
             matches_name = _matcher(wanted)
@@ -371,19 +378,20 @@ def _tests(selector: str, wanted: str) -> list[Callable[[InterfaceAddress], bool
             return [_within(_named(_RFCS, "RFC", number)) for number in wanted.split("|")]
         case "size":
             if not wanted.isdecimal():
-                raise _TemplateError(f'size "{wanted}" is no number of bits')
+                raise _TemplateError(f'size "{wanted}" is not a number of bits')
             return [lambda one: one.ip.network.prefixlen == int(wanted)]
         case "type":
             types = {"ip": (4, 6), "ipv4": (4,), "ipv6": (6,)}
             versions = [v for t in wanted.lower().split("|") for v in _named(types, "type", t)]
             return [lambda one: one.ip.version in versions]
     raise _TemplateError(
-        f'addresses are not chosen by "{selector}", but by name, address, flags, network, rfc, size or type'
+        f'addresses are not chosen by "{selector}", but by '
+        "name, address, flags, network, rfc, size or type"
     )
 
 
 def _matcher(pattern: str) -> Callable[[str], bool]:
-    if pattern.isalnum():  # as nearly all names are; RE2 takes 3 MiB
+    if pattern.isalnum():  # true for nearly all names; avoids 3 MiB for RE2
         return lambda text: pattern in text
     compiled = compile_pattern(pattern)
     return lambda text: searches(compiled, text)
@@ -402,7 +410,7 @@ def _within(networks: Iterable[Network]) -> Callable[[InterfaceAddress], bool]:
 
 def _named(table: Mapping[str, Any], what: str, name: str) -> Any:
     if name not in table:
-        raise _TemplateError(f'{what} "{name}" is not known; there is {", ".join(table)}')
+        raise _TemplateError(f'{what} "{name}" is not known; use one of {", ".join(table)}')
     return table[name]
 
 
@@ -427,7 +435,7 @@ _ADDRESS_FLAGS: Mapping[str, Callable[[InterfaceAddress], bool]] = {
 
 
 def _flag_test(names: list[str]) -> Callable[[InterfaceAddress], bool]:
-    """All of the flags that are the interface's, or one of those that are the address's."""
+    """Match all of the named interface flags, or any of the named address flags."""
     flags = [_INTERFACE_FLAGS[name] for name in names if name in _INTERFACE_FLAGS]
     tests = [_ADDRESS_FLAGS[name] for name in names if name in _ADDRESS_FLAGS]
     known = dict.fromkeys([*_INTERFACE_FLAGS, *_ADDRESS_FLAGS])
@@ -445,9 +453,9 @@ def _flag_test(names: list[str]) -> Callable[[InterfaceAddress], bool]:
 
 
 def _sorted(by: str, found: Found, default: str) -> Found:
-    """In the order of the clauses, such as ``type,-size``; equal ones stay as they are.
+    """Sort stably by clauses such as ``type,-size``.
 
-    Addresses and sizes of IPv4 come before those of IPv6, as they cannot be compared.
+    By address or size, IPv4 always sorts before IPv6, because the two are not comparable.
     """
     keys: dict[str, Callable[[InterfaceAddress, int], Any]] = {
         "address": lambda one, sign: (one.ip.version, sign * int(one.ip.ip)),

@@ -1,12 +1,11 @@
-"""Addresses in flags and files: every spelling that people use, read into one.
+"""Normalise the addresses in flags and files.
 
-An address to bind or to announce is an IP address and nothing else; ports are settings of their own. It
-may stand in brackets, as in a URL, and be IPv4 written as IPv6. A zone (``fe80::1%eth0``) is kept where
-it decides something: for a link-local address that is bound here. What cannot be read stays as it was
-typed, for `agent.config.rules` to refuse with the flag or key that it came from.
+A bind or advertise address is an IP address without a port. It may be bracketed or IPv4-mapped. A
+zone (``fe80::1%eth0``) is kept only on a link-local bind address. Invalid text is returned
+unchanged, so that `agent.config.rules` can reject it under its flag or key.
 
-Instead of an address there may be a template such as ``{{ GetInterfaceIP "eth0" }}``, see
-`agent.config.address_templates`. One that gives no address is refused at once, as nobody would know the result.
+An address may also be a template; see `agent.config.address_templates`. A template that yields no
+address is rejected here, while the error can still show both the template and its result.
 """
 
 from __future__ import annotations
@@ -30,15 +29,11 @@ __all__ = [
 ]
 
 UNIX = "unix://"
-"""What the path of a Unix socket begins with."""
+"""Prefix of a Unix socket address."""
 
 
 def expanded(text: str) -> str:
-    """The text with the results of its templates.
-
-    Raises:
-        ConfigError: there is no result; the text names the template.
-    """
+    """Expand any templates. An invalid template or an empty result raises `ConfigError`."""
     if "{{" not in text:
         return text
     from agent.config.address_templates import expand  # noqa: PLC0415 - few configurations have any
@@ -47,16 +42,12 @@ def expanded(text: str) -> str:
 
 
 def joined_addresses(text: str) -> tuple[str, ...]:
-    """The addresses to join that a text stands for: itself, or all that its template gives.
-
-    Raises:
-        ConfigError: see `expanded`.
-    """
+    """Return the address itself, or all addresses of its template; see `expanded`."""
     return tuple(expanded(text).split()) if "{{" in text else (text,)
 
 
 def bound_ip(text: str) -> str:
-    """The one spelling of an IP address that is bound here; anything else as it is.
+    """Normalise a bind address. Text that is not an IP address is returned unchanged.
 
     Raises:
         ConfigError: a template gives no address, or several.
@@ -73,13 +64,13 @@ def bound_ip(text: str) -> str:
 
 
 def announced_ip(text: str) -> str:
-    """The one spelling of an IP address that others are told, to whom a zone says nothing."""
+    """Normalise an advertise address. Drop its zone, which means nothing on other hosts."""
     ip = bound_ip(text)
     return plain_ip(ip) if _is_ip(ip) else text
 
 
 def bound_places(text: str) -> str:
-    """IP addresses and ``unix://`` paths, separated by spaces, each in its one spelling and once.
+    """Normalise and deduplicate space-separated IP addresses and ``unix://`` paths.
 
     Raises:
         ConfigError: a template gives something else.
@@ -93,7 +84,7 @@ def bound_places(text: str) -> str:
 
 
 def bind_problem(text: str, port_key: str, wanted: str = "an IP address") -> str | None:
-    """Why an address cannot be bound here, or None; see `ip_problem`."""
+    """Return why the text is not a valid bind address, or None; see `ip_problem`."""
     if (problem := ip_problem(text, port_key, wanted)) is not None:
         return problem
     if _is_link_local(text) and "%" not in text:
@@ -102,12 +93,12 @@ def bind_problem(text: str, port_key: str, wanted: str = "an IP address") -> str
 
 
 def ip_problem(text: str, port_key: str, wanted: str = "an IP address") -> str | None:
-    """Why a text is no IP address, or None.
+    """Return why the text is not an IP address, or None.
 
     Args:
-        text: as `bound_ip` or `announced_ip` gives it.
-        port_key: the setting for those who wrote a port behind the address.
-        wanted: what is said to be expected.
+        text: the result of `bound_ip` or `announced_ip`.
+        port_key: the setting to suggest if the text includes a port.
+        wanted: describes the expected value in the message.
     """
     if _is_ip(text):
         return None
@@ -121,10 +112,10 @@ def ip_problem(text: str, port_key: str, wanted: str = "an IP address") -> str |
 
 
 def decode_rpc_addr(text: str) -> tuple[str, int] | Path:
-    """An IP address and a port, or the path of a socket, from their text.
+    """Parse an IP address with a port, or a socket path.
 
     Raises:
-        ConfigError: it is neither. IPv6 has to be in brackets, or its end could be a port.
+        ConfigError: the text is neither. IPv6 needs brackets to separate it from the port.
     """
     if text.startswith(UNIX) and text != UNIX:
         return Path(text.removeprefix(UNIX))
@@ -139,7 +130,7 @@ def decode_rpc_addr(text: str) -> tuple[str, int] | Path:
 
 
 def _bare(text: str) -> str:
-    """Without brackets, which IPv6 alone has."""
+    """Strip the brackets from an IPv6 address."""
     inside = text[1:-1]
     return inside if text.startswith("[") and text.endswith("]") and ":" in inside else text
 

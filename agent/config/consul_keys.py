@@ -1,8 +1,8 @@
-"""Keys and flags of Consul 1.8 to 1.22 that this agent does not have as settings, and what becomes of them.
+"""Keys and flags of Consul 1.8 to 1.22 that this agent does not implement.
 
-Together with `agent.config.spellings.SETTINGS` this is all that Consul knows. Most of it configures what is not
-here, such as DNS or the service mesh: it is accepted, and one warning lists it. What would protect somebody
-and does not here is refused with the reason, because an agent that starts looks protected.
+Most of them configure absent features, such as DNS or the service mesh. They are accepted and
+listed in one warning. Security options are rejected instead, because an agent that started with
+them would look protected.
 """
 
 from __future__ import annotations
@@ -165,12 +165,12 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
     "checks keep the last 4 KiB of their output": ("check_output_max_size", "discard_check_output"),
     "Unix sockets have mode 0600": ("unix_sockets",),
 }
-"""Keys that are accepted and do nothing, by the reason; a block stands for all that is in it."""
+"""Ignored keys, grouped by reason. A block's name covers all keys in it."""
 
 _DISABLED = frozenset(
     {"disable_anonymous_signature", "disable_remote_exec", "disable_update_check"}
 )
-"""What is never done here, so that saying so is no news."""
+"""Keys that disable a feature this agent lacks. Setting them to true causes no warning."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,9 +178,9 @@ class Refusal:
     """Why a value is refused.
 
     Attributes:
-        when: tells the values that are, in words for the documentation.
-        refuses: tells them to the program.
-        reason: what is missing here, and what to do instead.
+        when: describes the rejected values, for the documentation.
+        refuses: returns whether a value is rejected.
+        reason: the missing feature and an alternative.
     """
 
     when: str
@@ -195,30 +195,32 @@ def _on(value: Any) -> bool:
 _HTTPS = Refusal(
     "true",
     _on,
-    "HTTPS is not served, and the HTTP interface asks nobody for a certificate: leave it out, and keep"
+    "HTTPS is not served, and the HTTP interface does not "
+    "verify client certificates: leave it out, and keep"
     " client_addr on loopback",
 )
 _TLS_13 = Refusal(
     "TLS 1.3",
     lambda value: str(value).lower().replace("_", "").replace(".", "").endswith("13"),
-    "TLS 1.2 is accepted too: say tls12",
+    "TLS 1.2 is always accepted: use tls12",
 )
 _SEGMENTS = Refusal(
     "any",
     bool,
-    "network segments are not supported: leave it out to be with the members without one",
+    "network segments are not supported: leave it out to join the default segment",
 )
 
 REFUSED: Mapping[str, Refusal] = {
     "auto_config.enabled": Refusal(
         "true",
         _on,
-        "servers hand out no settings here, the gossip key among them: write them into the file",
+        "servers do not distribute settings or the gossip key: write them into the file",
     ),
     "auto_encrypt.tls": Refusal(
         "true",
         _on,
-        "servers hand out no certificates here: `gossip tls` makes them, for ca_file, cert_file and key_file",
+        "servers hand out no certificates here: `gossip tls` "
+        "makes them, for ca_file, cert_file and key_file",
     ),
     "segment": _SEGMENTS,
     "segments": _SEGMENTS,
@@ -228,7 +230,7 @@ REFUSED: Mapping[str, Refusal] = {
     "tls_min_version": _TLS_13,
     "verify_incoming_https": _HTTPS,
 }
-"""Keys that protect somebody in Consul and cannot here."""
+"""Security options of Consul that this agent cannot honour."""
 
 _OTHERS = {
     "auto_config.authorization",
@@ -238,7 +240,7 @@ _OTHERS = {
     "auto_config.ip_sans",
     "auto_config.server_addresses",
 }
-"""Keys that mean something only beside one of `REFUSED`."""
+"""Keys that matter only together with a key in `REFUSED`."""
 
 CONSUL_FLAGS: Mapping[str, tuple[str, str]] = {
     "alt-domain": ("alt_domain", "name"),
@@ -262,7 +264,7 @@ CONSUL_FLAGS: Mapping[str, tuple[str, str]] = {
     "ui-content-path": ("ui_content_path", "path"),
     "ui-dir": ("ui_dir", "path"),
 }
-"""Flags of Consul without a setting here: their key in files, and the word for their value, if any."""
+"""Unimplemented Consul flags, each with its file key and value placeholder."""
 
 
 def known_keys() -> frozenset[str]:
@@ -272,7 +274,7 @@ def known_keys() -> frozenset[str]:
 
 
 def explain(keys: Collection[str]) -> str:
-    """Keys without effect in one line, each group with its reason."""
+    """List ignored keys on one line, grouped by reason."""
     groups = [
         (reason, ", ".join(key for key in sorted(keys) if key in group))
         for reason, group in WITHOUT_EFFECT.items()
@@ -284,14 +286,7 @@ def explain(keys: Collection[str]) -> str:
 
 
 def judge(values: Mapping[str, Any]) -> tuple[list[tuple[str, str]], list[str]]:
-    """Find out what may not be ignored.
-
-    Args:
-        values: by dotted key, as all files and flags together say.
-
-    Returns:
-        The keys that are refused, each with the reason, and those that have no effect.
-    """
+    """Return the rejected keys with their reasons, and the ignored keys that need a warning."""
     problems = [
         (key, REFUSED[key].reason)
         for key, value in values.items()
@@ -308,7 +303,7 @@ def _without_effect(values: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _asks_for_nothing(value: Any) -> bool:
-    """Whether a value turns something off, or says nothing."""
+    """Whether a value is empty or disables its feature."""
     if isinstance(value, dict):
         return value.get("enabled") is False or all(map(_asks_for_nothing, value.values()))
     if isinstance(value, int | float):

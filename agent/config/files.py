@@ -1,4 +1,4 @@
-"""Configuration files: which of a directory are read, and what is in one, written as JSON or as HCL."""
+"""Find configuration files and parse them as JSON or HCL."""
 
 from __future__ import annotations
 
@@ -14,27 +14,20 @@ __all__ = ["FORMATS", "MAX_FILE", "DocumentError", "config_files", "read_documen
 
 FORMATS = ("json", "hcl")
 MAX_FILE = 4 * 1024 * 1024
-"""Bytes; a configuration is never near this."""
+"""Size limit in bytes, far above any real configuration."""
 _LISTS = frozenset({"checks", "paths", "segments", "services", "upstreams", "watches"})
-"""Keys whose list of one object is meant as a list; elsewhere it is the object, as Consul reads it."""
+"""Keys that keep a list of one object. Elsewhere it is unwrapped, as in Consul."""
 
 
 class DocumentError(ValueError):
-    """A file cannot be read; the text says what it is and does not quote it."""
+    """A file cannot be parsed. The message never quotes its content."""
 
 
 def config_files(directory: Path, form: str = "") -> tuple[list[Path], list[str]]:
-    """The files of a directory that are read, in lexical order.
+    """Return a directory's configuration files in lexical order, and the names of skipped files.
 
-    Args:
-        directory: whose files are meant, not those of its folders.
-        form: of all files, whatever their names end in; empty reads ``*.json`` and ``*.hcl``.
-
-    Returns:
-        The files, and the names of those that are skipped.
-
-    Raises:
-        OSError: the directory cannot be read.
+    Only ``*.json`` and ``*.hcl`` count unless `form` is given. Subdirectories are ignored. An
+    unreadable directory raises `OSError`.
     """
     read, skipped = [], []
     for path in sorted(directory.iterdir()):
@@ -49,17 +42,17 @@ def config_files(directory: Path, form: str = "") -> tuple[list[Path], list[str]
 
 
 def read_document(data: bytes, form: str = "") -> tuple[dict[str, Any], list[str]]:
-    """The settings or definitions in a file.
+    """Parse a file of settings or definitions.
 
     Args:
         data: the content of the file.
-        form: one of `FORMATS`; empty takes what begins with ``{`` for JSON and the rest for HCL.
+        form: one of `FORMATS`. If empty, text that starts with ``{`` is JSON, other text is HCL.
 
     Returns:
-        Its values, and the keys that appear twice. An empty file has none.
+        The values and the duplicate keys. An empty file is valid.
 
     Raises:
-        DocumentError: it is neither.
+        DocumentError: the file is malformed or too large.
     """
     if len(data) > MAX_FILE:
         raise DocumentError(f"larger than the limit of {MAX_FILE} bytes")
@@ -113,7 +106,7 @@ def _parse_hcl(text: str) -> tuple[dict[str, Any], list[str]]:
 
 
 def _unwrapped(key: str, value: Any) -> Any:
-    """The value with single objects in the place of lists of one, here and in all that it holds."""
+    """Recursively replace each list of one object with that object, except under `_LISTS`."""
     if isinstance(value, dict):
         return {name: _unwrapped(name, inner) for name, inner in value.items()}
     if not isinstance(value, list):

@@ -1,8 +1,8 @@
-r"""HCL, version 1, in which most of Consul's users write their configuration.
+r"""A parser for HCL version 1, the usual format of Consul's configuration.
 
-pyhcl finds the tokens. The tree is made here, because pyhcl's own loses keys of repeated blocks
-(``service {…} service {…}``) and leaves escapes such as ``\n`` in strings. As for Consul, a block or an
-object is a list with one dictionary, a repeated block a longer list, and text that begins with ``{`` is JSON.
+Only pyhcl's lexer is used. Its parser loses keys of repeated blocks (``service {…} service {…}``)
+and does not decode escapes such as ``\n``. As in Consul, a block or object becomes a list of one
+dictionary, and a repeated block a longer list.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ __all__ = ["HclError", "parse_hcl"]
 _MAX_DEPTH = 64
 _POSITION = re.compile(r"Line (\d+), column \d+, index \d+: (.*)", re.DOTALL)
 _ESCAPE = re.compile(
-    r"\$\{[^{}]*\}"  # stays as it is, quotes included
+    r"\$\{[^{}]*\}"  # an interpolation is kept verbatim, including quotes
     r"|\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|([0-7]{3})|(.)|$)",
     re.DOTALL,
 )
@@ -30,7 +30,7 @@ _CHARACTERS = {
     '"': '"',
 }
 _BACKSLASH = "\ue000"
-"""Stands for the second of two backslashes, behind which pyhcl would not find the end of a string."""
+"""Placeholder for an escaped backslash, after which pyhcl would miss a closing quote."""
 
 
 class HclError(ValueError):
@@ -38,10 +38,10 @@ class HclError(ValueError):
 
 
 def parse_hcl(text: str) -> tuple[dict[str, Any], list[str]]:
-    r"""Read a text without a byte-order mark, with ``\n`` at its line ends.
+    r"""Parse text that has ``\n`` line endings and no byte-order mark.
 
     Returns:
-        Its values, and the keys that have two although they are no blocks; the last value is kept.
+        The values, and the duplicate keys other than blocks. The last duplicate wins.
 
     Raises:
         HclError: it is not HCL.
@@ -51,7 +51,7 @@ def parse_hcl(text: str) -> tuple[dict[str, Any], list[str]]:
 
 
 class _Reader:
-    """Makes a tree of tokens."""
+    """A recursive descent parser over pyhcl's tokens."""
 
     def __init__(self, text: str) -> None:
         from hcl.lexer import Lexer  # noqa: PLC0415 - takes as long as all other imports of a command
@@ -129,7 +129,7 @@ class _Reader:
         return True
 
     def body(self, end: str) -> dict[str, Any]:
-        """Keys and their values up to a token, which is taken too."""
+        """Parse keys and values up to and including the `end` token."""
         self._depth += 1
         if self._depth > _MAX_DEPTH:
             raise self._error("blocks nested too deeply")

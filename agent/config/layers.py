@@ -1,8 +1,8 @@
 """Reading and merging the values of settings.
 
-Sources are read in the order defaults, files as named on the command line, flags; a later scalar replaces
-an earlier one, lists and maps grow, and null takes back what was said before. Nothing here decides whether
-a value makes sense, only whether it has the right type; `agent.config.schema` judges the result as a whole.
+The order is defaults, files in command line order, then flags. A later scalar replaces an earlier
+one, lists and maps are extended, and null resets a key. Only types are checked here;
+`agent.config.rules` validates the merged result.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _BLOCKS = frozenset(
 _UNSERVED = ("ports.dns", "ports.https", "ports.rpc")
 """Settings that are reported and otherwise do nothing."""
 _NEAR = 0.75
-"""How alike a key has to be to be meant by an unknown one; `difflib` has the scale."""
+"""Minimum `difflib` similarity for suggesting a key."""
 
 
 @dataclass(slots=True)
@@ -53,10 +53,10 @@ class Layers:
 
     Attributes:
         values: dotted key to merged value.
-        others: dotted key to value of what Consul or Serf knows and this agent does not have.
-        defaults: dotted key to value where nothing else is said.
-        guesses: the same for an agent without a data directory.
-        origins: dotted key to the flag or file that spoke last.
+        others: values of Consul or Serf keys that this agent does not implement.
+        defaults: Serf's defaults, if a file is certainly Serf's.
+        guesses: Serf's defaults, if a file may be Serf's. Used only without `data_dir` and `dev`.
+        origins: dotted key to the flag or file that set it last.
         errors: one sentence per value that could not be used.
         secret_files: files that have secrets.
     """
@@ -81,12 +81,7 @@ class Layers:
                 self.others[key], self.origins[key] = given[flag], f"flag -{flag}"
 
     def add_file(self, path: Path, form: str = "") -> None:
-        """Merge one file.
-
-        Args:
-            path: of the file.
-            form: JSON or HCL, see `agent.config.files.read_document`; empty goes by the name.
-        """
+        """Merge one file. If `form` is empty, the file name or content decides the format."""
         try:
             with path.open("rb") as file:
                 data = file.read(MAX_FILE + 1)
@@ -97,7 +92,7 @@ class Layers:
         self.add_text(data, form or known.get(path.suffix.lower(), ""), f"file {path}", path)
 
     def add_text(self, data: bytes, form: str, source: str, path: Path | None = None) -> None:
-        """Merge the content of a file, or of a flag that has the same form."""
+        """Merge the content of a file or of ``-hcl``."""
         try:
             document, duplicates = read_document(data, form)
         except DocumentError as error:
@@ -110,10 +105,10 @@ class Layers:
             self._add_block(document, "", source, path)
 
     def conclude(self) -> list[str]:
-        """Fill in what a file of Serf's leaves to Serf, and judge what Consul knows and we do not have.
+        """Apply Serf's defaults where needed, and check the unimplemented keys.
 
         Returns:
-            The keys that have no effect. What is refused is added to `errors`.
+            The ignored keys. Rejected keys are added to `errors`.
         """
         is_ours = not self.values.keys().isdisjoint({"data_dir", "dev"})
         self.values = (self.defaults or ({} if is_ours else self.guesses)) | self.values
@@ -146,7 +141,7 @@ class Layers:
             if "." in name or key not in _ALL_KEYS:
                 self.errors.append(self._unknown(key, value, prefix, source))
             elif value is None:
-                self._take_back(key)
+                self._reset(key)
             elif key in _SINGULAR:
                 values = value if isinstance(value, list) else [value]
                 self._add(SETTINGS[_SINGULAR[key]], values, origin, path)
@@ -159,8 +154,8 @@ class Layers:
             else:
                 self.errors.append(f"{origin}: expects an object")
 
-    def _take_back(self, key: str) -> None:
-        """Forget a key, or all of a block. What is defined in other files stays: it is no setting."""
+    def _reset(self, key: str) -> None:
+        """Reset a key or a whole block. Services, checks and watches of other files are kept."""
         if key in _DEFINED or key in _SINGULAR:
             return
         for values in (self.values, self.others):
@@ -169,13 +164,11 @@ class Layers:
 
     def _add_from_file(self, setting: Setting, value: Any, origin: str, path: Path | None) -> None:
         if setting.key == "disable_host_node_id" and value is False:
-            self.others[setting.key], self.origins[setting.key] = (
-                True,
-                origin,
-            )  # a random one is as good
+            # Only warn: a random node ID works just as well.
+            self.others[setting.key], self.origins[setting.key] = True, origin
             return
         if setting.key.startswith("ports.") and setting.kind is Kind.INT and type(value) is int:
-            # As in Consul; only gossip cannot be off, and only flags let the system choose a port.
+            # As in Consul, 0 or less in a file disables a port. LAN gossip cannot be disabled.
             value = -1 if value <= 0 and setting.key != "ports.serf_lan" else value
         self._add(setting, value, origin, path)
 
@@ -216,7 +209,7 @@ def _has_secret(setting: Setting, value: Any) -> bool:
 
 
 def _read(setting: Setting, value: Any) -> Any:
-    """The value in the type of its setting; a ValueError says what was expected."""
+    """Convert a value to its setting's type, or raise `ValueError` naming the expected type."""
     shown = "(hidden)" if setting.secret else _shown(value)
     match setting.kind:
         case Kind.BOOL if isinstance(value, bool):
@@ -241,9 +234,7 @@ def _read(setting: Setting, value: Any) -> Any:
         case Kind.MAP if isinstance(value, list) and all(
             isinstance(v, str) and setting.separator in v for v in value
         ):
-            return dict(
-                v.split(setting.separator, 1) for v in value
-            )  # from a flag given once or more
+            return dict(v.split(setting.separator, 1) for v in value)
         case kind if kind in _DEFINITIONS and isinstance(value, list):
             return _definitions(_DEFINITIONS[kind], value)
     expected = _EXPECTED[setting.kind].format(setting.separator)
@@ -251,7 +242,7 @@ def _read(setting: Setting, value: Any) -> Any:
 
 
 def _definitions(read: Callable[[Body], T], values: list[Any]) -> tuple[T, ...]:
-    """Definitions of services, checks or watches, all of whose keys mean something."""
+    """Parse definitions of services, checks or watches, rejecting unknown keys."""
     found = []
     for position, value in enumerate(values):
         where = f"number {position + 1}: " if len(values) > 1 else ""
@@ -282,7 +273,7 @@ _OF_SERF = {
     "encrypt_key": "encrypt",
     "snapshot_path": "snapshot_file",
 }
-"""What some keys of Serf's are called in a file that is not Serf's."""
+"""The key to suggest when a Serf key appears in a Consul-style file."""
 _EXPECTED = {
     Kind.BOOL: "true or false",
     Kind.INT: "a whole number",

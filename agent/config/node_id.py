@@ -15,15 +15,15 @@ if TYPE_CHECKING:
 
 __all__ = ["ensure_node_id"]
 
-_FILE = "node-id"  # Consul's name for it, so that a data directory can be taken over
+_FILE = "node-id"  # as in Consul, so that its data directory can be reused
 _MAX_FILE = 1024
 
 
 def ensure_node_id(config: AgentConfig) -> str:
-    """The node's UUID: configured, else the one kept in the data directory, else a new random one.
+    """Return the configured UUID, else the stored one, else a new random one.
 
-    A new one is written to ``<data_dir>/node-id`` with mode 0600 before it is used, so that a crash
-    leaves either no file or a whole one. In development mode nothing is read or written.
+    A new UUID is written atomically to ``<data_dir>/node-id``, with mode 0600, before it is used.
+    In development mode nothing is read or written.
 
     Raises:
         ConfigError: the file holds no UUID, may be changed by others, or cannot be read or written.

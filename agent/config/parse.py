@@ -1,6 +1,6 @@
-"""Reading the configuration of an agent: flags and files, one over the other, over the defaults of its role.
+"""Build an `AgentConfig` from flags, files and the defaults of the agent's role.
 
-Every mistake is reported, with the flag or the file and key it came from.
+All errors are reported together, each with its flag or its file and key.
 """
 
 from __future__ import annotations
@@ -39,12 +39,12 @@ _CONFIG_FLAGS = (
     ),
     Flag(
         "config-format",
-        "Form of all these files, whatever their names end in: json or hcl.",
+        "Format of all configuration files, regardless of extension: json or hcl.",
         value="form",
     ),
     Flag(
         "hcl",
-        "Settings as a file has them, in HCL; they override the files.",
+        "Settings in HCL, which override the files.",
         value="text",
         many=True,
         secret=True,
@@ -52,7 +52,7 @@ _CONFIG_FLAGS = (
     *(
         Flag(
             name,
-            f"Consul's; sets nothing here (key {key}).",
+            f"Consul flag without effect here (key {key}).",
             value=value,
             integer=value == "port",
             many=name in {"recursor", "primary-gateway"},
@@ -76,7 +76,7 @@ def parse(argv: Sequence[str], secrets: SecretFlags | None = None) -> AgentConfi
 
     Args:
         argv: the command line.
-        secrets: finds the values of `SECRET_FLAGS`; whoever parses `argv` again gives the same one.
+        secrets: resolves `SECRET_FLAGS`. Reuse it on reload, because stdin is read only once.
 
     Raises:
         AgentConfigError: with every mistake in flags and files.
@@ -105,11 +105,15 @@ def parse(argv: Sequence[str], secrets: SecretFlags | None = None) -> AgentConfi
     try:
         config = _build(layers.values | {"notes": tuple(notes)})
     except AgentConfigError as error:
-        # A value that could not be read is missing now; that is no second mistake.
+        # An earlier error may be why data_dir is missing, so do not report both.
         problems = [p for p in error.problems if not (errors and p == MISSING_DATA_DIR)]
-        typed = not any(flag in {"config-file", "config-dir", "hcl"} for flag, _ in parsed.given)
-        errors += [f"{_origin(layers, key, typed=typed)}: {text}" for key, text in problems]
-        errors += skipped if MISSING_DATA_DIR in problems else []  # which may be where it stands
+        only_flags = not any(
+            flag in {"config-file", "config-dir", "hcl"} for flag, _ in parsed.given
+        )
+        errors += [
+            f"{_origin(layers, key, only_flags=only_flags)}: {text}" for key, text in problems
+        ]
+        errors += skipped if MISSING_DATA_DIR in problems else []  # one of them may set it
     if errors:
         raise AgentConfigError(errors)
     return config
@@ -125,7 +129,7 @@ def _form(form: str, errors: list[str]) -> str:
 def _files(
     given: Sequence[tuple[str, Any]], form: str, errors: list[str], notes: list[str]
 ) -> Iterator[Path]:
-    """The files that flags name, directories unfolded, in the order of the command line."""
+    """Yield the configuration files in command line order, expanding directories."""
     for flag, name in given:
         path = Path(str(name))
         if flag == "config-file" and not path.is_dir():
@@ -144,14 +148,14 @@ def _files(
                 notes.append(f"files in {name} that are not read: {', '.join(skipped)} ({why})")
 
 
-def _origin(layers: Layers, key: str, *, typed: bool) -> str:
-    """Where a value came from; one that is missing belongs to a flag where flags were `typed` alone."""
-    flag = SETTINGS[key].flag if typed and key in SETTINGS else ""
+def _origin(layers: Layers, key: str, *, only_flags: bool) -> str:
+    """Name a value's source. An unset value is named by its flag if only flags were given."""
+    flag = SETTINGS[key].flag if only_flags and key in SETTINGS else ""
     return layers.origins.get(key) or (f"flag -{flag}" if flag else f"key {key}")
 
 
 def _build(given: Mapping[str, Any]) -> AgentConfig:
-    """An `AgentConfig` from dotted keys, over the defaults of the role that they choose."""
+    """Build an `AgentConfig` from dotted keys, on top of the defaults of its role."""
     dev = bool(given.get("dev", False))
     server = bool(given.get("server", dev))
     values: dict[str, Any] = {
@@ -181,7 +185,7 @@ def _build(given: Mapping[str, Any]) -> AgentConfig:
     if dev:
         values["data_dir"] = ""
     if server and values.get("bootstrap_expect") == 1 and not values.get("bootstrap"):
-        values |= {"bootstrap": True, "bootstrap_expect": 0}  # the same, as in Consul
+        values |= {"bootstrap": True, "bootstrap_expect": 0}  # equivalent, as in Consul
     if not values["node_name"]:
         values["node_name"] = socket.gethostname()
     top: dict[str, Any] = {}

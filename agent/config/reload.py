@@ -1,14 +1,12 @@
-"""Reload: take over what the configuration says now, as far as it may change while the agent runs.
+"""Apply a changed configuration to a running agent.
 
-    read, in a thread --> judge what would be in force --> announce tags --> in force --> follow
-        '------ a mistake up to here changes nothing -------'
+A reload reads the files in a thread, validates the result, announces new tags, and then switches
+over. An error before the switch changes nothing. Nothing suspends from validation onwards, so no
+request, signal or second reload sees a partial update. Settings that need a restart keep their old
+values and are reported to the caller.
 
-Everything from the judgement on happens in one go: nothing is awaited that waits, so no request, signal
-or second reload sees half of it. What changed and cannot be taken over stays as it was, and is named
-to whoever asked.
-
-The gossip pools keep their tuning and their choice of coordinates: members agree on these, and the
-timers that run were made with them.
+Gossip tuning and coordinates are not reloadable: members must agree on them, and running timers
+depend on them.
 """
 
 from __future__ import annotations
@@ -33,16 +31,16 @@ __all__ = ["RELOADABLE", "Reloader", "take_over"]
 log = logging.getLogger(__name__)
 
 RELOADABLE = frozenset(s.key.partition(".")[0] for s in DECLARED if s.reloadable)
-"""Settings, or blocks of them, that change while the agent runs; the others need a restart."""
+"""The top-level settings and blocks that a reload applies. All others need a restart."""
 
 
 class Reloader:
-    """Reads the configuration of one agent again, one time after the other.
+    """Runs an agent's reloads, one at a time.
 
     Args:
-        agent: takes it over.
-        read: reads it; called in a thread. Raises `ConfigError` with every mistake.
-        follow: has what the agent does not own follow its configuration; called after each reload.
+        agent: receives the new configuration.
+        read: returns the configuration or raises `ConfigError`; called in a thread.
+        follow: updates components outside the agent; called after each reload.
     """
 
     def __init__(
@@ -51,18 +49,18 @@ class Reloader:
         self._agent = agent
         self._read = read
         self._follow = follow
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     async def reload(self) -> list[str]:
-        """Read the configuration and take over what may change.
+        """Read the configuration and apply the reloadable settings.
 
         Returns:
             Keys that changed and need a restart, such as ``ports.http``.
 
         Raises:
-            GossipError: it has mistakes, or the agent is leaving; nothing was changed.
+            GossipError: the configuration is invalid or the agent is leaving; nothing changed.
         """
-        async with self._turn:  # what was read last is to be in force last
+        async with self._lock:  # an older read must not overwrite a newer one
             config = await asyncio.to_thread(self._read)
             news = [note for note in config.notes if note not in self._agent.config.notes]
             restart = await take_over(self._agent, config)
@@ -76,42 +74,34 @@ class Reloader:
 
 
 async def take_over(agent: Agent, config: AgentConfig) -> list[str]:
-    """Put in force what may change while an agent runs.
+    """Apply the reloadable settings to a started agent. Return changed keys that need a restart.
 
-    Args:
-        agent: has been started.
-        config: what the configuration says now.
-
-    Returns:
-        Keys that changed and need a restart; they stay as they were.
-
-    Raises:
-        ConfigError: what may change does not go together with what may not, a certificate cannot be
-            used, or the tags do not fit; nothing was changed.
-        GossipError: the agent is leaving; nothing was changed.
+    `ConfigError` means that new values conflict with retained ones, a certificate is unusable, or
+    the tags are too large. `GossipError` means that the agent is leaving. Nothing is changed in
+    either case.
     """
     tls = await agent.read_certificates(agent.config.replace(tls=config.tls))
     if agent.leaving:
         raise GossipError("the agent is leaving")
     old = agent.config
     changed = list(_changed(old, config))
-    in_force = old.replace(**{key: getattr(config, key) for key in RELOADABLE})
-    agent.local.check_references(in_force)
-    if in_force.tags != old.tags:
-        await agent.announce(in_force)
-    agent.config = in_force
+    applied = old.replace(**{key: getattr(config, key) for key in RELOADABLE})
+    agent.local.check_references(applied)
+    if applied.tags != old.tags:
+        await agent.announce(applied)
+    agent.config = applied
     agent.use_certificates(tls)
-    agent.local.follow(in_force)
-    if in_force.node_meta != old.node_meta:
+    agent.local.follow(applied)
+    if applied.node_meta != old.node_meta:
         agent.sync.compare_soon()
-    agent.lan.follow(SeedSettings.of(in_force), in_force.reconnect_timeout)
+    agent.lan.follow(SeedSettings.of(applied), applied.reconnect_timeout)
     if agent.wan is not None:
-        agent.wan.follow(SeedSettings.of(in_force, "_wan"), in_force.reconnect_timeout_wan)
+        agent.wan.follow(SeedSettings.of(applied, "_wan"), applied.reconnect_timeout_wan)
     return [key for key in changed if key.partition(".")[0] not in RELOADABLE]
 
 
 def _changed(old: Any, new: Any, prefix: str = "") -> Iterator[str]:
-    """The keys whose values differ, as a file would name them."""
+    """Yield the dotted keys whose values differ."""
     for field in fields(old):
         was, now = getattr(old, field.name), getattr(new, field.name)
         if was == now:

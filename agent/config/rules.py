@@ -1,7 +1,6 @@
-"""The rules that the settings of an agent have to keep, and what deserves a warning.
+"""Validation errors and warnings for an `AgentConfig`.
 
-Each group of rules looks at one part of an `agent.config.schema.AgentConfig` and yields the dotted key of a
-value together with what is wrong with it; the caller knows where the value came from.
+Each rule yields a dotted key and the problem with its value. The caller adds the value's source.
 """
 
 from __future__ import annotations
@@ -74,12 +73,12 @@ RESERVED_TAGS = frozenset(
         "wan_join_port",
     ]
 )
-"""Tags that agents, ours and Consul's, give themselves and read in one another."""
+"""Tags that this agent or Consul sets itself and reads from other members."""
 _NO_NODE_ID = "00000000-0000-0000-0000-000000000000"
 
 
 def find_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
-    """Every value that is out of range or contradicts another, as its dotted key and a reason."""
+    """Yield the dotted key and a reason for each invalid or conflicting value."""
     found = False
     for rules in _RULES:
         for problem in rules(config):
@@ -96,7 +95,7 @@ def _own_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
         except KeyringError as error:
             yield "encrypt", f"the {error}; `gossip keygen` generates a valid key"
     for key in TOKENS:
-        if not can_be_sent(getattr(config, key)):  # and it is a secret, so it is not shown
+        if not can_be_sent(getattr(config, key)):  # the message must not quote the token
             yield key, f"it has control characters, or more than the limit of {MAX_TOKEN} bytes"
     for key in ("reconnect_timeout", "reconnect_timeout_wan"):
         if (timeout := getattr(config, key)) < MIN_RECONNECT_TIMEOUT:
@@ -122,7 +121,7 @@ def _identity_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
             f'"{config.datacenter}" may hold only letters, digits, dashes and underscores',
         )
     if not config.node_name or not config.node_name.isprintable():
-        # Names stand in the lines of the snapshot file, where a line break would forge others.
+        # A line break in a name could forge lines in the snapshot file.
         yield "node_name", f"{config.node_name!r} is empty or has control characters"
     if config.node_id:
         try:
@@ -143,13 +142,13 @@ def _tag_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
     if config.role and config.server:
         yield "role", "a server has a role of its own: leave it out"
     elif not config.role.isprintable() or config.role == "consul":
-        yield "role", f"{config.role!r} is that of a server, or has control characters"
+        yield "role", f"{config.role!r} is reserved for servers, or has control characters"
     for name, value in config.tags.items():
         if name in RESERVED_TAGS:
             yield "tags", f'"{name}" is a tag that the agent sets itself'
         elif not name or not name.isprintable() or not value.isprintable():
             yield "tags", f"{name!r} or its value is empty or has control characters"
-    # With ports of the largest size, because some are known only when the agent runs.
+    # Assume the longest port numbers, because some ports are chosen at start.
     tags = config.member_tags(_NO_NODE_ID, wan_port=65535, server_port=65535)
     tags |= {LEAD_TAG: LONGEST_TAG} if config.leads else {}
     try:
@@ -159,7 +158,7 @@ def _tag_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
 
 
 def _meta_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
-    """Consul's rules, so that what our nodes say may stand in its catalogs too."""
+    """Apply Consul's rules, so that its catalogs accept our nodes too."""
     if problem := meta_problem(config.node_meta):
         yield "node_meta", problem
 
@@ -249,7 +248,7 @@ def _role_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
         if config.dev:
             yield "bootstrap_expect", "is not allowed in development mode"
     if config.server and not config.runs_wan and config.node_name.endswith(f".{config.datacenter}"):
-        yield "node_name", f'"{config.node_name}" is what a server is called in the WAN pool'
+        yield "node_name", f'"{config.node_name}" has the form of a server name in the WAN pool'
     if not PROTOCOL_MIN <= config.protocol <= PROTOCOL_MAX:
         yield "protocol", f"{config.protocol} is not between {PROTOCOL_MIN} and {PROTOCOL_MAX}"
 
@@ -271,15 +270,16 @@ def _seed_problems(seeds: Iterable[str]) -> Iterator[str]:
         if not seed.strip():
             yield "an address is empty"
             continue
-        if provider := re.match(r"provider=([\w-]*)", seed.strip()):  # behind it may be a secret
+        if provider := re.match(r"provider=([\w-]*)", seed.strip()):  # the rest may be secret
             yield (
-                f"cloud auto-join (provider={provider[1]}) is not supported: give addresses of members,"
+                f"cloud auto-join (provider={provider[1]}) is "
+                "not supported: give addresses of members,"
                 " or a DNS name that leads to them"
             )
             continue
         try:
             parse_seed(seed, default_port=1)
-        except ConfigError as error:  # it would not answer however often it is tried
+        except ConfigError as error:  # retrying cannot fix a malformed address
             yield str(error)
 
 
@@ -348,7 +348,7 @@ def _rpc_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
 
 
 def _pool_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
-    """What the gossip layer refuses, under the key that the value came from."""
+    """Yield the gossip layer's first validation error, under the agent's key."""
     pools = {"gossip_lan": config.gossip_config}
     if config.runs_wan:
         pools["gossip_wan"] = config.wan_gossip_config
@@ -361,7 +361,7 @@ def _pool_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
 
 
 def _pool_problem(config: AgentConfig, block: str, text: str) -> tuple[str, str]:
-    """The key behind what the gossip layer says."""
+    """Map an error of the gossip layer to the key that caused it."""
     name = text.partition(" ")[0]
     if name in {f.name for f in fields(config.gossip_lan)}:
         return f"{block}.{name}", text
@@ -371,7 +371,7 @@ def _pool_problem(config: AgentConfig, block: str, text: str) -> tuple[str, str]
 
 
 def find_warnings(config: AgentConfig, encrypted: bool) -> Iterator[str]:  # noqa: FBT001 - a fact
-    """What is allowed and yet worth a line in the log, a sentence each."""
+    """Yield a warning for each valid but questionable setting."""
     if not encrypted and not _stays_private(config.advertise_addr or config.lan_bind):
         yield (
             "gossip is not encrypted and may be reachable from outside: "
@@ -385,14 +385,20 @@ def find_warnings(config: AgentConfig, encrypted: bool) -> Iterator[str]:  # noq
             f"{config.bind_addr} only"
         )
     if not config.encrypt_verify_outgoing:
-        yield "encrypt_verify_outgoing is off: plain text is sent; turn it on when all members have the key"
+        yield (
+            "encrypt_verify_outgoing is off: plain text is sent; "
+            "turn it on when all members have the key"
+        )
     if not config.encrypt_verify_incoming:
-        yield "encrypt_verify_incoming is off: plain text is accepted; turn it on when all members encrypt"
+        yield (
+            "encrypt_verify_incoming is off: plain text is "
+            "accepted; turn it on when all members encrypt"
+        )
     if not re.fullmatch(r"[A-Za-z0-9-]+", config.node_name):
         yield f"node name {config.node_name!r} has characters that DNS names do not have"
     yield from config.notes
     if config.rpc_addr and _is_exposed(decode_rpc_addr(config.rpc_addr)):
-        yield "rpc_addr is not on loopback: rpc_auth and all else travels there in plain text"
+        yield "rpc_addr is not on loopback: rpc_auth and all other data are sent in plain text"
     yield from token_warnings(config)
     yield from acl_warnings(config)
     for key in ("kv_max_value_size", "txn_max_req_len"):
@@ -411,7 +417,7 @@ def _definition_warnings(config: AgentConfig) -> Iterator[str]:
 
 
 def _family_warnings(config: AgentConfig) -> Iterator[str]:
-    """Members send to what is advertised, and only a translator could bring it to the other family."""
+    """Warn if the advertised and bound IP families differ, which works only through NAT."""
     for key, own_key in (("advertise_addr", "serf_lan"), ("advertise_addr_wan", "serf_wan")):
         bind_key = own_key if getattr(config, own_key) else "bind_addr"
         ip, bind = getattr(config, key), getattr(config, bind_key)

@@ -66,8 +66,8 @@ class AgentConfigError(ConfigError):
     """One or more settings cannot be used.
 
     Attributes:
-        errors: one sentence each; the text of the exception is all of them, a line each.
-        problems: (key, message) of those that concern a value, for `parse` to name their source.
+        errors: one message per error. The exception's text has one per line.
+        problems: (key, message) for each invalid value, so that `parse` can name its source.
     """
 
     def __init__(self, errors: Sequence[str], problems: Sequence[tuple[str, str]] = ()) -> None:
@@ -84,8 +84,7 @@ def _log_level(name: str) -> str:
 class AgentConfig:
     """All settings of one agent. Durations are seconds.
 
-    The defaults are those of a client; `parse` applies what Consul sets differently for servers and
-    for ``-dev``.
+    The defaults are a client's. `parse` applies Consul's defaults for servers and ``-dev``.
 
     Raises:
         AgentConfigError: from the constructor, with every value that is out of range or contradicts
@@ -562,7 +561,7 @@ class AgentConfig:
             raise AgentConfigError([f"{key}: {text}" for key, text in problems], problems)
 
     def replace(self, **changes: Any) -> AgentConfig:
-        """A copy with some settings changed, checked again."""
+        """Return a validated copy with some settings changed."""
         return replace(self, **changes)
 
     @property
@@ -584,7 +583,7 @@ class AgentConfig:
 
     @property
     def runs_wan(self) -> bool:
-        """Whether this agent is in the WAN pool: servers are unless that is turned off."""
+        """Whether this agent is a server with the WAN pool enabled."""
         return self.server and self.ports.serf_wan >= 0
 
     @property
@@ -611,22 +610,22 @@ class AgentConfig:
 
     @property
     def local_dir(self) -> Path | None:
-        """Where services and checks of clients are kept; None keeps them in memory."""
+        """Where registered services and checks are stored; None keeps them in memory."""
         return None if self.dev or not self.data_dir else Path(self.data_dir)
 
     @property
     def rpc_bind(self) -> tuple[str, int] | Path | None:
-        """Where Serf's RPC listens: IP address and port, the path of a socket, or None for nowhere."""
+        """The IP address and port, or socket path, of Serf's RPC; None if disabled."""
         return decode_rpc_addr(self.rpc_addr) if self.rpc_addr else None
 
     @property
     def all_watches(self) -> tuple[Plan, ...]:
-        """`watches`, and what `event_handlers` stand for."""
+        """`watches`, plus the watches that implement `event_handlers`."""
         return (*self.watches, *chain.from_iterable(map(event_handler_plans, self.event_handlers)))
 
     @property
     def secrets(self) -> tuple[str, ...]:
-        """The values that appear nowhere outside, empty ones included."""
+        """The values to redact from all output. Some may be empty."""
         texts = (attrgetter(s.key)(self) for s in DECLARED if s.secret and s.kind is Kind.TEXT)
         return (*texts, *secrets_in(self.services, self.checks, self.watches))
 
@@ -636,11 +635,7 @@ class AgentConfig:
         return (decode_key(self.encrypt.strip()),) if self.encrypt else ()
 
     def snapshot_path(self, pool: str) -> Path | None:
-        """Where the members and clocks of a pool are kept; None when nothing is written to disk.
-
-        Args:
-            pool: ``local`` or ``remote``, which is what Consul calls LAN and WAN here.
-        """
+        """Return the snapshot file of pool ``local`` (LAN) or ``remote`` (WAN), if it has one."""
         if self.snapshot_file and pool == "local" and not self.dev:
             return Path(self.snapshot_file)
         if self.dev or not self.data_dir:
@@ -648,12 +643,9 @@ class AgentConfig:
         return Path(self.data_dir) / "serf" / f"{pool}.snapshot"
 
     def keyring_path(self, pool: str) -> Path | None:
-        """Where the gossip keys of a pool are kept; None when they stay in memory.
+        """Return the keyring file of pool ``local`` (LAN) or ``remote`` (WAN), if it has one.
 
-        A file that exists wins over `encrypt`, as in Consul: it has followed every rotation since.
-
-        Args:
-            pool: ``local`` or ``remote``, which is what Consul calls LAN and WAN here.
+        As in Consul, an existing file overrides `encrypt`, because it reflects later rotations.
         """
         if self.dev or not self.data_dir or self.disable_keyring_file:
             return None
@@ -662,13 +654,13 @@ class AgentConfig:
     def member_tags(
         self, node_id: str, *, wan_port: int = 0, server_port: int | None = None
     ) -> dict[str, str]:
-        """The member tags that Consul 1.8 gives such an agent, one of our own, and the configured ones.
+        """Return Consul 1.8's member tags, the forwarding tag and the configured tags.
 
         Args:
             node_id: UUID of this node.
-            wan_port: of its WAN pool, announced in the LAN pool; 0 announces none.
-            server_port: the port that the system chose, for a server whose configured one is 0. A
-                server without a port is none for others.
+            wan_port: WAN gossip port to announce in the LAN pool; 0 omits it.
+            server_port: the actual port if the configured one is 0. Other agents do not recognise a
+                server without a port.
         """
         return pools.member_tags(self, node_id, wan_port, server_port)
 
@@ -680,7 +672,7 @@ class AgentConfig:
         Args:
             node_id: UUID of this node, see `agent.config.node_id.ensure_node_id`.
             keys: gossip keys, primary first; None takes the configured one.
-            settings: further fields of `gossip.config.Config`, which win.
+            settings: overrides for fields of `gossip.config.Config`.
 
         Raises:
             ConfigError: a setting given here is out of range.
@@ -694,11 +686,11 @@ class AgentConfig:
         return pools.wan_config(self, node_id, keys, settings)
 
     def warnings(self, *, encrypted: bool | None = None) -> list[str]:
-        """What is allowed and yet worth a line in the log, a sentence each.
+        """Return a warning for each valid but questionable setting.
 
         Args:
-            encrypted: whether the LAN pool has a key, which may come from its keyring file; None goes
-                by `encrypt` alone.
+            encrypted: whether the LAN pool has a key, possibly from its keyring file. If None, only
+                `encrypt` is considered.
         """
         return list(find_warnings(self, bool(self.encrypt) if encrypted is None else encrypted))
 

@@ -1,6 +1,6 @@
-"""Configuration files of ``serf agent``, told by keys that Consul does not have, in terms of our settings.
+"""Recognise configuration files of ``serf agent`` and translate them to our settings.
 
-What Serf calls the same and means the same stays as it is: ``node_name``, ``start_join``, ``rpc_addr`` …
+They are recognised by keys that Consul lacks. Shared keys, such as ``node_name``, are unchanged.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ DEFAULTS: Mapping[str, Any] = {
     "rpc_addr": "127.0.0.1:7373",
     "serf_events": True,
 }
-"""What Serf does unless told otherwise, by our keys."""
+"""Serf's defaults, under our keys."""
 
 SAME = (
     "disable_coordinates",
@@ -45,10 +45,10 @@ SAME = (
     "skip_leave_on_interrupt",
     "start_join",
 )
-"""Keys that are settings of ours too."""
+"""Keys with the same name and meaning here."""
 
 _TAGS = {"dc": "datacenter", "role": "role"}
-"""Tags that the agent sets itself, by the setting that they come from."""
+"""Reserved tags that a Serf file may set, and the setting for each."""
 
 WITHOUT_EFFECT = (
     "broadcast_timeout",
@@ -109,7 +109,8 @@ def _keyring_file(path: str) -> dict[str, Any]:
     if not path:
         return {}
     raise ValueError(
-        "the keys are kept in data_dir, and without them gossip would not be encrypted: copy the file to"
+        "the keys are kept in data_dir, and without them "
+        "gossip would not be encrypted: copy the file to"
         " serf/local.keyring there, with mode 0600"
     )
 
@@ -123,7 +124,7 @@ TRANSLATED: Mapping[str, tuple[str, Callable[[str], dict[str, Any]]]] = {
     "profile": ("`gossip_lan`", _profile),
     "snapshot_path": ("`snapshot_file`", lambda text: {"snapshot_file": text}),
 }
-"""Keys that Serf names otherwise: what they are here, in words and as a function of their value."""
+"""Keys that need translation, each with its documentation and its conversion function."""
 
 _SHARED = {
     *SAME,
@@ -138,17 +139,14 @@ _ONLY_SERF = (
     TRANSLATED.keys() | set(WITHOUT_EFFECT) | {"event_handlers", "retry_max_attempts"}
 ) - _SHARED
 _ADDED = {"data_dir", "pid_file"}
-"""Settings that may be added to a file of Serf's."""
+"""Our settings that a Serf file may also contain."""
 
 
 def is_serf_file(document: Mapping[str, Any], ours: Collection[str]) -> bool:
-    """Whether a file is one of Serf's: it has a key that only Serf knows, or sets tags that we give.
+    """Whether a file has a Serf-only key or sets the ``dc`` or ``role`` tag.
 
-    Where it has other settings of ours too, a key of Serf's is a mistake, and its defaults would surprise.
-
-    Args:
-        document: the content of the file.
-        ours: the keys, or names of blocks, that other files may have.
+    A file that also has non-Serf keys from `ours`, our top-level keys, does not count. Its Serf key
+    is probably a mistake, and Serf's defaults would be a surprise.
     """
     keys = {key.lower() for key in document}
     tags = document.get("tags")
@@ -159,21 +157,18 @@ def is_serf_file(document: Mapping[str, Any], ours: Collection[str]) -> bool:
 
 
 def names_serf(document: Mapping[str, Any]) -> bool:
-    """Whether a file of Serf's can be no other: files of ours may set the same tags, and mean our ports."""
+    """Whether a file has a Serf-only key. Tags are no proof, as our files may set them too."""
     return not _ONLY_SERF.isdisjoint(key.lower() for key in document)
 
 
 def translate(document: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, str], list[str]]:
-    """Say in our terms what a file of Serf's says.
+    """Translate a Serf file to our settings.
 
     Returns:
-        Values by dotted key; the key that each had in the file, if it was another one; and the mistakes,
-        each with its key in front.
+        The values by dotted key, the original name of each renamed key, and the error messages.
     """
     given = {key.lower(): value for key, value in document.items() if value is not None}
-    given.pop(
-        "protocol", None
-    )  # of Serf, which has other numbers than Consul: we speak all of them
+    given.pop("protocol", None)  # Serf's numbering, not Consul's; all versions are supported
     names: dict[str, str] = {}
     errors = []
     tags = given.get("tags")
@@ -199,13 +194,14 @@ def translate(document: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, st
     port = given.pop("advertise_port", 0)
     if port not in {0, given.get("ports.serf_lan", DEFAULTS["ports.serf_lan"])}:
         errors.append(
-            f"key advertise: port {port} is not that of bind, and members are told of that one"
+            f"key advertise: port {port} differs from the port "
+            "of bind, which is always the one advertised"
         )
     return given, names, errors
 
 
 def _split_port(text: str) -> tuple[str, int]:
-    """An address and its port, 0 when it has none; IPv6 with a port is in brackets."""
+    """Split an address from its port, which is 0 if absent. IPv6 with a port needs brackets."""
     host, colon, port = text.rpartition(":")
     if colon and port.isdecimal() and (":" not in host or host.startswith("[")):
         return host, int(port)

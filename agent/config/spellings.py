@@ -26,13 +26,8 @@ SETTINGS: Mapping[str, Setting] = {
 
 
 def unify_keys(values: dict[str, Any], origins: dict[str, str]) -> None:
-    """Give each value the key that the configuration has for it.
-
-    Args:
-        values: by key of a file; changed in place.
-        origins: where each value came from; likewise.
-    """
-    # The old pair of settings was one or the other, so off says nothing beside `verify_incoming`.
+    """Rename file keys to attribute paths, in place, in both `values` and `origins`."""
+    # Consul ORs this key with `verify_incoming`, so false must not override that one.
     if not values.get("verify_incoming_rpc"):
         values.pop("verify_incoming_rpc", None)
     has_acls = values.pop("acl.enabled", bool(values.get("acl_datacenter")))

@@ -1,4 +1,4 @@
-"""The page about configuration has every key and flag, and says of each what the program does with it."""
+"""The configuration page documents every key and flag as the code treats it."""
 
 from __future__ import annotations
 
@@ -43,28 +43,28 @@ def test_every_file_key_is_documented() -> None:
     assert in_files | {"service", "check"} <= set(quoted(section("Settings")))
 
 
-def test_every_key_without_effect_stands_there_with_the_reason() -> None:
+def test_every_ignored_key_is_documented_with_its_reason() -> None:
     title = "Keys of Consul that have no effect"
     assert {reason: tuple(quoted(keys)) for reason, keys in rows(title)} == WITHOUT_EFFECT
     flags = {f"-{flag}" for flag, (key, _) in CONSUL_FLAGS.items() if key not in REFUSED}
     assert set(quoted(section(title).rpartition("\n\n")[2])) == flags
 
 
-def test_every_refused_key_stands_there_with_the_reason() -> None:
+def test_every_refused_key_is_documented_with_its_reason() -> None:
     found = {
         quoted(key)[0]: (when, why) for key, when, why in rows("Keys of Consul that are refused")
     }
     assert found == {key: (refusal.when, refusal.reason) for key, refusal in REFUSED.items()}
 
 
-def test_every_key_of_serf_stands_there() -> None:
+def test_every_serf_key_is_documented() -> None:
     found = {quoted(key)[0]: here for key, here in rows("Files of Serf")}
     assert found == {key: here for key, (here, _) in TRANSLATED.items()}
     assert set(SAME) <= SETTINGS.keys()
     assert set(quoted(section("Files of Serf"))) >= {*SAME, *SERF_WITHOUT_EFFECT}
 
 
-def test_every_flag_stands_there() -> None:
+def test_every_flag_is_documented() -> None:
     flags = {f"-{flag.name}" for flag in AGENT_FLAGS}
     secret = {f"-{flag.name}-file" for flag in AGENT_FLAGS if flag.secret}
     documented = {word for line in PAGE.splitlines() for word in quoted(line)}

@@ -1,4 +1,4 @@
-"""Templates in address settings; `GENUINE` has what Consul 1.8.7 makes of them on the same interfaces."""
+"""Address templates. `GENUINE` has Consul 1.8.7's results on the same interfaces."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ def _interfaces(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("template", "result"), GENUINE.items())
-def test_a_template_gives_what_consul_makes_of_it(template: str, result: str) -> None:
+def test_a_template_expands_as_in_consul(template: str, result: str) -> None:
     assert expand(template) == result
 
 
@@ -126,9 +126,9 @@ def test_several_networks_are_excluded_together() -> None:
         ('{{ GetInterfaceIP "nope" }}', "no address of this machine fits; it has 8.8.4.4 (eth1), "),
         ("{{ GetPrivteIP }}", 'no function "GetPrivteIP"; did you mean "GetPrivateIP"?'),
         ("{{ GetInterfaceIP }}", "GetInterfaceIP takes a text"),
-        ("{{ GetInterfaceIP eth0 }}", 'texts stand in quotes: "eth0"'),
+        ("{{ GetInterfaceIP eth0 }}", 'strings need quotes: "eth0"'),
         ('{{ GetInterfaceIP "eth[" }}', "error parsing regexp"),
-        ("{{ GetAllInterfaces }}", 'choose what of them, as in | attr "address"'),
+        ("{{ GetAllInterfaces }}", 'select an attribute, as in | attr "address"'),
         ("{{ GetPrivateIP ", "not closed with }}"),
         ("{{}}", "a function is missing"),
         ('{{ attr "address" (GetAllInterfaces }}', "a parenthesis is not closed"),
@@ -141,9 +141,7 @@ def test_several_networks_are_excluded_together() -> None:
         ('{{ GetAllInterfaces | attr "adress" }}', 'did you mean "address"?'),
     ],
 )
-def test_what_cannot_be_expanded_is_an_error_that_names_the_template(
-    template: str, reason: str
-) -> None:
+def test_an_expansion_error_names_the_template(template: str, reason: str) -> None:
     with pytest.raises(ConfigError) as caught:
         expand(template)
 
@@ -182,7 +180,7 @@ def test_every_address_setting_takes_templates(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("flag", ["bind", "advertise", "advertise-wan", "client"])
-def test_a_result_that_is_no_address_names_the_flag_and_the_template(flag: str) -> None:
+def test_a_non_address_result_names_the_flag_and_the_template(flag: str) -> None:
     template = '{{ GetAllInterfaces | attr "name" }}'
 
     with pytest.raises(AgentConfigError) as caught:

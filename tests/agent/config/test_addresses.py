@@ -36,7 +36,7 @@ BOUND = {
     "::1%lo": "::1",
     "2001:db8::1%eth0": "2001:db8::1",
 }
-"""What is typed for an address that is bound here, and its one spelling."""
+"""Bind addresses as typed, each with its normal form."""
 
 NOT_BOUND = [
     "localhost",
@@ -99,12 +99,14 @@ def test_r35_an_announced_address_has_no_zone(typed: str, ip: str, tmp_path: Pat
 
 @pytest.mark.parametrize("flag", ["bind", "advertise", "advertise-wan"])
 @pytest.mark.parametrize("typed", NOT_BOUND)
-def test_r35_what_is_no_address_is_refused_as_it_was_typed(flag: str, typed: str) -> None:
+def test_r35_an_invalid_address_is_rejected_and_quoted_as_typed(flag: str, typed: str) -> None:
     assert error_of(f"-{flag}={typed}") == f'flag -{flag}: "{typed}" is not an IP address'
 
 
 @pytest.mark.parametrize("typed", NOT_BOUND)
-def test_r35_what_is_no_http_address_is_refused_as_it_was_typed(typed: str, tmp_path: Path) -> None:
+def test_r35_an_invalid_http_address_is_rejected_and_quoted_as_typed(
+    typed: str, tmp_path: Path
+) -> None:
     wanted = f'"{typed}" is not an IP address or unix:///path'
     assert error_of(f"-client=127.0.0.1 {typed}") == f"flag -client: {wanted}"
     with pytest.raises(AgentConfigError) as caught:
@@ -122,7 +124,7 @@ def test_r35_what_is_no_http_address_is_refused_as_it_was_typed(typed: str, tmp_
         ("client", "ports.http"),
     ],
 )
-def test_r35_a_port_behind_an_address_is_told_its_own_setting(
+def test_r35_an_address_with_a_port_points_to_the_port_setting(
     flag: str, port: str, typed: str
 ) -> None:
     assert error_of(f"-{flag}={typed}") == (
@@ -138,7 +140,7 @@ def test_a_link_local_address_without_its_interface_is_refused(flag: str) -> Non
     )
 
 
-def test_places_are_separated_by_any_space_and_bound_once() -> None:
+def test_http_addresses_are_split_on_white_space_and_deduplicated() -> None:
     typed = " 127.0.0.1  [::1]\tunix:///run/Gossip.sock ::ffff:127.0.0.1 "
     assert bound_places(typed) == "127.0.0.1 ::1 unix:///run/Gossip.sock"
 
@@ -155,13 +157,13 @@ def test_r35_every_spelling_of_the_rpc_address_is_understood(typed: str, bind: o
     assert parse([DATA, f"-rpc-addr={typed}"]).rpc_bind == bind
 
 
-def test_r35_the_rpc_may_listen_on_one_link() -> None:
+def test_r35_the_rpc_address_may_be_link_local() -> None:
     config = parse([DATA, "-rpc-addr=[fe80::1%eth0]:7373", "-rpc-auth=s3cret-key"])
     assert config.rpc_bind == ("fe80::1%eth0", 7373)
 
 
 @pytest.mark.parametrize("typed", ["::1:7373", "::1", "[::1]", "[127.0.0.1]:1", "[::1]7373", ":1"])
-def test_r35_ipv6_of_the_rpc_address_stands_in_brackets(typed: str) -> None:
+def test_r35_an_ipv6_rpc_address_needs_brackets(typed: str) -> None:
     assert error_of(f"-rpc-addr={typed}") == (
         f'flag -rpc-addr: "{typed}" is not IP:port, [IPv6]:port or unix:///path'
     )
@@ -189,7 +191,7 @@ def test_r35_every_spelling_of_a_seed_is_kept_as_it_was_typed(flag: str) -> None
 @pytest.mark.parametrize(
     "typed", ["10.0.0.1:x", "10.0.0.1:0", "[::1", "[::1]8301", "1:2:3", "a b", "fe80::1%"]
 )
-def test_r35_a_seed_that_can_never_answer_is_refused_at_the_start(flag: str, typed: str) -> None:
+def test_r35_a_malformed_seed_is_rejected_at_start(flag: str, typed: str) -> None:
     assert error_of("-server", f"-{flag}={typed}").startswith(f"flag -{flag}: address {typed!r}: ")
 
 

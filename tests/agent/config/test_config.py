@@ -1,4 +1,4 @@
-"""The agent's configuration: flags, validation, and what it makes of the pool."""
+"""The agent's configuration: flags, validation, and the derived pool settings."""
 
 from __future__ import annotations
 
@@ -166,7 +166,7 @@ def test_a_flag_sets_the_setting_of_the_same_meaning(argv: list[str], key: str, 
         ),
         (
             [DATA, "-server", "-node=a.dc1", "-serf-wan-port=-1"],
-            'flag -node: "a.dc1" is what a server is called in the WAN pool',
+            'flag -node: "a.dc1" has the form of a server name in the WAN pool',
         ),
         ([DATA, "-log-level=loud"], 'flag -log-level: "LOUD" is not one of TRACE, DEBUG'),
         ([DATA, "-protocol=1"], "flag -protocol: 1 is not between 2 and 3"),
@@ -234,12 +234,12 @@ def test_a_configuration_made_by_hand_is_checked_too() -> None:
     assert [key for key, _ in caught.value.problems] == ["datacenter", "ports.http"]
 
 
-def test_verification_of_what_nobody_encrypts_is_refused() -> None:
+def test_verify_incoming_requires_verify_outgoing() -> None:
     with pytest.raises(AgentConfigError, match="encrypt_verify_incoming"):
         AgentConfig(node_name="n", data_dir="/x", encrypt=KEY, encrypt_verify_outgoing=False)
 
 
-def test_what_the_pool_refuses_is_reported_with_its_key() -> None:
+def test_a_gossip_layer_error_is_reported_with_its_key() -> None:
     with pytest.raises(AgentConfigError, match=r"gossip_lan\.probe_timeout: probe_timeout 5"):
         parse([DATA]).replace(gossip_lan=type(parse([DATA]).gossip_lan)(probe_timeout=5.0))
 
@@ -322,7 +322,7 @@ def test_the_wan_pool_has_consuls_values() -> None:
     assert parse([*argv, "-advertise-wan=8.8.8.8"]).wan_gossip_config(ID).advertise == "8.8.8.8"
 
 
-def test_development_mode_hurries_in_the_wan_pool_too() -> None:
+def test_development_mode_speeds_up_the_wan_pool_too() -> None:
     config = parse(["-dev"])
     lan, wan = config.gossip_config(ID), config.wan_gossip_config(ID)
     for name in ("probe_interval", "probe_timeout", "gossip_interval", "suspicion_mult"):
@@ -374,13 +374,13 @@ def test_keys_and_settings_given_by_the_caller_win() -> None:
         (["-server", "-advertise-wan=fd00::1"], "advertise_addr_wan fd00::1 is not of the family"),
     ],
 )
-def test_what_is_allowed_and_doubtful_is_warned_about(argv: list[str], word: str) -> None:
+def test_questionable_settings_cause_warnings(argv: list[str], word: str) -> None:
     quiet = ["-node=n1", "-bind=127.0.0.1", DATA]
     assert parse(quiet).warnings() == []
     assert any(word in warning for warning in parse([*quiet, *argv]).warnings())
 
 
-def test_a_server_is_no_reason_to_warn() -> None:
+def test_a_server_causes_no_warning() -> None:
     argv = ["-node=n1", "-bind=127.0.0.1", DATA, "-server", "-bootstrap"]
     assert parse(argv).warnings() == []
 
@@ -455,7 +455,7 @@ def test_a_server_has_a_port_of_its_own(argv: list[str], problem: str) -> None:
     parse([DATA, *argv[1:]])
 
 
-def test_tags_of_flags_and_files_stand_beside_the_agents_own(tmp_path: Path) -> None:
+def test_configured_tags_are_added_to_the_agents_own(tmp_path: Path) -> None:
     path = tmp_path / "tags.json"
     path.write_text('{"tags": {"zone": "eu", "rack": "1"}}')
 
@@ -476,7 +476,7 @@ def test_tags_of_flags_and_files_stand_beside_the_agents_own(tmp_path: Path) -> 
         ("lonely", "is not an object of strings (as a flag: name=value)"),
     ],
 )
-def test_tags_that_cannot_be_are_refused(tag: str, problem: str) -> None:
+def test_invalid_tags_are_rejected(tag: str, problem: str) -> None:
     with pytest.raises(AgentConfigError, match="tag") as refused:
         parse([DATA, f"-tag={tag}"])
     assert problem in str(refused.value)

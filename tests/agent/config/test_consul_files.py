@@ -1,4 +1,4 @@
-"""Configuration as Consul's users have it: kinds of files, spellings, and keys that mean nothing here."""
+"""Consul's configuration: file formats, spellings, and unimplemented keys."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def test_hcl_sets_what_json_does(tmp_path: Path) -> None:
 
 
 def test_a_directory_gives_its_json_and_hcl_files_and_names_the_others(tmp_path: Path) -> None:
-    """The layout of Consul's packages; with the HCL file passed over the agent would be alone in dc1."""
+    """The layout of Consul's packages. Skipping the HCL file would leave the agent alone in dc1."""
     (tmp_path / "consul.hcl").write_text(f'datacenter = "east"\nencrypt = "{KEY}"')
     (tmp_path / "a.json").write_text('{"node_name": "a"}')
     for name in ("consul.env", "agent.JSON", "agent.conf"):
@@ -120,7 +120,7 @@ def test_fragments_of_hcl_override_files_and_yield_to_flags(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("content", [b"", b" \n", b"\xef\xbb\xbf", b"null"])
-def test_an_empty_file_says_nothing(tmp_path: Path, content: bytes) -> None:
+def test_an_empty_file_sets_nothing(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "a.json").write_bytes(content)
     assert parse([f"-config-file={tmp_path / 'a.json'}", *DATA]).warnings() == []
 
@@ -139,7 +139,7 @@ def test_keys_come_in_any_case_and_blocks_as_lists_of_one(tmp_path: Path) -> Non
     assert config.warnings() == []
 
 
-def test_null_is_no_value_for_any_key(tmp_path: Path) -> None:
+def test_null_leaves_any_key_unset(tmp_path: Path) -> None:
     from agent.config.layers import _ALL_KEYS  # noqa: PLC0415 - every key that a file may have
 
     content: dict[str, Any] = {}
@@ -151,7 +151,7 @@ def test_null_is_no_value_for_any_key(tmp_path: Path) -> None:
     assert load(tmp_path, content) == load(tmp_path, {})
 
 
-def test_a_later_null_takes_back_what_was_said(tmp_path: Path) -> None:
+def test_a_later_null_resets_a_key(tmp_path: Path) -> None:
     first = {
         "start_join": ["a"],
         "encrypt": "nonsense",
@@ -166,7 +166,7 @@ def test_a_later_null_takes_back_what_was_said(tmp_path: Path) -> None:
     assert (config.retry_join, len(config.services), config.warnings()) == (("b",), 1, [])
 
 
-def test_a_port_that_is_not_above_zero_is_off_in_files_and_chosen_by_flags(tmp_path: Path) -> None:
+def test_port_zero_disables_in_files_and_picks_a_free_port_in_flags(tmp_path: Path) -> None:
     off = load(tmp_path, {"server": True, "ports": {"http": 0, "serf_wan": -3, "server": 0}})
     assert (off.ports.http, off.ports.serf_wan, off.ports.server) == (-1, -1, -1)
     assert load(tmp_path, {}, argv=(*DATA, "-http-port=0")).ports.http == 0
@@ -187,7 +187,7 @@ IDLE: dict[str, Any] = {
 }
 
 
-def test_keys_that_mean_nothing_here_are_listed_in_one_warning(tmp_path: Path) -> None:
+def test_ignored_keys_are_listed_in_one_warning(tmp_path: Path) -> None:
     config = load(tmp_path, IDLE, argv=(*DATA, "-ui", "-recursor=127.0.0.2"))
     (warning,) = config.warnings()
     assert warning == (
@@ -212,7 +212,7 @@ def test_every_flag_of_consul_is_known(tmp_path: Path) -> None:
     )
 
 
-def test_turning_off_what_is_not_here_is_no_news(tmp_path: Path) -> None:
+def test_disabling_an_absent_feature_causes_no_warning(tmp_path: Path) -> None:
     content = {
         "acl": {"enabled": False},
         "connect": {"enabled": False},
@@ -233,7 +233,7 @@ def test_turning_off_what_is_not_here_is_no_news(tmp_path: Path) -> None:
         ({"auto_encrypt": {"tls": True}}, "key auto_encrypt.tls: servers hand out no certificates"),
         (
             {"auto_config": {"enabled": True}},
-            "key auto_config.enabled: servers hand out no settings",
+            "key auto_config.enabled: servers do not distribute settings",
         ),
         (
             {"tls": {"defaults": {"tls_min_version": "TLSv1_3"}}},
@@ -246,7 +246,7 @@ def test_turning_off_what_is_not_here_is_no_news(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_what_would_protect_somebody_is_refused_with_the_reason(
+def test_unsupported_security_options_are_rejected_with_the_reason(
     tmp_path: Path, content: Any, error: str
 ) -> None:
     (found,) = errors_of(tmp_path, content)
@@ -292,7 +292,7 @@ def test_node_metadata_comes_from_flags_too(tmp_path: Path) -> None:
         ("-serf-wan-allowed-cidrs=10.0.0.0/8", "serf_wan_allowed_cidrs", ("10.0.0.0/8",)),
     ],
 )
-def test_flags_of_consul_set_what_they_say(
+def test_consul_flags_set_their_settings(
     tmp_path: Path, argv: str, key: str, value: object
 ) -> None:
     assert getattr(load(tmp_path, argv=(*DATA, argv)), key) == value
@@ -321,6 +321,6 @@ def test_each_pool_may_have_an_address_of_its_own(tmp_path: Path) -> None:
         ("-log-rotate-duration=0s", "flag -log-rotate-duration: 0s is not above 0s"),
     ],
 )
-def test_their_mistakes_are_told(tmp_path: Path, argv: str, error: str) -> None:
+def test_invalid_values_of_consul_flags_are_reported(tmp_path: Path, argv: str, error: str) -> None:
     (found,) = errors_of(tmp_path, argv=(*DATA, argv))
     assert found.startswith(error)

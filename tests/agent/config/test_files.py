@@ -102,7 +102,7 @@ FULL: dict[str, Any] = {
 }
 
 
-def test_every_key_of_a_file_arrives(tmp_path: Path) -> None:
+def test_every_key_of_a_file_is_applied(tmp_path: Path) -> None:
     config = load(tmp_path, FULL)
     assert (config.datacenter, config.node_name, config.log_level) == ("east", "n1", "DEBUG")
     assert config.node_id == "3d9a3f0a-5b6c-4f7e-9b3e-0123456789ab"
@@ -131,7 +131,7 @@ def test_every_key_of_a_file_arrives(tmp_path: Path) -> None:
 def test_strict_http_methods_is_false_only_where_a_file_says_so(
     tmp_path: Path, written: bool | None
 ) -> None:
-    """False allows more than saying nothing."""
+    """False is more permissive than the default."""
     content = {} if written is None else {"strict_http_methods": written}
     assert load(tmp_path, content).strict_http_methods is written
 
@@ -167,7 +167,7 @@ def test_response_headers_of_several_files_are_merged(tmp_path: Path) -> None:
     assert config.http_config.response_headers == {"A": "3", "B": "2", "C": "4"}
 
 
-def test_services_and_checks_of_several_files_are_all_there(tmp_path: Path) -> None:
+def test_services_and_checks_of_several_files_are_merged(tmp_path: Path) -> None:
     more = write(
         tmp_path / "b.json",
         {
@@ -189,7 +189,7 @@ def test_services_and_checks_of_several_files_are_all_there(tmp_path: Path) -> N
     assert not any("twice" in warning for warning in config.warnings())
 
 
-def test_what_is_defined_twice_is_warned_about(tmp_path: Path) -> None:
+def test_duplicate_definitions_cause_a_warning(tmp_path: Path) -> None:
     content = {"services": [{"name": "web"}, {"name": "web", "port": 1}]}
     assert "services are defined twice, the last definition counts: web" in (
         load(tmp_path, content).warnings()
@@ -294,7 +294,7 @@ def test_a_syntax_error_does_not_quote_the_file(tmp_path: Path) -> None:
     assert "s3cr3t" not in found
 
 
-def test_what_is_always_so_may_be_said(tmp_path: Path) -> None:
+def test_fixed_options_accept_their_fixed_value(tmp_path: Path) -> None:
     content = {"disable_update_check": True, "disable_remote_exec": True, "enable_syslog": False}
     assert load(tmp_path, content).datacenter == "dc1"
 
@@ -330,12 +330,12 @@ def test_a_long_value_is_shortened_in_the_report(tmp_path: Path) -> None:
     assert len(found) < 120
 
 
-def test_a_file_without_end_is_refused(tmp_path: Path) -> None:
+def test_an_endless_file_is_rejected(tmp_path: Path) -> None:
     (found,) = errors_of(tmp_path, "[" + " " * (4 * 1024 * 1024))
     assert "larger than the limit" in found
 
 
-def test_an_agent_has_so_many_watches_and_no_more(tmp_path: Path) -> None:
+def test_the_number_of_watches_is_limited(tmp_path: Path) -> None:
     watch = {"type": "event", "args": ["a"]}
     assert len(load(tmp_path, {"watches": [watch] * 64}).watches) == 64
     assert errors_of(tmp_path, {"watches": [watch] * 65}) == [

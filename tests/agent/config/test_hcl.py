@@ -53,7 +53,7 @@ def test_text_becomes_the_values_that_consul_reads(text: str, values: dict[str, 
         ("a {" * 100, "blocks nested too deeply in line 1"),
     ],
 )
-def test_a_mistake_is_told_with_its_line_and_without_values(text: str, error: str) -> None:
+def test_an_error_names_its_line_and_no_values(text: str, error: str) -> None:
     with pytest.raises(HclError) as caught:
         parse_hcl(text)
     assert str(caught.value) == error

@@ -1,4 +1,4 @@
-"""Reload: what changes while the agent runs, what is only named, and that mistakes change nothing."""
+"""Reload: applied settings, settings that need a restart, and errors."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def reloadable(one: TestAgent, read: Callable[[], AgentConfig]) -> None:
 
 
 async def reload(one: TestAgent, **changes: Any) -> list[str]:
-    """Reload with some settings changed; gives what needs a restart."""
+    """Reload with some settings changed, and return the keys that need a restart."""
     config = one.agent.config.replace(**changes)
     reloadable(one, lambda: config)
     answer = await one.put("/v1/agent/reload")
@@ -60,7 +60,7 @@ async def test_an_unchanged_configuration_names_nothing_and_changes_nothing() ->
         assert one.agent.cluster.members_version == version
 
 
-async def test_rules_and_limits_of_the_http_interface() -> None:
+async def test_http_rules_and_limits_are_reloaded() -> None:
     async with running() as one:
         held = await asyncio.open_connection("127.0.0.1", one.port)
         # Before it has asked for something, it would have to give its place to the next one.
@@ -85,7 +85,7 @@ async def test_rules_and_limits_of_the_http_interface() -> None:
     assert (answer.status, answer.headers["x-ours"]) == (405, "1")
 
 
-async def test_how_long_failed_members_are_kept_in_each_pool() -> None:
+async def test_the_reconnect_timeout_of_each_pool_is_reloaded() -> None:
     async with running(**WAN) as one:
         changes = {"reconnect_timeout": 9 * HOURS, "reconnect_timeout_wan": 10 * HOURS}
         assert await reload(one, **changes) == []
@@ -98,7 +98,7 @@ async def test_how_long_failed_members_are_kept_in_each_pool() -> None:
         ]
 
 
-async def test_tokens_and_what_signals_do() -> None:
+async def test_tokens_and_signal_settings_are_reloaded() -> None:
     async with running() as one:
         changes: dict[str, Any] = {
             "acl_token": "t0psecret",
@@ -116,7 +116,7 @@ async def test_tokens_and_what_signals_do() -> None:
 
 
 @pytest.mark.parametrize("key", ["start_join", "retry_join"])
-async def test_new_addresses_are_joined_at_once_in_company_too(key: str) -> None:
+async def test_new_addresses_are_joined_at_once_even_with_existing_members(key: str) -> None:
     async with running("one") as one, running("two") as two, running("three") as three:
         await one.agent.join(three.gossip)
 
@@ -133,7 +133,7 @@ async def test_new_servers_are_joined_in_the_wan_pool() -> None:
         await eventually(lambda: one.agent.datacenters() == ["dc1", "dc2"])
 
 
-async def test_new_addresses_that_do_not_answer_are_a_line_in_the_log(
+async def test_unreachable_new_addresses_are_logged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with running() as one:
@@ -143,7 +143,7 @@ async def test_new_addresses_that_do_not_answer_are_a_line_in_the_log(
         assert not one.agent.finished.done()
 
 
-async def test_a_search_that_goes_on_at_start_begins_again_with_what_was_read() -> None:
+async def test_a_running_retry_join_restarts_with_the_new_addresses() -> None:
     settings: dict[str, Any] = {"retry_join": (NOWHERE,), "retry_interval": 600.0}
     async with running("two") as two, running("one", **settings) as one:
         await one.agent.join_configured()
@@ -155,7 +155,7 @@ async def test_a_search_that_goes_on_at_start_begins_again_with_what_was_read() 
         assert not one.agent.seeds.isolated
 
 
-async def test_a_search_that_goes_on_gives_up_as_often_as_is_said_now() -> None:
+async def test_a_running_retry_join_uses_the_new_retry_max() -> None:
     async with running(retry_join=(NOWHERE,), retry_interval=600.0) as one:
         await one.agent.join_configured()
         await eventually(lambda: one.agent.seeds.isolated)
@@ -166,7 +166,7 @@ async def test_a_search_that_goes_on_gives_up_as_often_as_is_said_now() -> None:
         assert one.agent.finished.result() == 1
 
 
-async def test_a_reload_while_the_addresses_at_start_are_joined_leaves_one_search() -> None:
+async def test_a_reload_during_the_initial_join_leaves_one_retry_loop() -> None:
     async with running("two") as two, running("one", start_join=(two.gossip,)) as one:
         joining = asyncio.ensure_future(one.agent.join_configured())
         assert await reload(one, retry_join=(two.gossip, NOWHERE)) == []
@@ -180,7 +180,7 @@ async def test_a_reload_while_the_addresses_at_start_are_joined_leaves_one_searc
 # What needs a restart
 
 
-async def test_what_needs_a_restart_is_named_by_its_key_stays_and_shows_no_secret(
+async def test_settings_that_need_a_restart_are_kept_and_listed_without_secrets(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with running() as one:
@@ -233,7 +233,7 @@ async def test_tags_that_the_pool_refuses_change_nothing_at_all(
         assert (await one.get("/v1/agent/force-leave/nobody")).status == 200
 
 
-async def test_what_may_change_has_to_go_together_with_what_may_not() -> None:
+async def test_reloaded_settings_are_validated_against_retained_ones() -> None:
     async with running(rpc_addr="0.0.0.0:7373", rpc_auth="s3cret-key") as one:
         config = one.agent.config.replace(rpc_addr="127.0.0.1:7373", rpc_auth="", log_level="ERR")
 
@@ -243,7 +243,7 @@ async def test_what_may_change_has_to_go_together_with_what_may_not() -> None:
         assert (one.agent.config.rpc_auth, one.agent.config.log_level) == ("s3cret-key", "WARN")
 
 
-async def test_an_agent_that_leaves_takes_nothing_over() -> None:
+async def test_a_leaving_agent_rejects_a_reload() -> None:
     async with running() as one:
         await one.agent.leave()
         before = one.agent.config
@@ -265,7 +265,7 @@ async def test_without_a_configuration_to_read_a_reload_says_so() -> None:
 # Several at once
 
 
-async def test_reloads_at_once_are_one_after_the_other_and_the_last_read_is_in_force() -> None:
+async def test_concurrent_reloads_are_serialised_and_the_last_read_wins() -> None:
     async with running() as one:
         reading, go_on = threading.Lock(), threading.Event()
         numbers = iter(range(1, 9))
@@ -313,7 +313,7 @@ async def test_a_reload_goes_on_without_its_client() -> None:
 # A process
 
 
-def test_a_hangup_reloads_and_what_signals_do_follows(tmp_path: Path) -> None:
+def test_sighup_reloads_and_updates_the_signal_settings(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     settings.write_text('{"retry_join": ["127.0.0.1:1"], "log_level": "INFO"}')
     with started(*client(tmp_path, f"-config-file={settings}")) as agent:
@@ -365,7 +365,7 @@ def test_other_signals_do_not_wait_for_a_reload(tmp_path: Path) -> None:
 
 
 def open_when_read(fifo: Path) -> int:
-    """The writing end of a FIFO, once somebody reads it."""
+    """Open a FIFO for writing once it has a reader."""
     deadline = time.monotonic() + 20
     while True:
         try:
@@ -376,7 +376,7 @@ def open_when_read(fifo: Path) -> int:
             time.sleep(0.01)
 
 
-def test_what_a_reload_finds_worth_a_warning_is_told_once(tmp_path: Path) -> None:
+def test_a_reload_logs_each_warning_once(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     settings.write_text('{"ui": true}')
     with started(*client(tmp_path, f"-config-file={settings}")) as agent:

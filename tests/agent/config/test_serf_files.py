@@ -59,7 +59,7 @@ def test_a_file_of_serf_is_understood(tmp_path: Path) -> None:
     assert config.warnings() == ["settings that have no effect here: reconnect_interval"]
 
 
-def test_what_such_a_file_leaves_out_is_as_in_serf(tmp_path: Path) -> None:
+def test_a_serf_file_gets_serfs_defaults(tmp_path: Path) -> None:
     config = load(tmp_path, {"tags": {"role": "web"}})
     assert (config.bind_addr, config.ports.serf_lan) == ("0.0.0.0", 7946)
     assert (config.rpc_addr, config.leave_on_terminate) == ("127.0.0.1:7373", False)
@@ -68,7 +68,9 @@ def test_what_such_a_file_leaves_out_is_as_in_serf(tmp_path: Path) -> None:
     assert load(tmp_path, {"bind": "127.0.0.1"}, "-serf-lan-port=1").ports.serf_lan == 1
 
 
-def test_tags_alone_do_not_move_an_agent_with_a_data_directory(tmp_path: Path) -> None:
+def test_tags_alone_do_not_apply_serfs_defaults_if_there_is_a_data_directory(
+    tmp_path: Path,
+) -> None:
     config = load(tmp_path, {"tags": {"role": "web", "dc": "east"}}, "-data-dir=/nonexistent")
     assert (config.role, config.datacenter) == ("web", "east")
     assert (config.ports.serf_lan, config.rpc_addr, config.leave_on_terminate) == (8301, "", True)
@@ -86,9 +88,12 @@ def test_a_profile_sets_the_pace_of_gossip(tmp_path: Path) -> None:
         ({"bind": 1}, "key bind: expects a string"),
         ({"encrypt_key": "s3cret"}, "key encrypt_key: the key is not base64"),
         ({"tags": {"dc": "a b"}}, 'key tags.dc: "a b" may hold only letters'),
-        ({"tags": {"role": "consul"}}, "key tags.role: 'consul' is that of a server"),
+        ({"tags": {"role": "consul"}}, "key tags.role: 'consul' is reserved for servers"),
         ({"profile": "fast"}, 'key profile: "fast" is not lan, wan or local'),
-        ({"bind": "127.0.0.1", "advertise": "10.0.0.1:1"}, "key advertise: port 1 is not that of"),
+        (
+            {"bind": "127.0.0.1", "advertise": "10.0.0.1:1"},
+            "key advertise: port 1 differs from the port of",
+        ),
         ({"bind": "127.0.0.1", "nod_name": "a"}, 'unknown key nod_name (value "a"); did you mean'),
         (
             {"bind": "10.0.0.1", "server": True},
@@ -101,9 +106,7 @@ def test_a_profile_sets_the_pace_of_gossip(tmp_path: Path) -> None:
         ({"keyring_file": "/etc/serf/keys"}, "key keyring_file: the keys are kept in data_dir"),
     ],
 )
-def test_a_mistake_is_told_with_the_key_of_the_file(
-    tmp_path: Path, content: Any, error: str
-) -> None:
+def test_an_error_names_the_serf_key(tmp_path: Path, content: Any, error: str) -> None:
     with pytest.raises(AgentConfigError) as caught:
         load(tmp_path, content, "-data-dir=/nonexistent")
     (found,) = caught.value.errors

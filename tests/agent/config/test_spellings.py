@@ -18,7 +18,7 @@ FILES = {"ca_file": "ca", "cert_file": "cert", "key_file": "key"}
 ON = dict.fromkeys(("verify_incoming", "verify_outgoing", "verify_server_hostname"), True)
 ALL = TlsSettings(**FILES, **ON)
 HTTPS = (
-    "HTTPS is not served, and the HTTP interface asks nobody for a certificate: leave it out, and keep"
+    "HTTPS is not served, and the HTTP interface does not verify client certificates: leave it out, and keep"
     " client_addr on loopback"
 )
 

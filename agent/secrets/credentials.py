@@ -1,4 +1,4 @@
-"""Credentials: which headers carry some (never logged or shown), and the tokens of an agent."""
+"""Which headers carry credentials (never logged or shown), and which tokens may be sent."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ TOKENS = (
 """The settings that hold ACL tokens."""
 
 MAX_TOKEN = 8 * 1024
-"""Largest token, bytes; the HTTP interface takes no longer header either."""
+"""Largest token in bytes, equal to the HTTP interface's header limit."""
 _NAMES = frozenset({"authorization", "cookie", "proxy-authorization"})
 
 
 def credentials(headers: Iterable[tuple[str, str]]) -> Iterator[str]:
-    """The values of those headers that are credentials, and what follows the scheme in ``Bearer x``."""
+    """Yield the values of credential headers, with and without a scheme such as ``Bearer``."""
     for name, value in headers:
         if name.lower() in _NAMES or looks_secret(name):
             yield value
@@ -36,7 +36,7 @@ def credentials(headers: Iterable[tuple[str, str]]) -> Iterator[str]:
 
 
 def can_be_sent(token: str) -> bool:
-    """Whether a token may stand in a request; with any other the server would not read it."""
+    """Whether a token is printable and short enough for a request header."""
     return token.isprintable() and len(token.encode("utf-8", "surrogateescape")) <= MAX_TOKEN
 
 

@@ -1,9 +1,9 @@
-"""Secrets that a command line names without showing them: other users of a machine see its arguments.
+"""Read secret flags from stdin or files, because other users can see a process's arguments.
 
     -encrypt=-              the key is the next line of standard input
     -encrypt-file=/a/path   the key is the first line of a file
 
-Every flag of the agent with a secret can be given so.
+Every secret setting with a flag supports both forms.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 __all__ = ["STDIN", "SecretFlags", "file_flag", "read_secret", "read_secret_file", "secret_line"]
 
 STDIN = "-"
-"""In the place of a secret: the next line of standard input."""
+"""The flag value that reads the secret from the next line of standard input."""
 _MAX_LINE = 8 * 1024
-"""Characters; as long as the longest token."""
+"""Line limit in characters, enough for the longest token."""
 
 
 def read_secret() -> str:
@@ -34,9 +34,9 @@ def read_secret() -> str:
 
 
 def secret_line(data: bytes) -> str:
-    """The text of a line without white space around it, which secrets do not have.
+    """Decode a line and strip surrounding white space.
 
-    In UTF-16 the line break is two bytes, of which reading a line takes the other one or leaves it.
+    A UTF-16 line break has two bytes, so `readline` may leave a stray NUL at the end.
     """
     from gossip.texts import decode_text  # noqa: PLC0415 - few commands take a secret
 
@@ -55,7 +55,7 @@ def read_secret_file(flag: str, path: str) -> str:
         UsageError: the file cannot be read, or its first line is empty.
     """
     try:
-        with open(path, "rb") as file:  # noqa: PTH123 - as short as that
+        with open(path, "rb") as file:  # noqa: PTH123 - avoids importing pathlib
             line = secret_line(file.readline(_MAX_LINE))
     except OSError as error:
         raise UsageError([f"flag -{flag}: {path}: {error.strerror or error}"]) from None
@@ -65,23 +65,20 @@ def read_secret_file(flag: str, path: str) -> str:
 
 
 def file_flag(flag: Flag) -> Flag:
-    """The flag that names a file with the value of a secret one."""
+    """Return the ``-<name>-file`` variant of a secret flag."""
     return Flag(
         f"{flag.name}-file",
-        f"File whose first line is what -{flag.name} takes, which other users of the machine cannot see.",
+        f"Read -{flag.name} from the first line of this file, to keep it out of the process list.",
         value="path",
         many=flag.many,
     )
 
 
 class SecretFlags:
-    """Puts the secrets in the place of what stands for them on a command line.
+    """Resolves the ``-`` and ``-<name>-file`` forms of the given secret flags.
 
-    Args:
-        flags: the secret ones.
-
-    Attributes:
-        files: those with secrets that the last command line named; `parse` adds the files with settings.
+    `files` lists the secret files of the last command line. `parse` adds the configuration files
+    that contain secrets.
     """
 
     def __init__(self, flags: Iterable[Flag]) -> None:
@@ -90,12 +87,12 @@ class SecretFlags:
         self.files: list[str] = []
 
     def fill_in(self, parsed: ParsedFlags) -> None:
-        """Replace each ``-`` and each name of a file by the secret.
+        """Replace each ``-`` and file name with the secret.
 
-        A command line may be read again, for a reload: what standard input gave is remembered, and
-        files are read again. Several lines of standard input belong to the flags in their order.
+        Lines of standard input are assigned in flag order, and cached for reloads. Files are reread
+        every time.
 
-        Mistakes are added to `parsed.errors`.
+        Errors are added to `parsed.errors`.
         """
         self.files = []
         for name in dict.fromkeys(name for name, _ in parsed.given):
@@ -110,7 +107,7 @@ class SecretFlags:
                     self.files.append(path)
             except UsageError as error:
                 parsed.errors += error.errors
-                parsed.values.pop(name)  # one mistake, one error
+                parsed.values.pop(name)  # avoid a second error about the same flag
 
     def _line(self, name: str) -> str:
         if name not in self._lines:

@@ -1,6 +1,6 @@
-"""Secrets in the URLs of checks and watch handlers: what is shown of a URL, and what has to stay hidden.
+"""Find and mask secrets in the URLs of checks and watch handlers.
 
-User names are not shown either, because many services take a token as one. The path is shown.
+User names are masked too, because many services accept a token there. Paths are not masked.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ __all__ = ["hide", "shown_url", "url_secrets"]
 
 MASK = "***"
 _NO_PASSWORDS = frozenset({"", "x-oauth-basic"})
-"""What stands behind a token that is given as user name."""
+"""Placeholder passwords, which indicate that the user name is a token."""
 MIN_SECRET = 4
-"""Characters; hiding anything shorter would make a text unreadable and protect nothing."""
+"""Shortest secret to mask. Masking fewer characters would garble text and protect nothing."""
 
 
 def shown_url(url: str) -> str:
-    """A URL for people: without user and password, and with the names alone of its parameters."""
+    """Return the URL with its user, password and parameter values masked."""
     parts = urlsplit(url)
     _, at, host = parts.netloc.rpartition("@")
     query = "&".join(map(_without_value, parts.query.split("&")))
@@ -36,14 +36,14 @@ def _without_value(parameter: str) -> str:
     name, equals, value = parameter.partition("=")
     if equals:
         return f"{name}={MASK if value else ''}"
-    return MASK if name else ""  # a token may stand alone
+    return MASK if name else ""  # a bare parameter may be a token
 
 
 def url_secrets(url: str) -> Iterator[str]:
-    """The parts of a URL that may not appear in other texts either, as they are sent and decoded.
+    """Yield the parts of a URL to redact from other text, both encoded and decoded.
 
-    Of the parameters these are the ones whose name says so, and a user name is one when it has no
-    password of its own. Hiding more would remove words like ``json`` and ``admin`` from answers and logs.
+    These are the password, a user name without a password, and parameters with secret-looking
+    names. Hiding more would remove words like ``json`` and ``admin`` from responses and logs.
     """
     parts = urlsplit(url)
     user, _, password = parts.netloc.rpartition("@")[0].partition(":")
@@ -58,14 +58,11 @@ def url_secrets(url: str) -> Iterator[str]:
 
 
 def hide(text: str, secrets: Iterable[str], *, cut: bool = False) -> str:
-    """The text without the secrets, which a server may have repeated.
+    """Mask the secrets that a server may have echoed in `text`.
 
-    Args:
-        text: of a server.
-        secrets: see `url_secrets`.
-        cut: the beginning of the text is missing, so it may start in the middle of a secret.
+    With `cut`, the start of the text was dropped, so it may begin in the middle of a secret.
     """
-    for secret in sorted(secrets, key=len, reverse=True):  # one may be a part of another
+    for secret in sorted(secrets, key=len, reverse=True):  # one may contain another
         if len(secret) < MIN_SECRET:
             continue
         text = text.replace(secret, MASK)

@@ -1,4 +1,4 @@
-"""Secrets that a command line names without showing them."""
+"""Secret flags read from stdin or files."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_a_secret_is_read_however_its_file_was_saved(tmp_path: Path, encoding: s
     assert parse([DATA, f"-encrypt-file={file}"]).encrypt == KEY
 
 
-def test_a_byte_order_mark_on_stdin_is_no_part_of_a_secret(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_byte_order_mark_on_stdin_is_stripped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sys.stdin", io.StringIO(f"\ufeff{KEY}\r\n"))
     assert parse([DATA, "-encrypt=-"]).encrypt == KEY
 

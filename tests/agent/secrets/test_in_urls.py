@@ -1,4 +1,4 @@
-"""What is shown of a URL."""
+"""Masking secrets in URLs."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_names_are_shown_and_values_are_not(url: str, shown: str) -> None:
     assert shown_url(url) == shown
 
 
-def test_what_a_server_repeats_is_hidden_and_ordinary_words_are_not() -> None:
+def test_echoed_secrets_are_hidden_and_ordinary_words_are_not() -> None:
     url = "http://us%40er:pa55word@h/?format=json&api_key=a%2Fb%2Fc&X-Amz-Signature=5166&token=1"
     text = "us@er pa55word json a/b/c a%2Fb%2Fc 5166 1"
     assert hide(text, url_secrets(url)) == "us@er *** json *** *** *** 1"

@@ -1,4 +1,4 @@
-"""``gossip acl``: tokens of the legacy ACL system. A token's ID is its secret, so errors never quote it."""
+"""``gossip acl``: legacy ACL tokens. A token's ID is its secret, so errors never quote it."""
 
 from __future__ import annotations
 
@@ -135,10 +135,11 @@ def _print_list(context: Context, tokens: list[dict[str, Any]]) -> None:
 COMMAND = Command(
     "acl",
     "bootstrap|create|update|clone|destroy|info|list [options] [id]",
-    "Manages tokens of the legacy ACL system. bootstrap creates the first management token. bootstrap, create "
-    "and clone print only the new token's ID; create generates it unless one is given. update changes only the "
-    "fields that are given.\n\n"
-    "A token's ID is its secret. Give it as @file, or as - on stdin, to keep it out of the process list.",
+    "Manages tokens of the legacy ACL system. bootstrap creates the first management token. "
+    "bootstrap, create and clone print only the new token's ID; create generates it unless one "
+    "is given. update changes only the fields that are given.\n\n"
+    "A token's ID is its secret. Give it as @file, or as - on stdin, to keep it out of the "
+    "process list.",
     flags=(
         Flag("name", "With create or update, the name of the token.", value="name"),
         Flag("type", "With create or update, client (the default) or management.", value="type"),

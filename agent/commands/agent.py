@@ -1,4 +1,4 @@
-"""``gossip agent``: run an agent until it is told to stop."""
+"""``gossip agent``: run an agent."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ __all__ = ["COMMAND"]
 
 
 def run(context: Context) -> int:
-    """Read the configuration and run the agent; its exit code is ours."""
+    """Read the configuration, run the agent and return its exit code."""
     check_flags(parse_flags((FORMAT,), _format_flags(context)))
-    # A hangup, which ends a process that does not expect it, waits until the agent takes it: who wrote
-    # a file and asks for a reload meanwhile gets one, as the old file may have been read already.
+    # Block SIGHUP until the agent has a handler, or it would kill the process. Ignoring it would
+    # lose a reload of files that may already have been read.
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGHUP})
     try:
         return _run(context)
@@ -44,10 +44,10 @@ def _run(context: Context) -> int:
     except AgentConfigError as error:
         raise UsageError(error.errors) from None
     for name in secrets.files:
-        with suppress(OSError):  # it was moved meanwhile
+        with suppress(OSError):  # the file may have been moved
             if problem := exposure_of(Path(name), "file"):
                 context.note(problem)
-    # Only now: a mistake in the configuration is reported without loading the agent.
+    # Import late, so that configuration errors are reported without loading the agent.
     runner = load("agent.process.run")
     return int(runner.run(config, reload=lambda: parse(argv, secrets)))
 
@@ -60,27 +60,29 @@ def _format_flags(context: Context) -> list[str]:
 COMMAND = Command(
     "agent",
     "[options]",
-    "Starts an agent and runs it until it is interrupted. An agent is one member of a cluster and "
-    "serves its HTTP interface.\n\n"
-    "Settings come from the files named with -config-file and -config-dir and from these flags, which "
-    "override the files. A file has the keys of Consul's configuration, in HCL or JSON; keys "
-    "without a flag are described in the documentation. Other users of the machine see the arguments of "
-    "a process: give a secret as -, which reads a line of stdin, or name a file with it. Every mistake is reported, and then the exit "
-    "code is 1. -format=json gives these reports as JSON.",
+    "Runs an agent until it is interrupted. An agent is one member of a cluster and serves its "
+    "HTTP interface.\n\n"
+    "Settings come from -config-file and -config-dir, and from these flags, which override the "
+    "files. Files use Consul's keys, in HCL or JSON. The documentation lists the keys that "
+    "have no flag.\n\n"
+    "Other users of the machine can see a process's arguments. Pass a secret in a file, or as "
+    "- to read a line from stdin.\n\n"
+    "All configuration errors are reported together, with exit code 1. -format=json reports "
+    "them as JSON.",
     flags=AGENT_FLAGS,
     examples=(
         ("gossip agent -dev", "Try it out on this machine; `gossip -dev` is the same."),
         (
             "gossip agent -data-dir=/var/lib/gossip -retry-join=10.1.10.12",
-            "Join a cluster, and go on trying while it is not there.",
+            "Join a cluster, retrying until a member answers.",
         ),
         (
             "gossip agent -data-dir=/var/lib/gossip -encrypt-file=/etc/gossip.key",
-            "Encrypt gossip with a key that no process list shows.",
+            "Encrypt gossip, keeping the key out of the process list.",
         ),
         (
             "gossip agent -config-dir=/etc/gossip.d -log-level=debug",
-            "Settings from files, one of them overridden.",
+            "Read settings from files and override one.",
         ),
     ),
     run=run,

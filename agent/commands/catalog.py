@@ -1,4 +1,4 @@
-"""``gossip catalog``: the nodes, services and datacenters that the catalog knows."""
+"""``gossip catalog``: list nodes, services and datacenters."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ _ONLY = {
     "services": ("tags", "node", "node-meta"),
     "datacenters": (),
 }
-"""The flags that each list takes, besides those for all of them."""
+"""The flags specific to each subcommand."""
 
 
 def run(context: Context) -> int:
-    """Show the list that was asked for."""
+    """Print the requested list."""
     what, more = subcommand(context, "catalog", _ONLY)
     if more:
         raise UsageError([f"unexpected arguments: {' '.join(more)}"])
@@ -61,7 +61,7 @@ def _nodes(context: Context, client: Client, query: dict[str, object]) -> None:
 
 
 def _node_of(instance: dict[str, Any]) -> dict[str, Any]:
-    """The node of an instance, with the keys that a list of nodes has."""
+    """Return an instance's node in the format of the node list."""
     same = ("ID", "Node", "Address", "Datacenter", "TaggedAddresses")
     return {key: instance.get(key) for key in same} | {"Meta": instance.get("NodeMeta")}
 
@@ -94,7 +94,7 @@ def _services(context: Context, client: Client, query: dict[str, object]) -> Non
         response = client.get("/v1/catalog/services", query)
         services = response.json() or {}
     if not isinstance(services, dict):
-        raise ApiError(f"the answer of {response.address} is no list of services")
+        raise ApiError(f"the answer of {response.address} is not a list of services")
     if context.json:
         context.print_json(services)
     elif not services:
@@ -107,7 +107,7 @@ def _services(context: Context, client: Client, query: dict[str, object]) -> Non
 
 
 def _services_of_node(response: Response) -> dict[str, list[str]]:
-    """The tags of the services of one node, by name; a node that nobody knows has none."""
+    """Return one node's tags by service name; empty for an unknown node."""
     found = response.json() or {}
     instances = found.get("Services") if isinstance(found, dict) else None
     tags: dict[str, set[str]] = {}
@@ -120,7 +120,7 @@ def _datacenters(context: Context, client: Client, query: dict[str, object]) -> 
     response = client.get("/v1/catalog/datacenters", query)
     names = response.json()
     if not isinstance(names, list):
-        raise ApiError(f"the answer of {response.address} is no list of datacenters")
+        raise ApiError(f"the answer of {response.address} is not a list of datacenters")
     if context.json:
         context.print_json(names)
     else:
@@ -130,9 +130,9 @@ def _datacenters(context: Context, client: Client, query: dict[str, object]) -> 
 COMMAND = Command(
     "catalog",
     "nodes|services|datacenters [options]",
-    "Lists what the catalog of a datacenter knows: its nodes, or its services by name, whichever node they "
-    "run on. `gossip services list` shows the services of one agent, `gossip health` their checks.\n\n"
-    "datacenters lists all that are known, the nearest first.",
+    "Lists the nodes or the service names in a datacenter's catalog. `gossip services list` "
+    "shows the services of one agent, and `gossip health` shows their checks.\n\n"
+    "datacenters lists the known datacenters, nearest first.",
     flags=(
         Flag("detailed", "With nodes, show whole IDs, all addresses and the metadata."),
         Flag("service", "With nodes, only those that run this service.", value="name"),
@@ -141,8 +141,8 @@ COMMAND = Command(
         *NODE_FLAGS,
     ),
     examples=(
-        ("gossip catalog services -tags", "Which services there are."),
-        ("gossip catalog nodes -service=web", "Where one of them runs."),
+        ("gossip catalog services -tags", "List the services with their tags."),
+        ("gossip catalog nodes -service=web", "List the nodes that run web."),
         ("gossip catalog nodes -format json", "The nodes as /v1/catalog/nodes lists them."),
     ),
     run=run,

@@ -1,7 +1,6 @@
-"""``gossip completion``: what a shell needs to complete commands and flags by tab.
+"""``gossip completion``: generate tab completion scripts.
 
-The scripts are made from the table of commands, so that they know every flag; a shell that has read one
-does not run ``gossip`` to complete a word.
+A script contains every command and flag, so the shell never runs ``gossip`` to complete a word.
 """
 
 from __future__ import annotations
@@ -40,12 +39,12 @@ def _shown(flags: Iterable[Flag]) -> list[Flag]:
 
 
 def _summary(flag: Flag) -> str:
-    """The first sentence about a flag."""
+    """Return the first sentence of a flag's help."""
     return flag.text.partition(". ")[0].removesuffix(".")
 
 
 def _quoted(text: str) -> str:
-    """One word of any of the shells; none of our texts has a backslash."""
+    """Quote a word for bash, zsh or fish. The text must not contain a backslash."""
     return "'" + text.replace("'", "'\\''") + "'"
 
 
@@ -170,16 +169,19 @@ _SHELLS: dict[str, Callable[[list[tuple[str, str, Command]]], str]] = {
 COMMAND = Command(
     "completion",
     "bash|zsh|fish",
-    "Prints a script with which a shell completes commands and flags by tab. It knows the flags of this "
-    "version: read it again after an update, or where each shell starts.",
+    "Prints a shell script for tab completion of commands and flags. The script covers this "
+    "version only: load it at shell startup, or regenerate it after an update.",
     flags=(FORMAT,),
     words=tuple(_SHELLS),
     examples=(
-        ("source <(gossip completion bash)", "In this bash; in ~/.bashrc for all to come."),
+        (
+            "source <(gossip completion bash)",
+            "Enable it in bash; add this to ~/.bashrc to keep it.",
+        ),
         ("source <(gossip completion zsh)", "The same in ~/.zshrc, after compinit."),
         (
             "gossip completion fish >~/.config/fish/completions/gossip.fish",
-            "For every fish to come.",
+            "Install it for fish.",
         ),
     ),
     run=run,

@@ -1,4 +1,4 @@
-"""``gossip decode``: what a captured packet or stream of the gossip protocol says."""
+"""``gossip decode``: decode a captured gossip packet or stream."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ __all__ = ["COMMAND"]
 
 _MAX_INPUT = 64 * 1024 * 1024  # bytes; more than any stream that a member accepts
 _HEX = frozenset(b"0123456789abcdefABCDEF")
-_FILLING = b" \t\r\n:"
+_SEPARATORS = b" \t\r\n:"
 _KEY = Flag("key", "Gossip key, in base64 or hex.", value="key", many=True, secret=True)
 _KEY_FILE = file_flag(_KEY)
 
@@ -52,7 +52,7 @@ def _read_stdin() -> bytes:
     if len(data) > _MAX_INPUT:
         raise CommandError(f"the input exceeds {_MAX_INPUT} bytes")
     digits = _digits(data)
-    # No message begins with a character of hex text: the message types are small numbers.
+    # Raw input cannot be mistaken for hex: no message type is an ASCII hex digit.
     return data if digits is None else _from_hex(data)
 
 
@@ -65,13 +65,13 @@ def _from_hex(text: bytes) -> bytes:
 
 
 def _digits(text: bytes) -> bytes | None:
-    """The hex digits of a text, or None when it holds anything else than them and filling."""
-    digits = text.strip().removeprefix(b"0x").translate(None, _FILLING)
+    """Return the hex digits without separators, or None if the text is not hex."""
+    digits = text.strip().removeprefix(b"0x").translate(None, _SEPARATORS)
     return digits if _HEX.issuperset(digits) else None
 
 
 def _key(text: str, flag: Flag) -> bytes:
-    """A key in hex or base64. Text that could be both is hex, which base64 hardly ever looks like."""
+    """Decode a hex or base64 key. Hex wins, because real base64 almost never looks like hex."""
     if len(text) in {2 * size for size in KEY_SIZES} and _HEX.issuperset(text.encode()):
         return bytes.fromhex(text)
     try:
@@ -82,7 +82,7 @@ def _key(text: str, flag: Flag) -> bytes:
 
 
 def _finite(value: Any) -> Any:
-    """Replace numbers that JSON does not know; a forged message may hold them."""
+    """Replace NaN and infinity, which JSON lacks but a forged message may contain."""
     if isinstance(value, dict):
         return {key: _finite(item) for key, item in value.items()}
     if isinstance(value, list):
@@ -95,11 +95,11 @@ def _finite(value: Any) -> Any:
 COMMAND = Command(
     "decode",
     "[options] [hex | -]",
-    "Decodes one captured UDP packet, or with -stream the bytes of one direction of a TCP exchange, "
-    "and prints layers and messages as JSON. The input is hex, or - for stdin, which may be hex or "
-    "raw bytes.\n\n"
-    "Bytes that do not decode are reported on stderr with their layer and the offset in it; the exit "
-    "code is then 1.",
+    "Decodes one captured UDP packet, or with -stream the bytes of one direction of a TCP "
+    "exchange, and prints layers and messages as JSON. The input is hex, or - for stdin, which "
+    "may be hex or raw bytes.\n\n"
+    "Bytes that do not decode are reported on stderr with their layer and the offset in it; "
+    "the exit code is then 1.",
     flags=(
         _KEY,
         _KEY_FILE,

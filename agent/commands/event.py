@@ -38,7 +38,7 @@ def run(context: Context) -> int:
 
 
 def _query(flags: ParsedFlags) -> dict[str, object]:
-    """Whom the event is for, and in which form it travels."""
+    """Build the query parameters for the event's filters and format."""
     query: dict[str, object] = {}
     for key in ("node", "service", "tag"):
         if pattern := flags.text(key):
@@ -60,7 +60,7 @@ def _check_pattern(key: str, pattern: str) -> None:
     from agent.patterns import PatternError, compile_pattern  # noqa: PLC0415 - most events have no filter
 
     try:
-        compile_pattern(pattern)  # as the agents that receive it will
+        compile_pattern(pattern)  # the same engine as in the receiving agents
     except PatternError as error:
         raise CommandError(f"Failed to compile {key} filter regexp: {error}") from None
 
@@ -69,13 +69,12 @@ COMMAND = Command(
     "event",
     "[options] name [payload]",
     "Fires a user event: a name and a small payload that reach every member. `gossip event "
-    "-name=<name> [payload]` means the same. Name and payload together have to stay below about 400 "
-    "bytes.\n\n"
-    "The filters are regular expressions that every receiver applies to its own node and services "
-    "before it keeps the event.\n\n"
-    "With -serf the event is a plain one of Serf's, for pools with Serf agents: it runs their handlers "
-    "for user events of this name. Such events have no filters. An agent with the setting serf_events "
-    "fires them by default.",
+    "-name=<name> [payload]` is equivalent. Name and payload together must stay below about "
+    "400 bytes.\n\n"
+    "Filters are regular expressions. Each receiver keeps the event only if they match its own "
+    "node and services.\n\n"
+    "-serf fires a plain Serf event, which runs the matching handlers of Serf agents and "
+    "cannot have filters. This is the default on an agent with serf_events set.",
     flags=(
         Flag("name", "Name of the event.", value="name"),
         Flag("node", "Only for nodes whose name matches.", value="regexp"),
@@ -85,11 +84,11 @@ COMMAND = Command(
             "Only for nodes whose matching service has a matching tag; needs -service.",
             value="regexp",
         ),
-        Flag("serf", "Fire a plain Serf event; -serf=false fires one of Consul's."),
+        Flag("serf", "Fire a plain Serf event; -serf=false fires a Consul event."),
         Flag(
             "coalesce",
-            "With -serf: handlers may be told only the last of several such events in a row "
-            "(default true).",
+            "With -serf, handlers may receive only the last of several consecutive events with "
+            "this name (default true).",
         ),
         Flag("datacenter", "Fire in this datacenter.", value="name", aliases=("dc",)),
         Flag("stale", "Accepted for compatibility; firing has no stale form.", hidden=True),

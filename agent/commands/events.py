@@ -1,4 +1,4 @@
-"""``gossip events``: the user events that the agent holds, once or as they arrive."""
+"""``gossip events``: list or follow the agent's user events."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _SEEN = 1024  # ids remembered when following; an agent holds 256 events
 
 
 def run(context: Context) -> int:
-    """Print the events, and with ``-follow`` those to come."""
+    """Print the buffered events, and with ``-follow`` also new ones."""
     no_args(context)
     query: dict[str, object] = {}
     if name := context.flags.text("name"):
@@ -47,9 +47,8 @@ def run(context: Context) -> int:
 def _follow(context: Context, client: Client, query: dict[str, object]) -> None:
     """Print a line per event until interrupted.
 
-    The index of an event list names its newest event and says nothing about what lies before it, so
-    what is new is found by id. When the last event that was printed is no longer held, others may
-    have come and gone unseen, and that is said.
+    The index identifies only the newest event, so new events are detected by ID. If the last
+    printed event has left the agent's buffer, warn that others may have been missed.
     """
     context.following = True
     seen: deque[str] = deque(maxlen=_SEEN)
@@ -59,7 +58,7 @@ def _follow(context: Context, client: Client, query: dict[str, object]) -> None:
         ids = {str(event.get("ID")) for event in events}
         if last and last not in ids:
             last = ""
-            seen.clear()  # all that is held now came later; a Serf event may have the ID of an earlier one
+            seen.clear()  # all buffered events are new, but a Serf event may reuse an ID
             context.note(
                 "events may be missing here: the agent no longer holds the last one seen, "
                 + ("it was restarted" if lost else "too many came at once")
@@ -85,7 +84,7 @@ def _row(event: JsonObject) -> list[str]:
 
 
 def _payload(text: object) -> str:
-    """A payload as text when it is text, else as it came, in base64."""
+    """Return the payload as text if it is printable, otherwise as base64."""
     if not isinstance(text, str):
         return ""
     try:
@@ -98,17 +97,17 @@ def _payload(text: object) -> str:
 COMMAND = Command(
     "events",
     "[options]",
-    "Lists the user events that the agent holds, oldest first: at most 256. A payload that is not "
-    "printable text is shown in base64.\n\n"
-    "With -follow, further events are printed as they arrive, until interrupted. When the agent was "
-    "away or more events arrived at once than it holds, a line on stderr says that some may be missing.",
+    "Lists the agent's most recent user events, at most 256, oldest first. A payload that is "
+    "not printable text is shown in base64.\n\n"
+    "With -follow, new events are printed until interrupted. If the agent restarted or its "
+    "buffer overflowed, a line on stderr warns that some may be missing.",
     flags=(
         Flag("name", "Only events of exactly this name.", value="name"),
-        Flag("follow", "Go on with the events to come.", aliases=("f",)),
+        Flag("follow", "Keep printing new events.", aliases=("f",)),
         *HTTP_FLAGS,
     ),
     examples=(
-        ("gossip events", "List what the agent has seen."),
+        ("gossip events", "List the recent events."),
         (
             "gossip events -name=deploy -follow -format json",
             "Follow one kind, a JSON object per line.",

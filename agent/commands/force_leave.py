@@ -16,7 +16,7 @@ __all__ = ["COMMAND"]
 
 
 def run(context: Context) -> int:
-    """Force one member to leave; a remark of the agent is passed on."""
+    """Force one member to leave, and print any warning from the agent."""
     if len(context.args) != 1:
         raise UsageError(["a single node name must be specified to force leave"])
     name = context.args[0]
@@ -33,11 +33,11 @@ def run(context: Context) -> int:
 
 
 def _check_name(client: Client, name: str, *, wan: bool) -> None:
-    """Refuse the name of nobody, which an agent takes without a word.
+    """Reject an unknown name, which the agent would accept silently.
 
     Raises:
         ApiError: the agent does not answer.
-        CommandError: nobody has the name, neither in the pool nor, for the LAN, in the catalog.
+        CommandError: the name is neither in the pool nor, for the LAN, in the catalog.
     """
     members = known(client, "/v1/agent/members", {"wan": "1"} if wan else None)
     names = {str(member.get("Name")) for member in members or () if isinstance(member, dict)}
@@ -66,7 +66,7 @@ COMMAND = Command(
     ),
     examples=(
         ("gossip force-leave web7", "The machine web7 will not come back."),
-        ("gossip force-leave -wan db1.east", "The same of a server of another datacenter."),
+        ("gossip force-leave -wan db1.east", "Do the same for a server in another datacenter."),
         ("gossip force-leave -prune web7", "Forget it at once."),
     ),
     run=run,

@@ -1,4 +1,4 @@
-"""``gossip health``: the checks of a datacenter, or the instances of a service with their state."""
+"""``gossip health``: show a datacenter's checks, or the health of a service's instances."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _STATES = ("any", *_ORDER)
 
 
 def run(context: Context) -> int:
-    """Show instances or checks; 2 when there are none."""
+    """Print instances or checks. Return 2 if there are none."""
     flags = context.flags
     if len(context.args) > 1:
         raise UsageError(["expects the name of one service, or none"])
@@ -40,7 +40,7 @@ def run(context: Context) -> int:
     with heading("Error reading the health"):
         if context.args:
             if "state" in flags.values:
-                raise UsageError(["flag -state: is for all services; with one there is -passing"])
+                raise UsageError(["flag -state: cannot be used with a service; use -passing"])
             rows = _instances(context, context.client(), query)
         elif flags.on("passing") or flags.list("tag"):
             raise UsageError(["flags -passing and -tag need the name of a service"])
@@ -54,10 +54,10 @@ def run(context: Context) -> int:
 
 
 def _instances(context: Context, client: Client, query: dict[str, object]) -> list[dict[str, Any]]:
-    """The instances of the service that was named.
+    """Fetch the instances of the named service.
 
     Raises:
-        ApiError: the agent cannot tell.
+        ApiError: a request failed.
         CommandError: there is no such service.
     """
     (name,) = context.args
@@ -97,8 +97,8 @@ def _check_table(rows: list[dict[str, Any]]) -> Iterator[list[str]]:
 COMMAND = Command(
     "health",
     "[options] [service]",
-    "Shows the instances of a service in all of a datacenter, each with the worst state of its checks and "
-    "of those of its node. Without a service it shows all checks, those that fail first.\n\n"
+    "Shows all instances of a service in a datacenter, each with the worst state among its own "
+    "checks and its node's. Without a service, shows all checks, failing ones first.\n\n"
     "Exits with 2 when nothing matches, so that scripts can wait for a service.",
     flags=(
         Flag("passing", "Only instances whose checks all pass; with a service."),

@@ -35,13 +35,13 @@ def run(context: Context) -> int:
 COMMAND = Command(
     "info",
     "[options]",
-    "Shows the counters that the agent keeps, for operators and bug reports.\n\n"
-    "Numbers count what happened since the start of the agent, or how many there are now. member_time, "
+    "Shows the agent's counters, for operators and bug reports.\n\n"
+    "Each number is a total since the agent started or a current count. member_time, "
     "event_time and query_time are Lamport clocks; health_score is 0 while the agent keeps up.",
     flags=HTTP_FLAGS,
     examples=(
         ("gossip info", "Show everything."),
-        ("gossip info -format json", "The same for a program."),
+        ("gossip info -format json", "Print the counters as JSON."),
     ),
     run=run,
 )

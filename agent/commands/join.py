@@ -11,7 +11,7 @@ __all__ = ["COMMAND"]
 
 
 def run(context: Context) -> int:
-    """Join each address; at least one has to work."""
+    """Join each address. At least one must succeed."""
     if not context.args:
         raise UsageError(["at least one address to join must be specified"])
     query: dict[str, object] = {"wan": "1"} if context.flags.on("wan") else {}
@@ -41,12 +41,12 @@ COMMAND = Command(
     "join",
     "[options] address ...",
     "Makes the agent join the cluster of one or more existing members. Addresses are host, "
-    "host:port or [ipv6]:port; the port is that of gossip, by default the agent's own. Succeeds when "
-    "at least one address could be joined.",
+    "host:port or [ipv6]:port; the port is that of gossip, by default the agent's own. "
+    "Succeeds when at least one address could be joined.",
     flags=(Flag("wan", "Join a server to another one in the WAN pool."), *HTTP_FLAGS),
     examples=(
-        ("gossip join 10.1.10.12", "Join by one member."),
-        ("gossip join -wan 10.2.10.12", "Make two datacenters known to one another."),
+        ("gossip join 10.1.10.12", "Join through one member."),
+        ("gossip join -wan 10.2.10.12", "Connect two datacenters."),
         ("gossip join 10.1.10.12:8301 '[2001:db8::7]:8301'", "Try two members."),
     ),
     run=run,

@@ -30,8 +30,8 @@ def run(context: Context) -> int:
 COMMAND = Command(
     "keygen",
     "",
-    "Makes a new 32-byte key in the form that `gossip agent -encrypt` and the configuration key "
-    "encrypt take. Every member of a cluster needs the same one.",
+    "Generates a 32-byte key for `gossip agent -encrypt` or the encrypt setting. Every member "
+    "of a cluster needs the same key.",
     flags=(FORMAT,),
     examples=(("gossip keygen", "Print a key."),),
     run=run,

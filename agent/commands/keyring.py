@@ -28,15 +28,18 @@ _CHANGES = {
 }
 
 _NEXT_STEPS = {
-    "(encryption not enabled)": "to encrypt a running pool, set encrypt on every agent and restart it, with "
+    "(encryption not enabled)": "to encrypt a running pool, set encrypt "
+    "on every agent and restart it, with "
     "encrypt_verify_incoming and encrypt_verify_outgoing off until all of them have the key",
-    ": no answer": "check that every agent named here can be reached and was started with the pool's key",
+    ": no answer": (
+        "check that every agent named here can be reached and was started with the pool's key"
+    ),
 }
-"""What to do about an error, by a part of its text."""
+"""Advice for an error, keyed by a substring of its message."""
 
 
-class explained(heading):  # noqa: N801 - as its parent
-    """As `heading`, and the error ends with the next step."""
+class explained(heading):  # noqa: N801 - named like its base class
+    """Like `heading`, but also appends advice for keyring errors."""
 
     def __exit__(self, kind: object, error: object, traceback: object) -> None:
         if isinstance(error, ApiError):
@@ -46,7 +49,7 @@ class explained(heading):  # noqa: N801 - as its parent
 
 
 def run(context: Context) -> int:
-    """Carry out the one operation that was asked for."""
+    """Run the requested operation."""
     flags = context.flags
     chosen = [name for name in ("list", "rotate") if flags.on(name)]
     chosen += [name for name in _CHANGES if flags.text(name)]
@@ -91,7 +94,7 @@ def _list(context: Context, query: dict[str, object]) -> int:
 
 
 def _fingerprint(key: str) -> str:
-    """What -rotate, the log and other members call a key; empty for text that is none."""
+    """Return the fingerprint that -rotate and the logs show; empty for an invalid key."""
     from gossip.wire.keyring import KeyringError, decode_key, fingerprint  # noqa: PLC0415 - for the list only
 
     try:
@@ -114,7 +117,7 @@ def _change(context: Context, operation: str, query: dict[str, object]) -> int:
 
 
 def ask(client: Client, operation: str, key: str, query: dict[str, object]) -> None:
-    """Have every member change its keys.
+    """Apply a key operation on every member.
 
     Raises:
         ApiError: a member refused or did not answer.
@@ -123,11 +126,7 @@ def ask(client: Client, operation: str, key: str, query: dict[str, object]) -> N
 
 
 def key_argument(text: str) -> str:
-    """The key that was given, ``-`` for the first line of stdin, which no process list shows.
-
-    Raises:
-        CommandError: stdin has none.
-    """
+    """Return the key argument. ``-`` reads a line of stdin, and fails if there is none."""
     if text != STDIN:
         return text
     if not (key := read_secret()):
@@ -136,11 +135,7 @@ def key_argument(text: str) -> str:
 
 
 def relay_query(context: Context) -> dict[str, object]:
-    """The part of a query string that ``-relay-factor`` gives.
-
-    Raises:
-        UsageError: it is not a number from 0 to 5.
-    """
+    """Validate ``-relay-factor`` and return it as a query parameter."""
     text = context.flags.text("relay-factor")
     if not text:
         return {}
@@ -150,7 +145,7 @@ def relay_query(context: Context) -> dict[str, object]:
 
 
 def pool_name(pool: dict[str, Any]) -> str:
-    """What Consul calls a pool."""
+    """Return the pool's name as Consul prints it."""
     if pool.get("WAN"):
         return "WAN"
     segment = f" [{pool['Segment']}]" if pool.get("Segment") else ""
@@ -160,39 +155,39 @@ def pool_name(pool: dict[str, Any]) -> str:
 COMMAND = Command(
     "keyring",
     "[options] [key]",
-    "Lists or changes the gossip keys of every member of every datacenter and of the WAN pool, by way "
-    "of a server. Only one key is used to encrypt, all that are installed decrypt. -list shows the keys "
-    "themselves, each with the number of members that have it and its fingerprint. A datacenter that cannot be reached, or not sealed with a gossip key of the WAN pool, is "
-    "an error, and the others have done it nevertheless.\n\n"
-    "-rotate does the whole safe sequence: install a new key everywhere, use it everywhere, look "
-    "whether everybody does, remove the old ones. It stops, with exit code 1, before a step that "
-    "would lock a member out, and can be repeated. It shows fingerprints, never keys: -list tells "
-    "which is which. The pools that it "
-    "covers come first; members that failed in another datacenter are seen if its servers are of this "
-    "agent, not if they are Consul's.\n\n"
-    "A key may be given as -, which reads it from stdin: other users of the machine see the "
-    "arguments of a command.",
+    "Lists or changes the gossip keys in every datacenter and the WAN pool, through a server. "
+    "Only the primary key encrypts; all installed keys decrypt. -list shows each key with its "
+    "fingerprint and the number of members that have it. The command fails if a datacenter is "
+    "unreachable, or if the request to it cannot be sealed with a WAN gossip key. The other "
+    "datacenters still apply the change.\n\n"
+    "-rotate installs a new key, makes it primary, verifies that all members use it, and "
+    "removes the old keys. It stops with exit code 1 before any step that would lock a member "
+    "out, and is safe to repeat. It prints the pools it covers, then fingerprints, never keys. "
+    "It detects failed members of another datacenter only if the servers there run this agent "
+    "rather than Consul.\n\n"
+    "Pass a key as - to read it from stdin: other users of the machine can see a command's "
+    "arguments.",
     flags=(
         Flag("list", "List the keys, and how many members have each."),
         Flag("install", "Install a key everywhere.", value="key", secret=True),
         Flag("use", "Encrypt with a key, which must be installed.", value="key", secret=True),
         Flag("remove", "Remove a key, which must not be in use.", value="key", secret=True),
-        Flag("rotate", "Move to the key given as argument, by default to a new one."),
+        Flag("rotate", "Rotate to the key given as argument (default: a new key)."),
         Flag(
             "relay-factor",
-            "Have each answer come through so many other members too, 0 to 5.",
+            "Also relay each response through this many members, 0 to 5.",
             value="number",
         ),
         Flag(
             "local-only",
-            "With -list, show the LAN pool of the server's own datacenter alone.",
+            "With -list, show only the LAN pool of the server's datacenter.",
         ),
         *HTTP_FLAGS,
     ),
     examples=(
-        ("gossip keyring -list", "Show which keys there are."),
-        ("gossip keyring -rotate", "Move to a new key."),
-        ("gossip keygen | gossip keyring -install -", "Install a key that nobody sees."),
+        ("gossip keyring -list", "List the installed keys."),
+        ("gossip keyring -rotate", "Rotate to a new key."),
+        ("gossip keygen | gossip keyring -install -", "Install a key without showing it."),
     ),
     run=run,
 )

@@ -148,10 +148,10 @@ _ACTIONS: dict[str, Callable[..., None]] = {
 COMMAND = Command(
     "kv",
     "get|put|delete|export|import [options] [key] [data]",
-    "Reads and writes the key/value store. export prints all keys under a prefix as JSON. import validates "
-    "such JSON and then writes its keys.\n\n"
-    "The data of put and import is the argument itself, @file for the contents of a file, or - for stdin. "
-    "Write -- before data that starts with a dash.\n\n"
+    "Reads and writes the key/value store. export prints all keys under a prefix as JSON. "
+    "import validates such JSON and then writes its keys.\n\n"
+    "The data of put and import is the argument itself, @file for the contents of a file, or - "
+    "for stdin. Write -- before data that starts with a dash.\n\n"
     "get prints the value and a newline. Control characters are escaped only on a terminal.",
     flags=(
         Flag("base64", "With get, print values as base64. With put, decode the data from base64."),

@@ -1,4 +1,4 @@
-"""``gossip kv export`` and ``import``, in Consul's format: a JSON list of key, flags and base64 value."""
+"""``gossip kv export`` and ``import``, in Consul's JSON format: key, flags and base64 value."""
 
 from __future__ import annotations
 

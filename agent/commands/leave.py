@@ -24,7 +24,7 @@ def run(context: Context) -> int:
         except ApiError as error:
             if error.status or not error.sent or _answers(client):
                 raise
-            # The agent left and stopped faster than its answer got through.
+            # The agent stopped before its response arrived.
     if context.json:
         context.print_json({"Left": True})
     else:

@@ -1,4 +1,4 @@
-"""``gossip maint``: take the node or one of its services out of service, or bring it back."""
+"""``gossip maint``: control maintenance mode for the node or a service."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ SERVICE = "_service_maintenance:"
 
 
 def run(context: Context) -> int:
-    """Begin or end it; without either, show what is out of service."""
+    """Enable, disable or show maintenance mode."""
     no_args(context)
     flags = context.flags
     enable, service = flags.on("enable"), flags.text("service")
@@ -64,7 +64,7 @@ def _show(context: Context) -> int:
         response = context.client().get("/v1/agent/checks")
         checks = response.json()
         if not isinstance(checks, dict) or not all(isinstance(c, dict) for c in checks.values()):
-            raise ApiError(f"the answer of {response.address} is no list of checks")
+            raise ApiError(f"the answer of {response.address} is not a list of checks")
     node = checks.get(NODE)
     services = [check for key, check in sorted(checks.items()) if key.startswith(SERVICE)]
     if context.json:
@@ -92,20 +92,21 @@ def _print_block(
 COMMAND = Command(
     "maint",
     "[options]",
-    "Takes the node of the agent, or one of its services, out of service by a critical check, which stays "
-    "across restarts until it is ended. Without -enable and -disable it shows what is out of service.",
+    "Puts the node, or one of its services, into maintenance mode by adding a critical check. "
+    "The check survives restarts until it is disabled. Without -enable or -disable, shows the "
+    "current maintenance.",
     flags=(
         Flag("enable", "Begin maintenance."),
-        Flag("disable", "End it."),
-        Flag("reason", "Why, for whoever looks at the check.", value="text"),
+        Flag("disable", "End maintenance."),
+        Flag("reason", "Reason to show in the check.", value="text"),
         Flag("service", "ID of a service (default: the whole node).", value="id"),
         *HTTP_FLAGS,
     ),
     examples=(
-        ('gossip maint -enable -reason="new disk"', "Nobody is sent to this node."),
-        ("gossip maint -disable", "It is back."),
-        ("gossip maint -enable -service=web1", "One instance of a service."),
-        ("gossip maint", "What is out of service, and why."),
+        ('gossip maint -enable -reason="new disk"', "Take this node out of service."),
+        ("gossip maint -disable", "Return it to service."),
+        ("gossip maint -enable -service=web1", "Take one service instance out."),
+        ("gossip maint", "Show the current maintenance and its reasons."),
     ),
     run=run,
 )

@@ -1,4 +1,4 @@
-"""``gossip members``: the members that the agent knows, once or as they change."""
+"""``gossip members``: list the members or follow their changes."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _CHANGE = {0: "none", 1: "join", 2: "leaving", 3: "leave", 4: "failed"}
 
 
 def run(context: Context) -> int:
-    """Print the members; 2 when none matches."""
+    """Print the members. Return 2 if none matches."""
     no_args(context)
     try:
         wanted = re.compile(context.flags.text("status", ".*"))
@@ -62,14 +62,14 @@ def run(context: Context) -> int:
     else:
         detailed = context.flags.on("detailed")
         rows = list(_detailed(members) if detailed else _table(members))
-        context.print(columns(_marked(rows, _asked(client, wan=context.flags.on("wan")))))
+        context.print(columns(_marked(rows, _name_to_mark(client, wan=context.flags.on("wan")))))
     return 0
 
 
-def _asked(client: Client, *, wan: bool) -> str:
-    """The name of the agent that was asked; empty if it does not tell, and for programs.
+def _name_to_mark(client: Client, *, wan: bool) -> str:
+    """Return the agent's own name; empty if it is unavailable or stdout is not a terminal.
 
-    What they read stays as `consul members` prints it.
+    Piped output must stay identical to that of `consul members`.
     """
     if not sys.stdout.isatty():
         return ""
@@ -80,7 +80,7 @@ def _asked(client: Client, *, wan: bool) -> str:
 
 
 def _marked(rows: list[list[str]], name: str) -> list[list[str]]:
-    """The rows, that of the agent with this name marked behind its last column."""
+    """Append `MARK` to the row of the named member."""
     if all(row[0] != name for row in rows[1:]):
         return rows
     return [[*row, MARK if number and row[0] == name else ""] for number, row in enumerate(rows)]
@@ -104,7 +104,7 @@ def _watch(
 def _changes(
     old: dict[str, JsonObject], new: dict[str, JsonObject]
 ) -> Iterator[tuple[str, JsonObject]]:
-    """What happened between two lists, in the order of the names."""
+    """Yield the differences between two member lists, sorted by name."""
     for name in sorted(old.keys() | new.keys()):
         was, member = old.get(name), new.get(name)
         if member is None:
@@ -154,7 +154,7 @@ def _tags(member: JsonObject) -> dict[str, str]:
 
 
 def _segment(member: JsonObject) -> str:
-    """Servers are in all segments, others in the default one unless they say so."""
+    """Return the member's segment as Consul prints it. Servers are in all segments."""
     tags = _tags(member)
     if tags.get("role") == "consul":
         return "<all>"
@@ -173,9 +173,10 @@ def _address(member: JsonObject) -> str:
 COMMAND = Command(
     "members",
     "[options]",
-    "Lists the members that the agent knows, servers first; a terminal also shows which of them the agent is. Exits with 2 when none matches.\n\n"
-    "With -watch the members present are listed, one line each, and then every change until "
-    "interrupted: join, leaving, leave, failed, update (address or tags) and reap (forgotten).",
+    "Lists the members that the agent knows, servers first. On a terminal, the agent's own row "
+    "is marked. Exits with 2 when none matches.\n\n"
+    "-watch lists the current members and then every change until interrupted: join, leaving, "
+    "leave, failed, update (address or tags) and reap (forgotten).",
     flags=(
         Flag("detailed", "Show all tags instead of the columns made from them."),
         Flag(
@@ -189,9 +190,9 @@ COMMAND = Command(
         *HTTP_FLAGS,
     ),
     examples=(
-        ("gossip members", "List everybody."),
-        ("gossip members -status='failed|left'", "List those that are gone."),
-        ("gossip members -wan", "List the servers of all datacenters; ask a server for it."),
+        ("gossip members", "List all members."),
+        ("gossip members -status='failed|left'", "List the members that failed or left."),
+        ("gossip members -wan", "On a server, list the servers of all datacenters."),
         ("gossip members -watch -format json", "Follow the changes, one JSON object per line."),
         ("CONSUL_HTTP_ADDR=10.1.10.12:8500 gossip members -detailed", "Ask another agent."),
     ),

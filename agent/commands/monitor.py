@@ -1,4 +1,4 @@
-"""``gossip monitor``: the log of the agent as it is written."""
+"""``gossip monitor``: stream the agent's log."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ __all__ = ["COMMAND"]
 
 
 def run(context: Context) -> int:
-    """Print lines of the log until interrupted; the agent going away is an error."""
+    """Print log lines until interrupted. Losing the connection is an error."""
     no_args(context)
     query: dict[str, object] = {"loglevel": context.flags.text("log-level", "INFO")}
     if context.json or context.flags.on("log-json"):
@@ -30,20 +30,20 @@ def run(context: Context) -> int:
 COMMAND = Command(
     "monitor",
     "[options]",
-    "Prints the log of the agent as it is written, until interrupted; when the agent goes away, with "
-    "exit code 1. The level may be finer than that of the agent's own log.\n\n"
-    "An agent does not wait for who reads too slowly: a line then tells how many were left out.",
+    "Streams the agent's log until interrupted. Exits with 1 if the connection is lost. The "
+    "level may be more verbose than the agent's own.\n\n"
+    "The agent drops lines for a slow reader, and then reports how many.",
     flags=(
         Flag(
             "log-level",
-            "Least level to show: TRACE, DEBUG, INFO, WARN or ERR (default INFO).",
+            "Lowest level to show: TRACE, DEBUG, INFO, WARN or ERR (default INFO).",
             value="level",
         ),
         Flag("log-json", "The same as -format=json: a JSON object per line."),
         *HTTP_FLAGS,
     ),
     examples=(
-        ("gossip monitor -log-level=debug", "See what an agent at INFO does not write."),
+        ("gossip monitor -log-level=debug", "Show debug lines, even if the agent logs at INFO."),
         ("gossip monitor -format json", "A JSON object per line, for a program."),
     ),
     run=run,

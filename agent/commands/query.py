@@ -1,4 +1,4 @@
-"""``gossip query``: ask the members with a Serf query."""
+"""``gossip query``: send a Serf query."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def run(context: Context) -> int:
 
 
 def _check_member(client: Client, name: str) -> None:
-    """Refuse a query to a member that is not there, whose replies would be waited for; empty is everybody.
+    """Reject an unknown member instead of waiting for its reply. Empty means all members.
 
     Raises:
         ApiError: the agent does not answer.
@@ -75,10 +75,10 @@ def _check_member(client: Client, name: str) -> None:
 def send_query(
     client: Client, name: str, query: dict[str, object], payload: bytes = b""
 ) -> dict[str, Any]:
-    """Have the agent send a query; its replies once all are there.
+    """Send a query through the agent and return the collected replies.
 
     Raises:
-        ApiError: it could not, or what it says is no such answer.
+        ApiError: the request failed, or the response is malformed.
     """
     response = client.put(f"/v1/agent/query/{segment(name)}", query, payload)
     result = response.json()
@@ -90,15 +90,15 @@ def send_query(
 COMMAND = Command(
     "query",
     "[options] name [payload]",
-    "Asks the members of the LAN pool with a Serf query and shows what they answer. It ends when all "
-    "have answered, or at its deadline: members without a handler for the query only acknowledge it.",
+    "Sends a Serf query to the LAN pool and prints the responses. It ends when all members "
+    "have responded, or at the deadline. Members without a handler only acknowledge it.",
     flags=(
         Flag("node", "Ask only this member.", value="name"),
         Flag("tag", "Ask only members whose tag matches.", value="name=regexp"),
         Flag("no-ack", "Do not ask for acknowledgements."),
         Flag(
             "relay-factor",
-            "Have each reply come through so many other members too, 0 to 5.",
+            "Also relay each reply through this many members, 0 to 5.",
             value="number",
         ),
         Flag("timeout", 'How long to wait for replies, such as "5s", 60s at most.', value="time"),

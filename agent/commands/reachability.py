@@ -15,11 +15,11 @@ if TYPE_CHECKING:
 
 __all__ = ["COMMAND"]
 
-ALIVE = 1  # Serf's number of the status, as the API shows it
+ALIVE = 1  # Serf's status code, as the API shows it
 
 
 def run(context: Context) -> int:
-    """Send a query that everybody acknowledges, and compare with who is alive; 1 if some do not."""
+    """Ping all members with a query. Return 1 unless the acks match the live members."""
     no_args(context)
     with heading("Error testing reachability"):
         client = context.client()
@@ -54,9 +54,9 @@ def run(context: Context) -> int:
 COMMAND = Command(
     "reachability",
     "[options]",
-    "Sends a query that every member acknowledges and compares the acknowledgements with the members "
-    "that are alive. Exit code 1 tells that some are missing: packets get lost, or a firewall stops "
-    "them.",
+    "Sends a query that every member acknowledges, and compares the acknowledgements with the "
+    "live members. Exits with 1 if they differ. Missing ones point to packet loss or a "
+    "firewall.",
     flags=(Flag("verbose", "Show every acknowledgement."), *HTTP_FLAGS),
     examples=(("gossip reachability", "Test the cluster."),),
     run=run,

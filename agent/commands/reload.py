@@ -13,7 +13,7 @@ __all__ = ["COMMAND"]
 
 
 def run(context: Context) -> int:
-    """Ask for it and wait until it is done."""
+    """Request a reload and wait for it to finish."""
     no_args(context)
     with heading("Error reloading"):
         answer = context.client().put("/v1/agent/reload")
@@ -31,10 +31,10 @@ def run(context: Context) -> int:
 COMMAND = Command(
     "reload",
     "[options]",
-    "Makes the agent read its files again and take over what may change while it runs, such as tags, the "
-    "log level, addresses to join, timeouts, rules and limits of the HTTP interface, and tokens. What was "
-    "changed and needs a restart is named; a mistake changes nothing.",
+    "Makes the agent reread its files and apply the reloadable settings, such as tags, log "
+    "level, join addresses, timeouts, HTTP rules and limits, and tokens. Changed settings that "
+    "need a restart are listed. An invalid configuration changes nothing.",
     flags=HTTP_FLAGS,
-    examples=(("gossip reload", "Take over what the files say now."),),
+    examples=(("gossip reload", "Apply changes to the configuration files."),),
     run=run,
 )

@@ -1,7 +1,6 @@
-"""``gossip keyring -rotate``: `gossip.rotation` over HTTP, for any agent with Consul's keyring API.
+"""``gossip keyring -rotate``: run `gossip.rotation` over Consul's keyring API.
 
-An operation succeeds there only when every live member of every pool confirms it: the WAN pool, and the
-LAN pool of each datacenter.
+An operation succeeds only if every live member of the WAN pool and of each LAN pool confirms it.
 """
 
 from __future__ import annotations
@@ -28,12 +27,12 @@ if TYPE_CHECKING:
 
 __all__ = ["rotate"]
 
-FAILED = 4  # Serf's number of the status, as the API shows it
+FAILED = 4  # Serf's status code, as the API shows it
 KEY_BYTES = 32  # AES-256
 
 
 def rotate(context: Context, query: dict[str, object]) -> int:
-    """Rotate to the key of the first argument, by default to a new one; 1 if old keys had to stay."""
+    """Rotate to the given key, or to a new one. Return 1 if the rotation stopped early."""
     given = key_argument(context.args[0]) if context.args else ""
     try:
         key = decode_key(given) if given else os.urandom(KEY_BYTES)
@@ -53,8 +52,8 @@ async def _rotate(context: Context, keys: _HttpKeys, key: bytes) -> int:
             context.print(f"pools    {printable(', '.join(keys.pools))}")
         if step.action != "list":
             _show(context, step, problem)
-            told = {"Action": step.action, "Key": step.fingerprint, "OK": step.ok}
-            shown.append(told | ({"Problem": problem} if problem else {}))
+            entry = {"Action": step.action, "Key": step.fingerprint, "OK": step.ok}
+            shown.append(entry | ({"Problem": problem} if problem else {}))
     if context.json:
         result = {"Key": fingerprint(key), "OK": not problem, "Pools": keys.pools, "Steps": shown}
         context.print_json(result)
@@ -70,11 +69,7 @@ def _show(context: Context, step: RotationStep, problem: str) -> None:
 
 
 class _HttpKeys:
-    """The keys of all pools that an agent lists, together.
-
-    Attributes:
-        pools: their names.
-    """
+    """The combined keyring of all pools that an agent lists. `pools` has their names."""
 
     def __init__(self, client: Client, query: dict[str, object]) -> None:
         self.pools: list[str] = []
@@ -84,11 +79,11 @@ class _HttpKeys:
         self._known: set[str] = set()
 
     async def ask(self, action: RotationAction, key: bytes) -> KeyResult:
-        """Have all members do it.
+        """Run one rotation action on all members.
 
         Raises:
-            ApiError: the keys cannot even be listed once, so nothing was changed.
-            RotationError: not everybody did it.
+            ApiError: the initial listing failed, so nothing was changed.
+            RotationError: the action failed on at least one member.
         """
         self._known.add(encode_key(key))
         if action == "list":
@@ -102,14 +97,14 @@ class _HttpKeys:
         return KeyResult()
 
     async def failed(self) -> list[str]:
-        """The failed members that the agent, or a server of ours in another datacenter, knows of."""
+        """Return the failed members. Consul's servers do not report those of other datacenters."""
         try:
             return sorted(self._failed_here() | self._failed_elsewhere())
         except ApiError as error:
             raise RotationError(with_next_step(error)) from None
 
     def redacted(self, text: str) -> str:
-        """The text without any key that is known."""
+        """Replace every known key in the text with its fingerprint."""
         for key in self._known:
             text = text.replace(key, f"(key {fingerprint(decode_key(key))})")
         return text
@@ -153,7 +148,7 @@ class _HttpKeys:
 
 
 def _sizes(pools: Iterable[dict[str, Any]]) -> list[tuple[str, int]]:
-    """How many members each pool has; they need not come in the same order every time."""
+    """Return each pool's member count, sorted because the agent's order may vary."""
     return sorted((pool_name(pool), _nodes(pool)) for pool in pools)
 
 
@@ -163,7 +158,7 @@ def _nodes(pool: dict[str, Any]) -> int:
 
 
 def _together(pools: Iterable[dict[str, Any]]) -> KeyResult:
-    """One result for all pools: every member of any of them counts."""
+    """Sum the member and key counts of all pools."""
     result = KeyResult()
     for pool in pools:
         result.num_nodes += _nodes(pool)

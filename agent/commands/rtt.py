@@ -21,7 +21,7 @@ LAN = "lan"
 
 
 def run(context: Context) -> int:
-    """Print the estimate; every node has to have a coordinate in one pool with the other."""
+    """Print the estimate. Both nodes need a coordinate in the same pool."""
     names, wan = context.args, context.flags.on("wan")
     if not 1 <= len(names) <= 2:
         raise UsageError(["one or two node names must be specified"])
@@ -58,7 +58,7 @@ def _is_full(name: str) -> bool:
 
 
 def _lan_pools(client: Client) -> list[dict[str, Coordinate]]:
-    """Coordinates by name in lower case, for each segment: those of different ones do not compare."""
+    """Return coordinates by lower-case name, per segment. Segments are not comparable."""
     response = client.get("/v1/coordinate/nodes")
     pools: dict[str, dict[str, Coordinate]] = {}
     for entry in response.objects():
@@ -68,13 +68,13 @@ def _lan_pools(client: Client) -> list[dict[str, Coordinate]]:
 
 
 def _wan_pools(client: Client) -> list[dict[str, Coordinate]]:
-    """Coordinates by full name in lower case, for each area of servers."""
+    """Return coordinates by lower-case full name, per WAN area."""
     response = client.get("/v1/coordinate/datacenters")
     pools: dict[str, dict[str, Coordinate]] = {}
     for datacenter in response.objects():
         area = str(datacenter.get("AreaID", ""))
         if area == LAN:
-            continue  # what an agent without a WAN pool shows
+            continue  # reported by an agent without a WAN pool
         for entry in datacenter.get("Coordinates") or ():
             name, coordinate = _read(entry, response)
             full = f"{name}.{str(datacenter.get('Datacenter')).lower()}"
@@ -84,7 +84,7 @@ def _wan_pools(client: Client) -> list[dict[str, Coordinate]]:
 
 def _read(entry: Any, response: Response) -> tuple[str, Coordinate]:
     """Name and coordinate of one entry."""
-    # It brings dataclasses; what fails before needs none of it.
+    # Imported late because it loads `dataclasses`, which earlier failures do not need.
     from gossip.serf.coordinates import Coordinate, is_usable  # noqa: PLC0415
 
     try:
@@ -95,7 +95,7 @@ def _read(entry: Any, response: Response) -> tuple[str, Coordinate]:
         )
         name = str(entry["Node"]).lower()
     except (TypeError, KeyError, ValueError):
-        raise ApiError(f"the answer of {response.address} is no list of coordinates") from None
+        raise ApiError(f"the answer of {response.address} is not a list of coordinates") from None
     if not is_usable(coordinate):
         raise ApiError(f"the answer of {response.address} has an impossible coordinate of {name}")
     return name, coordinate
@@ -108,7 +108,7 @@ def _distance(one: Coordinate, two: Coordinate) -> float:
 
 
 def _missing(names: list[str], pools: list[dict[str, Coordinate]], *, wan: bool) -> str:
-    """Why there is no estimate."""
+    """Explain why there is no estimate."""
     for name in names:
         if not any(name.lower() in pool for pool in pools):
             text = f'Could not find a coordinate for node "{name}"'
@@ -119,20 +119,21 @@ def _missing(names: list[str], pools: list[dict[str, Coordinate]], *, wan: bool)
 COMMAND = Command(
     "rtt",
     "[options] node1 [node2]",
-    "Estimates the round trip time between two nodes from their network coordinates, which every "
-    "agent improves with each probe. Without a second node it is the agent's own.\n\n"
-    "A node has a coordinate once the agent has probed it: in a pool of 100 that takes up to two minutes.",
+    "Estimates the round trip time between two nodes from their network coordinates, which "
+    "agents refine with each probe. The second node defaults to the agent's own.\n\n"
+    "A node has a coordinate once the agent has probed it. In a pool of 100, that takes up to "
+    "two minutes.",
     flags=(
         Flag("wan", "Use the WAN pool, where names are node.datacenter."),
         *HTTP_FLAGS,
     ),
     examples=(
-        ("gossip rtt web7", "How far the agent is from web7."),
+        ("gossip rtt web7", "From the agent to web7."),
         (
             "gossip rtt web7 db1 -format json",
-            "How far two others are from each other, for a program.",
+            "Between two other nodes, as JSON.",
         ),
-        ("gossip rtt -wan s1.dc1 s1.dc2", "How far servers of two datacenters are apart."),
+        ("gossip rtt -wan s1.dc1 s1.dc2", "Between servers of two datacenters."),
     ),
     run=run,
 )

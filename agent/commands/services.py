@@ -1,4 +1,4 @@
-"""``gossip services``: list, register and deregister services of the agent, from flags or files."""
+"""``gossip services``: list, register and deregister the agent's services."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
 
 __all__ = ["COMMAND"]
 
-_MAX_FILE = 4 * 1024 * 1024  # bytes; as much as the agent takes of its own files
+_MAX_FILE = 4 * 1024 * 1024  # bytes; the same limit as for configuration files
 _DESCRIBING = ("name", "address", "port", "tag", "meta", "tagged-address")
 
 
 def run(context: Context) -> int:
-    """Do to every named service what is asked for, one after the other."""
+    """Run one subcommand."""
     action, *files = context.args or [""]
     if action == "list":
         return _list(context, files)
@@ -51,7 +51,7 @@ def _register(context: Context, services: list[dict[str, Any]]) -> int:
 
 
 def _deregister(context: Context, services: list[dict[str, Any]]) -> int:
-    """Remove the services that the agent has; it takes the ID of nobody without a word."""
+    """Deregister services, and report unknown IDs, which the agent would accept silently."""
     client = context.client()
     with heading("Error listing services"):
         there = known(client, "/v1/agent/services")
@@ -104,11 +104,7 @@ def _list(context: Context, more: list[str]) -> int:
 
 
 def _objects(response: Response) -> dict[str, dict[str, Any]]:
-    """A JSON object of objects.
-
-    Raises:
-        ApiError: it is something else.
-    """
+    """Return the body as a JSON object of objects, or raise `ApiError`."""
     value = response.json() or {}
     if not isinstance(value, dict) or not all(isinstance(one, dict) for one in value.values()):
         raise ApiError(f"the answer of {response.address} is not an object of objects")
@@ -140,7 +136,7 @@ def _given(context: Context, files: list[str]) -> list[dict[str, Any]]:
 
 
 def _pairs(context: Context, flag: str) -> dict[str, str]:
-    """The values of a flag that is given as key=value, any number of times."""
+    """Parse a repeatable key=value flag."""
     pairs = [pair.partition("=") for pair in context.flags.list(flag)]
     if any(not key or not equals for key, equals, _ in pairs):
         raise UsageError([f"flag -{flag}: expects key=value"])
@@ -148,7 +144,7 @@ def _pairs(context: Context, flag: str) -> dict[str, str]:
 
 
 def _tagged(text: str) -> dict[str, object]:
-    """An address and a port; IPv6 is in brackets."""
+    """Parse ``address:port``, with IPv6 in brackets."""
     host, _, port = text.rpartition(":")
     if not host or not (port.isascii() and port.isdigit() and len(port) <= 5):
         raise UsageError(["flag -tagged-address: expects key=address:port"])
@@ -169,7 +165,7 @@ def _from_files(paths: list[str]) -> list[dict[str, Any]]:
 
 
 def _from_file(path: str) -> list[dict[str, Any]]:
-    """The services that a file defines as a configuration does, their keys in lower case."""
+    """Read the services of a configuration file, and lower-case their keys."""
     try:
         with open(path, "rb") as file:  # noqa: PTH123 - pathlib costs 3 ms
             data = file.read(_MAX_FILE + 1)
@@ -200,30 +196,29 @@ def _from_file(path: str) -> list[dict[str, Any]]:
 COMMAND = Command(
     "services",
     "list|register|deregister [options] [file...]",
-    "Lists the services of the agent with their state, registers some, or deregisters them with their "
-    "checks; `gossip catalog services` lists those of the whole datacenter. What they are stands in "
-    "flags, or in JSON or HCL files with the keys service or services as a configuration has them. The agent "
-    "keeps them across restarts.",
+    "Lists, registers or deregisters the agent's services. `gossip catalog services` lists "
+    "those of the whole datacenter. Define a service with flags, or in a JSON or HCL file "
+    "under the key service or services. Registrations survive restarts.",
     flags=(
         Flag("id", "ID of the service (default: its name).", value="id"),
         Flag("name", "Name of the service to register.", value="name"),
-        Flag("address", "Its address (default: that of the node).", value="address"),
-        Flag("port", "Its port.", value="port", integer=True),
-        Flag("tag", "A tag of it.", value="tag", many=True),
-        Flag("meta", "Metadata of it.", value="key=value", many=True),
+        Flag("address", "Address of the service (default: the node's).", value="address"),
+        Flag("port", "Port of the service.", value="port", integer=True),
+        Flag("tag", "Tag of the service.", value="tag", many=True),
+        Flag("meta", "Metadata of the service.", value="key=value", many=True),
         Flag(
             "tagged-address",
-            "A further address of it, by purpose.",
+            "Additional named address of the service.",
             value="key=address:port",
             many=True,
         ),
         *HTTP_FLAGS,
     ),
     examples=(
-        ("gossip services list", "Those that run here."),
-        ("gossip services register -name=web -port=80 -tag=v1", "One instance of web."),
-        ("gossip services register web.json", "Those of a file, with their checks."),
-        ("gossip services deregister -id=web", "It is gone, and so are its checks."),
+        ("gossip services list", "List this agent's services with their state."),
+        ("gossip services register -name=web -port=80 -tag=v1", "Register an instance of web."),
+        ("gossip services register web.json", "Register services and their checks from a file."),
+        ("gossip services deregister -id=web", "Remove a service and its checks."),
     ),
     run=run,
     words=("list", "register", "deregister"),

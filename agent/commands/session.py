@@ -78,8 +78,8 @@ def _row(session: dict[str, Any]) -> list[str]:
 COMMAND = Command(
     "session",
     "list|info|destroy [options] [id]",
-    "Lists the sessions of a datacenter, shows one, or destroys one. Destroying a session frees its locks; "
-    "others can acquire them after the session's lock delay.",
+    "Lists the sessions of a datacenter, shows one, or destroys one. Destroying a session "
+    "frees its locks; others can acquire them after the session's lock delay.",
     flags=(Flag("node", "With list, only sessions of this node.", value="name"), *DATACENTER_FLAGS),
     examples=(
         ("gossip session list", "List all sessions."),

@@ -1,4 +1,4 @@
-"""``gossip tls``: make a CA, and the certificates with which agents prove themselves to one another."""
+"""``gossip tls``: create a CA and certificates for TLS between agents."""
 
 from __future__ import annotations
 
@@ -18,17 +18,18 @@ __all__ = ["COMMAND"]
 CA_DAYS = 5 * 365
 CERTIFICATE_DAYS = 365
 MAX_NUMBER = 10_000
-"""Certificates of one kind in a folder."""
+"""Limit on the certificates of one kind in a directory."""
 _FOR_CERTIFICATES = frozenset(
     {"server", "client", "dc", "node", "ca", "key", "additional-dnsname", "additional-ipaddress"}
 )
 SERVER_WARNING = (
-    "whoever has a server certificate can be a server, and receives tokens: copy it to servers only"
+    "a server certificate lets its holder act as a server "
+    "and receive tokens: copy it to servers only"
 )
 
 
 def run(context: Context) -> int:
-    """Make what the two words name."""
+    """Run ``ca create`` or ``cert create``."""
     from gossip.errors import GossipError  # noqa: PLC0415 - as slow as `cryptography`
 
     makers = {"ca create": _create_authority, "cert create": _create_certificate}
@@ -109,7 +110,7 @@ def _save(pair: Pair, prefix: str) -> tuple[Path, Path]:
             continue
         try:
             save_new(pair, certificate, key)
-        except FileExistsError:  # made by another command since we looked
+        except FileExistsError:  # created concurrently by another process
             continue
         return certificate, key
     raise CommandError(f"there are {MAX_NUMBER} certificates {prefix}-*.pem here already")
@@ -135,10 +136,10 @@ def _domain(context: Context) -> str:
 
 
 def _name(text: str, flag: str) -> str:
-    """The value of a flag that becomes a part of DNS names and of file names."""
+    """Validate and lower-case a flag value that is used in DNS names and file names."""
     name = text.lower()
     if not name.isascii() or not name.replace("-", "").replace("_", "").replace(".", "").isalnum():
-        raise UsageError([f'flag -{flag}: "{text}" has characters that names do not have'])
+        raise UsageError([f'flag -{flag}: "{text}" has characters that are not allowed in names'])
     return name
 
 
@@ -149,9 +150,9 @@ def _days(context: Context, default: int) -> int:
 COMMAND = Command(
     "tls",
     "ca create | cert create -server|-client",
-    "Makes certificates for TLS between agents, in the current directory and with the file names of "
-    "`consul tls`. Existing files are never overwritten.\n\n"
-    "Keep the key of the CA away from the agents: whoever has it can make server certificates.",
+    "Creates certificates for TLS between agents in the current directory, with the same file "
+    "names as `consul tls`. Existing files are never overwritten.\n\n"
+    "Keep the CA's key away from the agents: anyone who has it can issue server certificates.",
     flags=(
         Flag("server", "Make a certificate for a server."),
         Flag("client", "Make a certificate for a client."),
@@ -167,7 +168,7 @@ COMMAND = Command(
         ),
         Flag(
             "days",
-            "Days for which it is valid (default 365, for a CA 1825).",
+            "Validity in days (default 365, for a CA 1825).",
             value="count",
             integer=True,
         ),
@@ -182,7 +183,7 @@ COMMAND = Command(
         ("gossip tls ca create", "Make a CA: consul-agent-ca.pem and consul-agent-ca-key.pem."),
         (
             "gossip tls cert create -server -dc=dc1",
-            "Make a certificate for a server: dc1-server-consul-0.pem and dc1-server-consul-0-key.pem.",
+            "Create dc1-server-consul-0.pem and dc1-server-consul-0-key.pem for a server.",
         ),
     ),
     run=run,

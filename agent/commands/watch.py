@@ -13,7 +13,7 @@ from agent.commands.support.arguments import command_line
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
 from agent.commands.support.client import ApiError
 from agent.commands.support.interrupts import Interrupts
-from agent.commands.support.requests import ANSWER_TIMEOUT, WAIT, heading, passes
+from agent.commands.support.requests import ANSWER_TIMEOUT, WAIT, heading, is_transient
 from agent.decode import Body
 from agent.flags import Flag, UsageError, parse_bool
 from agent.watches.plan import KV_TYPES, TYPES, PlanError, watch_plan
@@ -32,16 +32,16 @@ if TYPE_CHECKING:
 __all__ = ["COMMAND"]
 
 END_TIMEOUT = 5.0
-"""Seconds for a handler to end when we are told to, before it is killed."""
+"""Seconds between terminating a handler and killing it."""
 
 
 def run(context: Context) -> int:
-    """Watch until interrupted, until the handler fails, or without one until there is an answer."""
+    """Watch until interrupted or the handler fails. Without a handler, print one result."""
     plan = _plan(context)
     with heading("Error querying the agent"):
         changes = _changes(context, context.client(), plan)
         if not context.args:
-            # In ASCII: what came from the network cannot steer a terminal.
+            # ASCII only, so that network data cannot control the terminal.
             context.print(json.dumps(next(changes).value, indent=4))
             return 0
         args = command_line(context, context.args)
@@ -74,7 +74,7 @@ def _plan(context: Context) -> Plan:
 
 
 def _changes(context: Context, client: Client, plan: Plan) -> Iterator[News]:
-    """What is new, for ever; the first request fails like any other, later ones are repeated.
+    """Yield changes forever. Only requests after the first are retried.
 
     Raises:
         ApiError: the first request failed, or the agent refuses a later one.
@@ -89,7 +89,7 @@ def _changes(context: Context, client: Client, plan: Plan) -> Iterator[News]:
             )
             news = progress.answered(response.index, response.body, time.monotonic() - started)
         except (ApiError, GossipError) as error:
-            if first or (isinstance(error, ApiError) and not passes(error)):
+            if first or (isinstance(error, ApiError) and not is_transient(error)):
                 raise error if isinstance(error, ApiError) else ApiError(str(error)) from None
             delay = progress.failed()
             context.note(f"{error}; trying again in {delay:g} seconds")
@@ -102,13 +102,9 @@ def _changes(context: Context, client: Client, plan: Plan) -> Iterator[News]:
 
 
 def _handle(args: Sequence[str], news: News, ending: Interrupts) -> None:
-    """Run the handler, whose output is ours.
-
-    Raises:
-        CommandError: it failed.
-    """
+    """Run the handler with our stdout and stderr. Raise `CommandError` if it fails."""
     environment = os.environ | {"CONSUL_INDEX": str(news.index)}
-    ending.deferred = True  # interrupted while it starts, it would be running and unknown to us
+    ending.deferred = True  # an interrupt inside Popen would orphan the process
     try:
         process = subprocess.Popen(args, stdin=subprocess.PIPE, env=environment)
     except (OSError, ValueError) as error:
@@ -125,7 +121,7 @@ def _handle(args: Sequence[str], news: News, ending: Interrupts) -> None:
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:
-    """End a handler that still runs because we were told to end."""
+    """Terminate the handler if it is still running after an interrupt."""
     if process.poll() is None:
         process.terminate()
         try:
@@ -134,20 +130,21 @@ def _end(process: subprocess.Popen[bytes]) -> None:
             process.kill()
             process.wait()
     if process.stdin is not None:
-        with contextlib.suppress(BrokenPipeError):  # it did not read all of it
+        with contextlib.suppress(BrokenPipeError):  # the handler left input unread
             process.stdin.close()
 
 
 COMMAND = Command(
     "watch",
     "-type=<type> [options] [handler…]",
-    "Runs the handler whenever the answer changes, with the answer as JSON on its stdin and the index in "
-    "CONSUL_INDEX. Runs never overlap: what happens meanwhile is told together. A handler that fails ends "
-    "the watch with exit code 1. Without a handler the answer is printed once.\n\n"
-    "A watch of events tells the events that its agent has first, maybe none, and then new ones only, each "
-    "of them once. The catalog and health of services are known where a datacenter has a leader.\n\n"
-    "The handler is read by a shell, $SHELL or /bin/sh, its words joined by spaces; with -shell=false it is "
-    "run as it is. Everything behind its first word belongs to it.",
+    "Runs the handler whenever the result changes, with the result as JSON on stdin and the "
+    "index in CONSUL_INDEX. Runs never overlap: changes during a run are delivered together "
+    "afterwards. A failing handler ends the watch with exit code 1. Without a handler, the "
+    "result is printed once.\n\n"
+    "An event watch first delivers the agent's buffered events, possibly none, and then each "
+    "new event once. Catalog and health watches need a leader in the datacenter.\n\n"
+    "The handler's words are joined by spaces and run by $SHELL or /bin/sh; -shell=false runs "
+    "it directly. All arguments after its first word belong to the handler.",
     flags=(
         Flag("type", f"What to watch: {', '.join(TYPES)}.", value="type"),
         Flag("key", "The key; with the type key.", value="key"),
@@ -164,7 +161,7 @@ COMMAND = Command(
         Flag("wan", "The WAN pool; with the type members."),
         Flag("datacenter", "Ask about this datacenter.", value="name", aliases=("dc",)),
         Flag("stale", "Let any server answer, not only the leader."),
-        Flag("shell", "Have a shell read the handler (default true)."),
+        Flag("shell", "Run the handler in a shell (default true)."),
         *HTTP_FLAGS,
     ),
     examples=(

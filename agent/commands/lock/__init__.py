@@ -1,7 +1,8 @@
 """``gossip lock``: run a program while holding a mutex or a semaphore slot.
 
-The main thread acquires the lock and supervises the child. It sends no requests while the child runs, so a
-hanging agent cannot delay termination. Two daemon threads renew the session and monitor the lock.
+The main thread acquires the lock and supervises the child. It sends no requests while the child
+runs, so a hanging agent cannot delay termination. Two daemon threads renew the session and monitor
+the lock.
 """
 
 from __future__ import annotations
@@ -152,11 +153,13 @@ def _verbose(context: Context, text: str) -> None:
 COMMAND = Command(
     "lock",
     "[options] prefix child…",
-    "Waits for the lock under a key prefix, runs the child, and releases the lock. With -n, that many holders "
-    "run at once. The lock is compatible with `consul lock`.\n\n"
-    "When the lock is lost or this command is told to stop, the child's process group gets SIGTERM, and SIGKILL "
-    "at most 5 seconds later. The group is also killed if this command is killed, or paused beyond the TTL.\n\n"
-    "The exit code is 1 if the lock was not acquired or was lost, or if the child could not be started.",
+    "Waits for the lock under a key prefix, runs the child, and releases the lock. With -n, "
+    "that many holders run at once. The lock is compatible with `consul lock`.\n\n"
+    "When the lock is lost or this command is told to stop, the child's process group gets "
+    "SIGTERM, and SIGKILL at most 5 seconds later. The group is also killed if this command is "
+    "killed, or paused beyond the TTL.\n\n"
+    "The exit code is 1 if the lock was not acquired or was lost, or if the child could not be "
+    "started.",
     flags=(
         Flag("child-exit-code", "Exit with 2 instead of 0 if the child fails."),
         Flag(

@@ -23,10 +23,7 @@ REQUEST_TIMEOUT = 10.0
 class Lease:
     """Creates a session and renews it until `destroy`. Failed requests raise `ApiError`.
 
-    Attributes:
-        id: of the session.
-        ttl: of the session, in seconds.
-        expires_at: the earliest time at which the TTL can run out, on the clock of `now`.
+    `ttl` is in seconds. `expires_at` is the earliest possible expiry, on the clock of `now`.
     """
 
     def __init__(
@@ -45,7 +42,7 @@ class Lease:
         threading.Thread(target=self._keep_alive, daemon=True).start()
 
     def renew(self, timeout: float = REQUEST_TIMEOUT) -> None:
-        """Renew the session. The TTL counts from the request, because the response may be delayed."""
+        """Renew the session. The TTL counts from the request, as the response may be delayed."""
         sent_at = now()
         self._put(f"renew/{segment(self.id)}", timeout=timeout)
         self.expires_at = sent_at + self.ttl

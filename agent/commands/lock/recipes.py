@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 from agent.commands.lock.watchdog import now
 from agent.commands.support.client import ApiError
 from agent.commands.support.kv_client import value_of
-from agent.commands.support.requests import passes, with_next_step
+from agent.commands.support.requests import is_transient, with_next_step
 
 if TYPE_CHECKING:
     from agent.commands.support.kv_client import KvClient
@@ -71,7 +71,11 @@ class Lock(ABC):
             try:
                 state = self._read(index, _WAIT)
             except ApiError as error:
-                if failures >= retries or isinstance(error, ConflictError) or not passes(error):
+                if (
+                    failures >= retries
+                    or isinstance(error, ConflictError)
+                    or not is_transient(error)
+                ):
                     return with_next_step(error)
                 index, failures = 0, failures + 1
                 time.sleep(_RETRY_INTERVAL)
@@ -127,7 +131,7 @@ class Mutex(Lock):
 
 
 class Semaphore(Lock):
-    """The key lists the holders. Each also locks a key of its own, which is deleted with its session."""
+    """The key lists the holders. Each also locks its own key, which dies with its session."""
 
     FLAGS = 0xE0F69A2BAA414DE0
     BEHAVIOR = "delete"

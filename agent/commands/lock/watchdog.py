@@ -1,8 +1,8 @@
 """A process that kills the child's process group if ``gossip lock`` is killed or paused.
 
-It reads lines of ``<process group> <deadline>`` from stdin, and kills the group when the latest deadline passes
-or stdin closes. PR_SET_PDEATHSIG would miss both a paused parent and the child's own children.
-This file runs as a script and imports only the standard library.
+It reads lines of ``<process group> <deadline>`` from stdin, and kills the group when the latest
+deadline passes or stdin closes. PR_SET_PDEATHSIG would miss both a paused parent and the child's
+own children. This file runs as a script and imports only the standard library.
 """
 
 import os

@@ -1,1 +1,1 @@
-"""What the commands share: their base class, the HTTP client, arguments and output."""
+"""Shared code of the commands: base class, HTTP client, arguments and output."""

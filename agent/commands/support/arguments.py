@@ -1,4 +1,4 @@
-"""Positional arguments: subcommands, programs to run, and data given as text, ``@file`` or ``-``."""
+"""Positional arguments: subcommands, programs, and data given as text, ``@file`` or ``-``."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ __all__ = ["command_line", "read_data", "read_text", "subcommand"]
 def subcommand(
     context: Context, command: str, own_flags: Mapping[str, Sequence[str]]
 ) -> tuple[str, list[str]]:
-    """Return the subcommand and its arguments. Flags that `own_flags` lists only for others are rejected."""
+    """Return the subcommand and its arguments. Reject flags that belong to other subcommands."""
     name, *args = context.args or [""]
     if name not in own_flags:
         *names, last = own_flags

@@ -1,8 +1,9 @@
-"""What the commands share: their description, their context, and the forms of output.
+"""The definition of a command, its run context, and output formatting.
 
 Results go to stdout. With ``-format json`` they are one JSON document, or one document per line in
 the modes that follow changes. Errors and notes go to stderr, with ``-format json`` as one JSON
-object per line with the key ``Error`` or ``Warning``, so that stdout never holds anything but results.
+object per line with the key ``Error`` or ``Warning``, so that stdout never holds anything but
+results.
 """
 
 from __future__ import annotations
@@ -45,14 +46,15 @@ __all__ = [
 HTTP_FLAGS = (
     Flag(
         "http-addr",
-        "Address of the agent: host:port, http://host:port, https://host:port or unix:///path. Also "
-        "read from CONSUL_HTTP_ADDR (default 127.0.0.1:8500). CONSUL_HTTP_SSL=true means https.",
+        "Address of the agent: host:port, http://host:port, https://host:port or unix:///path. "
+        "Also read from CONSUL_HTTP_ADDR (default 127.0.0.1:8500). CONSUL_HTTP_SSL=true means "
+        "https.",
         value="address",
     ),
     Flag(
         "token",
-        "Token to send; - reads it from stdin. Also read from CONSUL_HTTP_TOKEN. Other users of the "
-        "machine see neither of these, but the arguments of a command.",
+        "Token to send; - reads it from stdin. Also read from CONSUL_HTTP_TOKEN. Both keep the "
+        "token out of the process list.",
         value="token",
         secret=True,
     ),
@@ -68,17 +70,17 @@ HTTP_FLAGS = (
     ),
     Flag(
         "ca-path",
-        "With https, folder with such files. Also read from CONSUL_CAPATH.",
+        "With https, directory of CA files. Also read from CONSUL_CAPATH.",
         value="path",
     ),
     Flag(
         "client-cert",
-        "With https, file with a certificate to show. Also read from CONSUL_CLIENT_CERT.",
+        "With https, client certificate file. Also read from CONSUL_CLIENT_CERT.",
         value="path",
     ),
     Flag(
         "client-key",
-        "With https, file with the key of that certificate. Also read from CONSUL_CLIENT_KEY.",
+        "With https, client key file. Also read from CONSUL_CLIENT_KEY.",
         value="path",
     ),
     Flag(
@@ -102,17 +104,11 @@ _COLOURS = {
     "failed": _RED,
     "critical": _RED,
 }
-"""Colours of states, as terminals number them."""
+"""The ANSI colour code of each state."""
 
 
 class CommandError(Exception):
-    """A command failed.
-
-    Args:
-        message: what the user reads.
-        code: exit code.
-        details: further keys of the JSON form.
-    """
+    """A command failed with exit code `code`. `details` are extra keys for JSON output."""
 
     def __init__(self, message: str, code: int = 1, **details: Any) -> None:
         super().__init__(message)
@@ -126,14 +122,14 @@ class Command:
     Args:
         name: the word after ``gossip``.
         usage: the arguments that follow it.
-        text: what it does.
-        flags: the flags it knows, besides ``-help``.
-        examples: (command line, what it does) for the help.
-        run: carries it out and returns the exit code.
-        parses: `run` reads the flags itself, mistakes included.
-        flags_first: what follows the first positional argument belongs to it.
+        text: description for the help.
+        flags: accepted flags, besides ``-help``.
+        examples: (command line, explanation) pairs for the help.
+        run: runs the command and returns the exit code.
+        parses: `run` parses the flags and reports their errors itself.
+        flags_first: flag parsing stops at the first positional argument.
         secret_args: positional arguments may be secrets, which errors must not quote.
-        words: what the first positional argument may be, where that is a choice.
+        words: choices for the first positional argument, for completion.
     """
 
     def __init__(
@@ -175,7 +171,7 @@ class Command:
 
 
 def command_of(name: str) -> Command:
-    """The command of a name, whose module is loaded now."""
+    """Import and return the named command."""
     command: Command = load(f"agent.commands.{name.replace('-', '_')}").COMMAND
     return command
 
@@ -185,7 +181,7 @@ class Context:
 
     Attributes:
         flags: the parsed flags.
-        argv: the command line behind the command's name.
+        argv: the arguments after the command's name.
         json: whether the output is JSON.
         following: the command runs until it is interrupted, which then counts as success.
     """
@@ -202,29 +198,29 @@ class Context:
         return self.flags.args
 
     def client(self) -> Client:
-        """The agent that flags and environment name.
+        """Create a client from the flags and the environment.
 
         Raises:
             ApiError: the address or the token cannot be used.
-            CommandError: the token file cannot be read, stdin has no token, or a variable of the
-                environment that is a boolean has another value.
+            CommandError: the token file is unreadable, stdin has no token, or a boolean environment
+                variable is invalid.
         """
-        # Half of the start time, and not all commands need it.
+        # This import takes half of the start time, and not all commands need it.
         from agent.commands.support.client import Client, TlsSettings  # noqa: PLC0415
 
         tls = TlsSettings(
-            always=_truth("CONSUL_HTTP_SSL", default=False),
+            always=_env_bool("CONSUL_HTTP_SSL", default=False),
             ca_file=self._setting("ca-file", "CONSUL_CACERT"),
             ca_path=self._setting("ca-path", "CONSUL_CAPATH"),
             client_cert=self._setting("client-cert", "CONSUL_CLIENT_CERT"),
             client_key=self._setting("client-key", "CONSUL_CLIENT_KEY"),
             server_name=self._setting("tls-server-name", "CONSUL_TLS_SERVER_NAME"),
-            verify=_truth("CONSUL_HTTP_SSL_VERIFY", default=True),
+            verify=_env_bool("CONSUL_HTTP_SSL_VERIFY", default=True),
         )
         return Client(self._setting("http-addr", "CONSUL_HTTP_ADDR"), self._token(), tls)
 
     def _setting(self, flag: str, variable: str) -> str:
-        """What a flag says, or else a variable of the environment, without white space around it."""
+        """Return the flag's value or else the environment variable's, stripped."""
         return self.flags.text(flag).strip() or os.environ.get(variable, "").strip()
 
     def _token(self) -> str:
@@ -244,13 +240,13 @@ class Context:
             raise CommandError(f"cannot read the token file {path}: {error.strerror}") from None
 
     def print(self, text: str) -> None:
-        """A line, or several, of the result."""
+        """Write text and a newline to stdout."""
         sys.stdout.write(f"{text}\n")
         if self.following:
-            sys.stdout.flush()  # whoever follows wants each line when it happens
+            sys.stdout.flush()  # a pipe would otherwise delay the line
 
     def print_bytes(self, data: bytes, end: bytes = b"\n") -> None:
-        """Print user data: unchanged to a pipe or file, with control characters escaped on a terminal."""
+        """Print user data unchanged, except that control characters are escaped on a terminal."""
         if sys.stdout.isatty():
             text = (data + end).decode("utf-8", "backslashreplace")
             sys.stdout.write("".join(c if c in "\n\t" else printable(c) for c in text))
@@ -266,20 +262,16 @@ class Context:
             self.print(printable(text))
 
     def print_json(self, value: object) -> None:
-        """The result as JSON: a document of its own, or a line when following."""
+        """Print JSON: indented, or on one line when following."""
         self.print(json.dumps(value, indent=None if self.following else 2))
 
     def note(self, text: str) -> None:
-        """A remark beside the result."""
+        """Write a warning to stderr."""
         write_error(text, as_json=self.json, key="Warning")
 
 
-def _truth(variable: str, *, default: bool) -> bool:
-    """A boolean from the environment.
-
-    Raises:
-        CommandError: it is something else.
-    """
+def _env_bool(variable: str, *, default: bool) -> bool:
+    """Read a boolean environment variable. An invalid value raises `CommandError`."""
     if not (text := os.environ.get(variable, "").strip()):
         return default
     if (value := parse_bool(text)) is None:
@@ -293,11 +285,7 @@ def wants_json(flags: ParsedFlags) -> bool:
 
 
 def check_flags(flags: ParsedFlags) -> None:
-    """Refuse a command line with mistakes.
-
-    Raises:
-        UsageError: with all of them.
-    """
+    """Raise `UsageError` with all errors of the command line, if it has any."""
     errors = list(flags.errors)
     if (form := flags.text("format", "text")) not in {"text", "json"}:
         errors.append(f'flag -format: "{form}" is not text or json')
@@ -306,11 +294,7 @@ def check_flags(flags: ParsedFlags) -> None:
 
 
 def no_args(context: Context) -> None:
-    """Refuse positional arguments.
-
-    Raises:
-        UsageError: there are some.
-    """
+    """Raise `UsageError` if there are positional arguments."""
     if context.args:
         raise UsageError([f"unexpected arguments: {' '.join(context.args)}"])
 
@@ -329,9 +313,9 @@ def write_error(
 
 
 def printable(text: str) -> str:
-    """The text with everything escaped that could steer a terminal.
+    """Escape all characters that could control a terminal.
 
-    Names, tags and payloads come from the network, where nobody checks them for escape sequences.
+    Names, tags and payloads come from the network and may contain escape sequences.
     """
     if text.isprintable():
         return text
@@ -341,9 +325,9 @@ def printable(text: str) -> str:
 
 
 def columns(rows: Iterable[Sequence[str]]) -> str:
-    """Rows as aligned columns, two spaces apart, without spaces at the ends of lines.
+    """Align rows in columns, two spaces apart, without trailing spaces.
 
-    On a terminal the column that the first row calls Status has colours.
+    On a terminal, the Status column is coloured.
     """
     table = [[printable(cell) for cell in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(*table, strict=True)]
@@ -358,7 +342,7 @@ def columns(rows: Iterable[Sequence[str]]) -> str:
 
 
 def _has_colours() -> bool:
-    """Whether the output is a terminal that shows colours to somebody who wants them."""
+    """Whether stdout is a colour terminal and NO_COLOR is unset."""
     return (
         sys.stdout.isatty()
         and not os.environ.get("NO_COLOR")

@@ -21,20 +21,20 @@ if TYPE_CHECKING:
 __all__ = ["DEFAULT_ADDRESS", "ApiError", "Client", "Response", "TlsSettings", "segment"]
 
 DEFAULT_PORT = 8500
-_PORTS = {"http": 80, "https": 443}  # of addresses that name a scheme and no port
+_PORTS = {"http": 80, "https": 443}  # defaults for a URL without a port
 DEFAULT_ADDRESS = f"127.0.0.1:{DEFAULT_PORT}"
 DEFAULT_TIMEOUT = 75.0  # seconds; a join may try several dead addresses for 10 s each
 CONNECT_TIMEOUT = 10.0
 MAX_BODY = 64 * 1024 * 1024  # bytes; 10,000 members take about 8 MiB
-MAX_LINE = 64 * 1024  # bytes; longer lines are given in parts
+MAX_LINE = 64 * 1024  # bytes; longer lines are split
 
 
 class ApiError(Exception):
-    """A request had no usable answer.
+    """A request failed or its response is unusable.
 
     Attributes:
         status: the HTTP status, 0 when there was none.
-        sent: the request had left when the failure came.
+        sent: whether the request was sent before the failure.
     """
 
     def __init__(self, message: str, *, status: int = 0, sent: bool = False) -> None:
@@ -44,16 +44,16 @@ class ApiError(Exception):
 
 
 class TlsSettings:
-    """How a client checks an agent that speaks TLS, and shows who it is itself.
+    """The client's TLS options.
 
     Args:
-        always: speak TLS whatever the address says, but for Unix sockets.
-        ca_file: file with the certificates to trust; empty takes `ca_path`, or those of the system.
-        ca_path: folder with such files.
+        always: use TLS regardless of the scheme, except on Unix sockets.
+        ca_file: CA certificates to trust; if empty, `ca_path` or the system's CAs are used.
+        ca_path: directory of CA files.
         client_cert: file with our certificate, if the agent asks for one.
         client_key: file with its key.
-        server_name: name in the certificate of the agent; empty takes that of the address.
-        verify: False trusts everybody.
+        server_name: name expected in the agent's certificate; defaults to the host.
+        verify: False accepts any certificate.
     """
 
     __slots__ = (
@@ -87,7 +87,7 @@ class TlsSettings:
 
 
 class Response:
-    """A successful answer."""
+    """A successful response."""
 
     __slots__ = ("address", "body", "headers")
 
@@ -108,22 +108,14 @@ class Response:
         return int(text) if text.isascii() and text.isdigit() and len(text) <= 20 else 0
 
     def json(self) -> Any:
-        """The body as JSON.
-
-        Raises:
-            ApiError: it is something else.
-        """
+        """Parse the body as JSON, or raise `ApiError`."""
         try:
             return json.loads(self.body)
         except (ValueError, RecursionError):
             raise ApiError(f"the answer of {self.address} is not JSON") from None
 
     def objects(self) -> list[dict[str, Any]]:
-        """The body as a JSON array of objects; null counts as empty.
-
-        Raises:
-            ApiError: it is something else.
-        """
+        """Parse the body as a JSON array of objects, or raise `ApiError`. Null counts as empty."""
         value = self.json()
         if value is None:
             return []
@@ -136,8 +128,8 @@ class Client:
     """Requests to one agent.
 
     Args:
-        address: ``host:port``, ``http://host:port``, ``https://host:port`` or ``unix:///path``; IPv6 in
-            brackets or, without a port, bare, and a link-local one with its zone.
+        address: ``host:port``, ``http://host:port``, ``https://host:port`` or ``unix:///path``.
+            IPv6 needs brackets if a port follows, and a zone if it is link-local.
         token: sent as ``X-Consul-Token`` unless empty.
         tls: for addresses with ``https://``.
 
@@ -156,13 +148,13 @@ class Client:
         self._tls: ssl.SSLContext | None = None
         self._server_name = tls.server_name or self._host.partition("%")[0]
         if scheme == "https" or (tls.always and not self._path):
-            from agent.commands.support.client_tls import tls_context  # noqa: PLC0415 - few agents speak it
+            from agent.commands.support.client_tls import tls_context  # noqa: PLC0415 - rarely needed
 
             scheme = "https"
             self._tls = tls_context(tls)
         host = f"[{self._host}]" if ":" in self._host else self._host
         self.address = f"unix://{self._path}" if self._path else f"{scheme}://{host}:{self._port}"
-        if "%" in self._host:  # a zone is ours alone, the agent does not know it
+        if "%" in self._host:  # the zone has no meaning on the agent's machine
             self._headers["Host"] = f"[{self._host.partition('%')[0]}]:{self._port}"
 
     def get(
@@ -190,17 +182,18 @@ class Client:
         timeout: float = DEFAULT_TIMEOUT,
         missing_ok: bool = False,
     ) -> Response:
-        """Send a request and wait for its answer, at most `timeout` seconds between two bytes.
+        """Send a request and return the response. `timeout` limits each read, in seconds.
 
-        `path` is sent as it is: quote what it is made of with `segment`. With `missing_ok`, the 404 for a
-        missing key is returned as JSON ``null``. Unlike the 404 for an unknown route, it has an index.
+        `path` is sent unchanged, so quote its parts with `segment`. With `missing_ok`, the 404 for
+        a missing key is returned as JSON ``null``. Unlike the 404 for an unknown route, it has an
+        index.
 
         Raises:
             ApiError: no connection, no answer, or a status other than 200.
         """
         connection = self._connection()
         try:
-            with self._losses(timeout):
+            with self._connection_errors(timeout):
                 answer = self._ask(connection, method, _target(path, query), body, timeout)
                 data = answer.read(MAX_BODY + 1)
                 if answer.length and len(data) <= MAX_BODY:
@@ -213,20 +206,20 @@ class Client:
             return Response(self.address, answer.headers, b"null")
         if answer.status != 200:
             raise _refusal(answer.status, data)
-        if answer.headers.get_content_type() == "text/html":  # what was asked for may not be done
-            raise ApiError(f"{self.address} answers with a web page and is no agent", sent=True)
+        if answer.headers.get_content_type() == "text/html":  # this 200 does not mean success
+            raise ApiError(f"{self.address} answers with a web page and is not an agent", sent=True)
         return Response(self.address, answer.headers, data)
 
     def lines(self, path: str, query: Mapping[str, object] | None = None) -> Iterator[str]:
-        """The lines of an answer that goes on for as long as it is read.
+        """Yield the lines of an endless response.
 
         Raises:
-            ApiError: as `request`, and when the agent ends the answer, however it does.
+            ApiError: as for `request`, and whenever the response ends.
         """
         connection = self._connection()
         try:
-            with self._losses(DEFAULT_TIMEOUT):
-                # The head comes at once, and then there may be nothing to say for hours.
+            with self._connection_errors(DEFAULT_TIMEOUT):
+                # No timeout: the stream may be idle for hours.
                 answer = self._ask(connection, "GET", _target(path, query), None, None)
                 if answer.status != 200:
                     raise _refusal(answer.status, answer.read(MAX_LINE))
@@ -255,8 +248,8 @@ class Client:
         return connection.getresponse()
 
     @contextmanager
-    def _losses(self, timeout: float) -> Iterator[None]:
-        """Turn what happens to a connection into an `ApiError`."""
+    def _connection_errors(self, timeout: float) -> Iterator[None]:
+        """Convert timeouts and connection errors to `ApiError`."""
         try:
             yield
         except TimeoutError:
@@ -276,7 +269,7 @@ class Client:
             else:
                 connection.connect()
                 if self._tls is not None:
-                    from agent.commands.support.client_tls import wrap  # noqa: PLC0415 - few agents speak it
+                    from agent.commands.support.client_tls import wrap  # noqa: PLC0415 - rarely needed
 
                     connection.sock = wrap(self._tls, connection.sock, self._server_name)
         except (OSError, UnicodeError) as error:
@@ -285,9 +278,9 @@ class Client:
             raise ApiError(f"cannot connect to {self.address}: {reason}") from None
 
     def _reason(self, error: Exception, default: str) -> str:
-        """Why there is no connection, or none any more."""
+        """Describe why the connection failed."""
         if self._tls is not None:
-            from agent.commands.support.client_tls import tls_problem  # noqa: PLC0415 - few agents speak it
+            from agent.commands.support.client_tls import tls_problem  # noqa: PLC0415 - rarely needed
 
             if problem := tls_problem(error):
                 return problem
@@ -309,7 +302,7 @@ def _refusal(status: int, data: bytes) -> ApiError:
 
 
 def segment(text: str) -> str:
-    """One part of a path, quoted so that any text arrives as it is."""
+    """Percent-encode one path segment."""
     return quote(text, safe="", errors="surrogateescape")
 
 
@@ -320,7 +313,7 @@ def _parse_address(text: str) -> tuple[str, str, int, str]:
         if not path or "\0" in path:
             raise ApiError(f'address "{text}" names no socket')
         return "unix", "localhost", 0, path
-    if _is_ipv6(text):  # without brackets all of it is the address
+    if _is_ipv6(text):  # without brackets there is no port
         return "http", text, DEFAULT_PORT, ""
     url = text if "://" in text else f"http://{text}"
     default = _PORTS.get(text.partition("://")[0].lower(), 0) if "://" in text else DEFAULT_PORT
@@ -330,9 +323,9 @@ def _parse_address(text: str) -> tuple[str, str, int, str]:
     except ValueError:
         host, port, parts = None, None, urlsplit("")
     if parts.netloc.startswith(":") and port is not None:
-        host = "localhost"  # as Go's clients take it
+        host = "localhost"  # as in Go's clients
     if host and "[" in parts.netloc:
-        host = host.replace("%25", "%", 1)  # as a URL writes the sign before a zone
+        host = host.replace("%25", "%", 1)  # URLs escape the % before a zone
         behind = parts.netloc.rpartition("]")[2]
         host = host if _is_ipv6(host) and behind[:1] in {"", ":"} else None
     if not text.isprintable() or " " in text:
@@ -346,7 +339,7 @@ def _parse_address(text: str) -> tuple[str, str, int, str]:
 
 def _is_ipv6(text: str) -> bool:
     """Whether this is an IPv6 address, perhaps with a zone."""
-    # Not by `ipaddress`, which costs 3 ms at the start.
+    # Importing `ipaddress` would cost 3 ms of start time.
     address, percent, zone = text.partition("%")
     try:
         socket.inet_pton(socket.AF_INET6, address)

@@ -1,4 +1,4 @@
-"""TLS of the client: what `agent.commands.support.client` loads only when an address needs it."""
+"""TLS for the HTTP client, imported only when an address needs it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _NO_TLS = frozenset({"WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUE
 
 
 def tls_context(settings: TlsSettings) -> ssl.SSLContext:
-    """What all connections of a client share.
+    """Create the context for all connections of a client.
 
     Raises:
         ApiError: a file cannot be used.
@@ -36,7 +36,7 @@ def tls_context(settings: TlsSettings) -> ssl.SSLContext:
         context.load_default_certs()
     if settings.client_cert:
         with _using(f"{settings.client_cert} with {settings.client_key}"):
-            # Without a password it would ask for one on the terminal.
+            # The callback stops OpenSSL from prompting for a password.
             context.load_cert_chain(settings.client_cert, settings.client_key, lambda: b"")
     if not settings.verify:
         context.check_hostname = False
@@ -45,15 +45,15 @@ def tls_context(settings: TlsSettings) -> ssl.SSLContext:
 
 
 def _files(folder: str) -> list[str]:
-    """All files in a folder and in those below, whatever their names, as Consul takes them."""
+    """List all files under a directory, recursively and regardless of name, as Consul does."""
     found = sorted(str(Path(top, name)) for top, _, names in os.walk(folder) for name in names)
     if not found:
-        raise ApiError(f"cannot use {folder}: it is no folder with certificates")
+        raise ApiError(f"cannot use {folder}: it is not a directory with certificates")
     return found
 
 
 class _using:  # noqa: N801 - used as a statement
-    """Name the file that the block cannot use."""
+    """Convert an error in the block to an `ApiError` that names the file."""
 
     def __init__(self, path: str) -> None:
         self._path = path
@@ -69,12 +69,12 @@ class _using:  # noqa: N801 - used as a statement
 
 
 def wrap(context: ssl.SSLContext, connection: socket.socket, name: str) -> ssl.SSLSocket:
-    """Agree on a key with the agent, whose certificate has to be for `name`."""
+    """Perform the TLS handshake, expecting a certificate for `name`."""
     return context.wrap_socket(connection, server_hostname=name)
 
 
 def tls_problem(error: Exception) -> str:
-    """What went wrong, in words; empty when it has nothing to do with TLS."""
+    """Describe a TLS error; empty for other errors."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not trusted: {error.verify_message}"
     if not isinstance(error, ssl.SSLError):

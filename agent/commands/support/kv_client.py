@@ -30,7 +30,7 @@ class KvClient:
         self._timeout = timeout
 
     def get(self, key: str, *, wait: float = 0.0, **query: object) -> Response:
-        """Read a key or prefix; the body is ``null`` if none exists. `wait` bounds a blocking read."""
+        """Read a key or prefix, blocking up to `wait`. The body is ``null`` if none exists."""
         if wait > 0:
             query["wait"] = f"{wait * 1000 + 1:.0f}ms"  # never 0ms, which means five minutes
         return self._client.request(

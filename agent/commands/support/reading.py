@@ -1,4 +1,4 @@
-"""What the commands share that read the catalog: flags that narrow an answer, and states of checks."""
+"""Helpers for commands that read the catalog: filter flags and check states."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ NODE_FLAGS = (
 
 
 def read_query(context: Context) -> dict[str, object]:
-    """The query string that the flags of `NODE_FLAGS` ask for.
+    """Build the query parameters from `NODE_FLAGS`.
 
     Raises:
         UsageError: a ``-node-meta`` has no value.
@@ -72,7 +72,7 @@ def read_query(context: Context) -> dict[str, object]:
 
 
 def worst_state(checks: Iterable[dict[str, Any]]) -> str:
-    """The state of a service with these checks; without any it is passing, as in Consul."""
+    """Return the worst state of the checks. No checks means passing, as in Consul."""
     states = [_state(check) for check in checks]
     return max(states, key=_STATES.index, default="passing")
 
@@ -85,13 +85,13 @@ def _state(check: dict[str, Any]) -> str:
 
 
 def first_line(output: object) -> str:
-    """The output of a check as it fits into a table."""
+    """Shorten a check's output to fit a table cell."""
     line = next((line for line in str(output or "").splitlines() if line.strip()), "").strip()
     return line if len(line) <= _MAX_OUTPUT else f"{line[:_MAX_OUTPUT]}..."
 
 
 def host_port(host: object, port: object) -> str:
-    """An address with its port, alone when the port is 0."""
+    """Format an address and port, omitting port 0."""
     text = printable(str(host or ""))
     if not port:
         return text

@@ -1,4 +1,4 @@
-"""What the commands share that talk to an agent: errors with a heading, and following changes."""
+"""Helpers for requests to an agent: error messages, name lookups and blocking queries."""
 
 from __future__ import annotations
 
@@ -22,54 +22,64 @@ __all__ = [
     "WAIT",
     "follow",
     "heading",
+    "is_transient",
     "known",
     "own_name",
-    "passes",
     "unknown",
     "with_next_step",
 ]
 
-WAIT = 55.0  # seconds of a blocking query; a peer that vanished is noticed after little more
-ANSWER_TIMEOUT = WAIT * 17 / 16 + 20.0  # its jitter, and seconds that an answer may be late
+WAIT = 55.0  # seconds per blocking query; also bounds the time to notice a vanished peer
+ANSWER_TIMEOUT = WAIT * 17 / 16 + 20.0  # allows for the agent's jitter and 20 seconds of delay
 _RETRY_MAX = 15.0
 
 _NEXT_STEPS = {
     "is not trusted": "-ca-file names the certificates to trust",
-    "it does not speak TLS": "ask it by http:// and without CONSUL_HTTP_SSL",
-    "HTTP request to an HTTPS server": "ask it by https://",
-    "No known Consul servers": "the catalog needs a server, which `gossip agent -server -bootstrap` "
+    "it does not speak TLS": "use http:// and unset CONSUL_HTTP_SSL",
+    "HTTP request to an HTTPS server": "use https://",
+    "No known Consul servers": "the catalog needs a server, which `gossip "
+    "agent -server -bootstrap` "
     "starts: join it with `gossip join`",
     "No cluster leader": "one server needs -bootstrap to lead, and a few seconds after its start",
     "No path to datacenter": "`gossip catalog datacenters` lists those that are known",
-    "ACL bootstrap no longer allowed": "use the existing management token, or set acl_master_token on the server",
+    "ACL bootstrap no longer allowed": (
+        "use the existing management token, or set acl_master_token on the server"
+    ),
     "Cannot delete anonymous token": "`gossip acl update -rules= anonymous` removes its rules",
     "Cannot modify root ACL": "choose another ID",
     # These three start with "Permission denied", but another token would not help.
     "over verified TLS": "",
     "the ACL datacenter cannot be reached": "",
     "the server cannot check tokens": "",
-    "Permission denied": "pass a token with this permission in -token, -token-file or CONSUL_HTTP_TOKEN",
-    "ACL not found": "the token is unknown or was destroyed: check -token, -token-file and CONSUL_HTTP_TOKEN",
+    "Permission denied": (
+        "pass a token with this permission in -token, -token-file or CONSUL_HTTP_TOKEN"
+    ),
+    "ACL not found": (
+        "the token is unknown or was destroyed: check -token, -token-file and CONSUL_HTTP_TOKEN"
+    ),
     "ACL support disabled": "set acl_datacenter in the configuration of the agents to enable ACLs",
     "invalid session": "`gossip session list` shows the live sessions",
     "(Endpoint is blocked by agent configuration)": "see http_config.block_endpoints of the agent",
     "(Access is restricted)": "see http_config.allow_write_http_from of the agent",
-    "* Failed to join ": "once a member answers, repeat this; an agent with -retry-join does so by itself",
-    "cannot connect to ": "is an agent running? `gossip agent -dev` starts one to try; -http-addr names one "
+    "* Failed to join ": (
+        "once a member answers, repeat this; an agent with -retry-join does so by itself"
+    ),
+    "cannot connect to ": "is an agent running? `gossip agent -dev` "
+    "starts one to try; -http-addr names one "
     "elsewhere",
 }
-"""What to do about an error, by a part of its text; the first that fits counts."""
+"""Advice for an error, keyed by a substring of its message. The first match wins."""
 
 
 def with_next_step(error: ApiError) -> str:
-    """The text of an error, and what to do next where that is known."""
+    """Return the error's message, followed by advice if there is any."""
     text = str(error)
     step = next((step for part, step in _NEXT_STEPS.items() if part in text), "")
     return f"{text}; {step}" if step else text
 
 
-class heading:  # noqa: N801 - used as a statement, like the makers of contexts in contextlib
-    """Turn an `ApiError` in the block into a `CommandError` that says what was being done."""
+class heading:  # noqa: N801 - lower case like the context managers in contextlib
+    """Convert an `ApiError` in the block to a `CommandError` prefixed with `text`."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -84,9 +94,10 @@ class heading:  # noqa: N801 - used as a statement, like the makers of contexts 
 
 
 def known(client: Client, path: str, query: Mapping[str, object] | None = None) -> list[Any] | None:
-    """What a list or object of the agent holds, its keys for an object; None if the agent does not say.
+    """Fetch a list's items or an object's keys; None if the agent refuses or sends neither.
 
-    It tells whether a name exists before something is done to it, which the agent may still allow.
+    Commands use this to check a name first. A refusal is not an error, because the agent may still
+    permit the operation itself.
 
     Raises:
         ApiError: the agent does not answer.
@@ -101,11 +112,7 @@ def known(client: Client, path: str, query: Mapping[str, object] | None = None) 
 
 
 def own_name(client: Client, *, wan: bool) -> str:
-    """What the agent that is asked is called in the LAN pool, or in the WAN pool.
-
-    Raises:
-        ApiError: it does not say.
-    """
+    """Fetch the agent's name in the LAN or WAN pool, or raise `ApiError`."""
     response = client.get("/v1/agent/self")
     try:
         config = response.json()["Config"]
@@ -116,7 +123,7 @@ def own_name(client: Client, *, wan: bool) -> str:
 
 
 def unknown(what: str, name: str, names: Iterable[str], listing: str) -> str:
-    """What to say of a name that nobody has: the nearest that exists, or what lists them."""
+    """Build the message for an unknown name, suggesting a close match or the `listing` command."""
     near = suggest(name, names) or f"; `{listing}` lists them"
     return f'there is no {what} "{name}"{near}'
 
@@ -124,10 +131,10 @@ def unknown(what: str, name: str, names: Iterable[str], listing: str) -> str:
 def follow(
     context: Context, client: Client, path: str, query: dict[str, object]
 ) -> Iterator[tuple[Response, bool]]:
-    """Answers of a blocking query for ever, each with whether the agent was lost before it.
+    """Repeat a blocking query forever, yielding each response and whether it follows an outage.
 
-    The first request fails like any other; later ones are repeated until the agent is back, which is
-    noted on stderr. An agent that sends no index is asked again every second.
+    Only requests after the first are retried, with a note on stderr. An agent that sends no index
+    is polled every second.
 
     Raises:
         ApiError: the first request failed, or the agent refuses a later one.
@@ -140,7 +147,7 @@ def follow(
         try:
             response = client.get(path, asked, timeout=ANSWER_TIMEOUT)
         except ApiError as error:
-            if first or not passes(error):
+            if first or not is_transient(error):
                 raise
             if not lost:
                 context.note(f"{error}; trying again")
@@ -156,6 +163,6 @@ def follow(
         index = response.index
 
 
-def passes(error: ApiError) -> bool:
-    """Whether trying again may help: the agent is away, overloaded or failed inside."""
+def is_transient(error: ApiError) -> bool:
+    """Whether a retry may help: the agent is unreachable, overloaded or had an internal error."""
     return error.status in {0, 429} or error.status >= 500

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class Result(NamedTuple):
-    """What a command did."""
+    """The exit code and output of a command."""
 
     code: int
     out: str
@@ -85,7 +85,7 @@ def gossip(capsys: pytest.CaptureFixture[str]) -> Callable[..., Result]:
 
 @pytest.fixture
 def no_sleep(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """Pauses between attempts take no time; they are listed, without those that would take none anyway."""
+    """Skips the pauses between attempts, and records those above zero."""
     slept: list[float] = []
 
     def sleep(seconds: float) -> None:

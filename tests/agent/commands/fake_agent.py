@@ -59,7 +59,7 @@ def event_index(events: list[dict[str, Any]]) -> int:
 
 @dataclass
 class Request:
-    """What arrived."""
+    """A received request."""
 
     method: str
     path: str
@@ -70,7 +70,7 @@ class Request:
 
 @dataclass
 class Answer:
-    """What to send; `drop` closes the connection instead."""
+    """A response to send; `drop` closes the connection instead."""
 
     status: int = 200
     body: bytes = b""
@@ -125,20 +125,20 @@ class FakeAgent:
         self.script.setdefault(path, deque()).extend(answers)
 
     def set_members(self, *members: dict[str, Any]) -> None:
-        """Change the members and wake who waits for that."""
+        """Change the members and wake blocked queries."""
         with self.changed:
             self.members = list(members)
             self.members_index += 1
             self.changed.notify_all()
 
     def add_event(self, *events: dict[str, Any]) -> None:
-        """Add events and wake who waits for them."""
+        """Add events and wake blocked queries."""
         with self.changed:
             self.events = [*self.events, *events][-256:]
             self.changed.notify_all()
 
     def wait_for_request(self, count: int, path: str) -> list[Request]:
-        """The requests for `path` once there are so many of them."""
+        """Wait for a number of requests for `path`, and return them."""
         with self.changed:
             assert self.changed.wait_for(lambda: len(self.requests_for(path)) >= count, 10)
             return self.requests_for(path)
@@ -218,4 +218,4 @@ class _Handler(BaseHTTPRequestHandler):
         self.wfile.write(answer.body)
 
     def log_message(self, format: str, *args: Any) -> None:  # noqa: A002 - named by the base class
-        """Keep stderr for what the tests look at."""
+        """Keep the request log off stderr, which the tests inspect."""

@@ -93,7 +93,7 @@ def test_a_reload_reads_the_files_again(gossip: Any, runner: Runner, tmp_path: P
         runner.reload()
 
 
-def test_files_with_secrets_that_others_may_read_are_named_with_the_remedy(
+def test_secret_files_readable_by_others_cause_a_warning_with_advice(
     gossip: Any, runner: Runner, tmp_path: Path
 ) -> None:
     key, settings = tmp_path / "key", tmp_path / "a.json"

@@ -115,7 +115,7 @@ def test_datacenters_are_listed_in_the_order_of_the_answer(fake: FakeAgent, goss
         (["services", "list", "web"], "gossip services list takes no arguments and no service"),
     ],
 )
-def test_a_question_that_means_nothing_is_refused(
+def test_invalid_arguments_are_rejected(
     fake: FakeAgent, gossip: Any, argv: list[str], error: str
 ) -> None:
     code, out, err = gossip(*argv)
@@ -165,9 +165,7 @@ def test_scripts_can_wait_for_a_service(fake: FakeAgent, gossip: Any) -> None:
     assert fake.requests[0].query == {"passing": "1"}
 
 
-def test_a_service_that_nobody_has_is_an_error_with_the_nearest(
-    fake: FakeAgent, gossip: Any
-) -> None:
+def test_an_unknown_service_fails_with_a_suggestion(fake: FakeAgent, gossip: Any) -> None:
     fake.answer("/v1/health/service/wbe", Answer.of([]))
     fake.answer("/v1/catalog/services", Answer.of({"web": [], "db": []}))
     assert gossip("health", "wbe") == (

@@ -109,7 +109,7 @@ def test_both_ways_to_ask_for_tls_do_the_same(
      {"CONSUL_HTTP_SSL_VERIFY": "false"}],
     ids=lambda variables: next(iter(variables)),
 )  # fmt: skip
-def test_the_environment_says_whom_to_trust(
+def test_trusted_cas_are_read_from_the_environment(
     secure: FakeAgent,
     files: Path,
     gossip: Any,
@@ -134,7 +134,7 @@ def test_a_certificate_may_be_for_another_name_than_the_address(
     assert gossip(*argv).code == 0
 
 
-def test_a_certificate_is_shown_to_an_agent_that_asks_for_one(
+def test_a_client_certificate_is_sent_on_request(
     secure: FakeAgent, files: Path, gossip: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert isinstance(secure.server.socket, ssl.SSLSocket)
@@ -153,7 +153,10 @@ def test_a_certificate_is_shown_to_an_agent_that_asks_for_one(
     [
         (["-ca-file=/nonexistent"], "cannot use /nonexistent: No such file or directory"),
         (["-ca-file={files}/client.key"], "client.key: not a certificate"),
-        (["-ca-path=/nonexistent"], "cannot use /nonexistent: it is no folder with certificates"),
+        (
+            ["-ca-path=/nonexistent"],
+            "cannot use /nonexistent: it is not a directory with certificates",
+        ),
         (["-client-cert={files}/client.pem"], "a client certificate needs its key"),
         (
             ["-client-cert={files}/locked.pem", "-client-key={files}/locked.key"],
@@ -170,12 +173,12 @@ def test_a_file_that_cannot_be_used_is_named(
     assert error in err
 
 
-def test_an_agent_without_tls_is_told_with_the_remedy(fake: FakeAgent, gossip: Any) -> None:
+def test_an_agent_without_tls_is_reported_with_advice(fake: FakeAgent, gossip: Any) -> None:
     err = gossip("members", f"-http-addr=https://{fake.address}").err
-    assert "it does not speak TLS; ask it by http://" in err
+    assert "it does not speak TLS; use http://" in err
 
 
-def test_a_truth_that_is_none_is_refused(
+def test_an_invalid_boolean_variable_is_rejected(
     fake: FakeAgent, gossip: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("CONSUL_HTTP_SSL", "yes")

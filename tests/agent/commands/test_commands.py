@@ -52,7 +52,7 @@ def test_join_fails_when_no_address_worked(fake: FakeAgent, gossip: Any) -> None
     }
 
 
-def test_join_in_json_tells_what_worked_and_what_did_not(fake: FakeAgent, gossip: Any) -> None:
+def test_join_in_json_reports_successes_and_failures(fake: FakeAgent, gossip: Any) -> None:
     fake.answer("/v1/agent/join/a", Answer(500, b"no"))
     code, out, err = gossip("join", "-wan", "a", "b", "-format=json")
     assert (code, err) == (0, "")
@@ -88,7 +88,7 @@ def test_force_leave_puts_and_says_nothing(
         ("x", "; `gossip members` lists them"),
     ],
 )
-def test_force_leave_of_a_name_that_nobody_has_fails_with_the_nearest(
+def test_force_leave_of_an_unknown_name_fails_with_a_suggestion(
     fake: FakeAgent, gossip: Any, name: str, near: str
 ) -> None:
     fake.members = [member("web7")]
@@ -234,7 +234,7 @@ def test_no_other_token_is_suggested_if_tokens_cannot_be_checked(
     assert err.endswith(f"({reason})\n")
 
 
-def test_white_space_around_what_the_environment_says_is_dropped(
+def test_environment_values_are_stripped(
     fake: FakeAgent, gossip: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fake.members = [member("a")]
@@ -256,7 +256,7 @@ def test_white_space_around_what_the_environment_says_is_dropped(
     ],
     ids=" ".join,
 )
-def test_arguments_that_are_no_utf8_end_in_no_traceback(
+def test_invalid_utf8_arguments_cause_no_traceback(
     fake: FakeAgent, gossip: Any, argv: list[str]
 ) -> None:
     for text in ("w\udcff", "\udced\udca0\udc80"):
@@ -345,7 +345,7 @@ def test_a_token_is_read_from_stdin(
 
 
 @pytest.mark.parametrize("token", ["a\r\nX-Evil: 1", "\u00fc", "a b"])
-def test_a_token_that_is_no_header_value_is_refused_unseen(
+def test_an_invalid_token_is_rejected_without_being_shown(
     fake: FakeAgent, gossip: Any, token: str
 ) -> None:
     code, _, err = gossip("members", "-token", token)
@@ -383,21 +383,19 @@ def test_addresses_are_understood(given: str, shown: str) -> None:
     ["ftp://host", "a b", "a\nb", "host:port", "host:70000", "http://", "http://h/p", "unix://",
      "http://u:p@host", "http://h?x=1", "[::1", "unix://a\0b", ":", ":port"],
 )  # fmt: skip
-def test_addresses_that_mean_nothing_are_refused(given: str) -> None:
+def test_invalid_addresses_are_rejected(given: str) -> None:
     with pytest.raises(ApiError, match="address"):
         Client(given)
 
 
 @pytest.mark.parametrize("argv", [("leave",), ("reload",), ("join", "a"), ("members",)])
-def test_a_web_page_is_no_agents_answer(
-    fake: FakeAgent, gossip: Any, argv: tuple[str, ...]
-) -> None:
+def test_an_html_response_is_an_error(fake: FakeAgent, gossip: Any, argv: tuple[str, ...]) -> None:
     page = Answer(200, b"<html>hello</html>", {"Content-Type": "text/html; charset=utf-8"})
     for path in ("/v1/agent/leave", "/v1/agent/reload", "/v1/agent/join/a", "/v1/agent/members"):
         fake.answer(path, page)
     found = gossip(*argv)
     assert found.code == 1
-    assert "answers with a web page and is no agent" in found.err
+    assert "answers with a web page and is not an agent" in found.err
 
 
 def test_the_flag_wins_over_the_environment(
@@ -451,14 +449,14 @@ def test_an_answer_cut_short_is_an_error(gossip: Any) -> None:
         thread.join(10)
 
 
-def test_an_agent_that_does_not_answer_is_given_up_on() -> None:
+def test_a_silent_agent_times_out() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         client = Client(f"127.0.0.1:{listener.getsockname()[1]}")
         with pytest.raises(ApiError, match=r"no answer from http://.* within 0\.05 seconds"):
             client.get("/v1/agent/self", timeout=0.05)
 
 
-def test_what_the_agent_says_cannot_steer_the_terminal(fake: FakeAgent, gossip: Any) -> None:
+def test_control_characters_from_the_agent_are_escaped(fake: FakeAgent, gossip: Any) -> None:
     fake.answer("/v1/agent/members", Answer(500, b"\x1b]0;owned\x07" + b"x" * 100_000))
     err = gossip("members").err
     assert "\x1b" not in err
@@ -535,7 +533,7 @@ def test_an_unknown_command_is_127_with_the_nearest_one(gossip: Any) -> None:
     assert "Error" in json.loads(gossip("xyzzy", "-format=json").err)
 
 
-def test_an_unknown_command_that_is_near_to_none_is_127_with_where_they_are(gossip: Any) -> None:
+def test_an_unknown_command_without_a_close_match_exits_127_and_points_to_help(gossip: Any) -> None:
     assert gossip("xyzzy").err == "there is no command xyzzy; `gossip -help` lists them\n"
 
 

@@ -1,4 +1,4 @@
-"""``gossip completion``: bash completes what the table of commands says; others get the same words."""
+"""``gossip completion``: run in bash, and checked for the same words in other shells."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ TAB = (
         ("gossip members x", [""]),
     ],
 )
-def test_bash_completes_commands_what_they_take_and_flags(
+def test_bash_completes_commands_subcommands_and_flags(
     gossip: Any, tmp_path: Path, words: str, completed: list[str]
 ) -> None:
     script = tmp_path / "gossip.bash"

@@ -28,7 +28,7 @@ def stdin(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 
 @pytest.mark.parametrize("vector", WIRE, ids=lambda v: v["name"])
-def test_what_genuine_nodes_sent_is_decoded(gossip: Any, vector: dict[str, Any]) -> None:
+def test_packets_recorded_from_go_nodes_are_decoded(gossip: Any, vector: dict[str, Any]) -> None:
     argv = ["decode", vector["hex"]]
     argv += ["-stream"] if vector["transport"] == "tcp" else []
     argv += [f"-key={vector['key']}"] if "key" in vector else []
@@ -102,7 +102,7 @@ def test_the_wrong_key_is_named_as_the_encryption_layer(gossip: Any) -> None:
         (["-key=zzz", NACK], "flag -key: the key is not base64 or hex of 16, 24 or 32 bytes"),
     ],
 )
-def test_what_cannot_be_decoded_is_explained(gossip: Any, argv: list[str], error: str) -> None:
+def test_undecodable_input_is_explained(gossip: Any, argv: list[str], error: str) -> None:
     code, out, err = gossip("decode", *argv)
     assert (code, out) == (1, "")
     assert err.startswith(error)
@@ -112,7 +112,7 @@ def test_a_bad_key_is_not_shown(gossip: Any) -> None:
     assert "c2VjcmV0" not in gossip("decode", "-key=c2VjcmV0", NACK).err
 
 
-def test_numbers_that_json_does_not_know_are_text(gossip: Any) -> None:
+def test_non_finite_numbers_are_printed_as_text(gossip: Any) -> None:
     nan = "cb7ff8000000000000"
     out = gossip("decode", f"0b82a55365714e6f0ca178{nan}").out
     assert json.loads(out, parse_constant=pytest.fail)["messages"][0]["body"]["x"] == "nan"

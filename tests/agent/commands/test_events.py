@@ -48,7 +48,7 @@ def test_a_fired_event_in_json_is_the_agents_object(fake: FakeAgent, gossip: Any
 
 
 @pytest.mark.parametrize("pattern", [r"\pL+\z", "a(?i)b", "(?U)a+", "[[:word:]]"])
-def test_filters_are_what_agents_take_and_not_what_python_does(
+def test_filters_use_the_agents_regex_syntax_not_pythons(
     fake: FakeAgent, gossip: Any, pattern: str
 ) -> None:
     assert gossip("event", "a", f"-node={pattern}").code == 0
@@ -70,7 +70,7 @@ def test_filters_are_what_agents_take_and_not_what_python_does(
         (["a", "-service=("], "Failed to compile service filter regexp: "),
     ],
 )
-def test_what_cannot_be_fired_is_not_sent(
+def test_an_invalid_event_is_not_sent(
     fake: FakeAgent, gossip: Any, argv: list[str], error: str
 ) -> None:
     code, out, err = gossip("event", *argv)
@@ -89,7 +89,7 @@ def test_the_agents_refusal_is_shown(fake: FakeAgent, gossip: Any) -> None:
     )
 
 
-def test_an_answer_that_is_no_event_is_an_error(fake: FakeAgent, gossip: Any) -> None:
+def test_a_malformed_event_response_is_an_error(fake: FakeAgent, gossip: Any) -> None:
     fake.answer("/v1/event/fire/x", Answer.of({"ID": 5}))
     assert "is not an event" in gossip("event", "x").err
 
@@ -112,7 +112,7 @@ def test_events_are_listed_oldest_first(fake: FakeAgent, gossip: Any) -> None:
     )
 
 
-def test_no_events_are_no_lines(fake: FakeAgent, gossip: Any) -> None:
+def test_an_empty_event_list_prints_nothing(fake: FakeAgent, gossip: Any) -> None:
     assert gossip("events") == (0, "", "")
     assert gossip("events", "-format=json") == (0, "[]\n", "")
 
@@ -171,14 +171,14 @@ def test_an_index_above_two_to_the_63_is_sent_back_whole(
     assert fake.requests[1].query["index"] == str(2**64 - 1)
 
 
-def test_an_overflow_of_the_ring_is_said_once(fake: FakeAgent, gossip: Any, no_sleep: Any) -> None:
+def test_a_buffer_overflow_is_reported_once(fake: FakeAgent, gossip: Any, no_sleep: Any) -> None:
     _, out, err = follow(fake, gossip, listing(1), listing(7, 8), listing(7, 8, 9))
     assert ltimes(out) == [1, 7, 8, 9]
     assert err.count("events may be missing here") == 1
     assert "too many came at once" in err
 
 
-def test_a_reconnection_and_a_restart_are_said(
+def test_a_reconnection_and_a_restart_are_reported(
     fake: FakeAgent, gossip: Any, no_sleep: list[float]
 ) -> None:
     _, out, err = follow(

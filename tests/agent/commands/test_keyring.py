@@ -24,9 +24,7 @@ def pool(keys: dict[str, int], nodes: int = 2, **fields: Any) -> dict[str, Any]:
     return shown | fields
 
 
-def test_the_list_reads_as_consuls_with_the_fingerprints_that_a_rotation_shows(
-    fake: FakeAgent, gossip: Any
-) -> None:
+def test_the_list_has_consuls_format_plus_fingerprints(fake: FakeAgent, gossip: Any) -> None:
     wan = pool({OLD: 1}, 1, WAN=True)
     lan = pool({OLD: 2}, Segment="a", Messages={"n\x1b": "odd\x07"})
     fake.answer(PATH, Answer.of([wan, lan]))
@@ -78,7 +76,7 @@ def test_mistakes_on_the_command_line(
     assert not fake.requests
 
 
-def test_a_new_key_that_is_none_is_refused_without_showing_it(fake: FakeAgent, gossip: Any) -> None:
+def test_an_invalid_new_key_is_rejected_without_being_shown(fake: FakeAgent, gossip: Any) -> None:
     code, out, err = gossip("keyring", "-rotate", "c2hvcnQ=")
     assert (code, out) == (1, "")
     assert err == "the new key is not base64 of 16, 24 or 32 bytes\n"
@@ -96,7 +94,7 @@ def test_a_new_key_that_is_none_is_refused_without_showing_it(fake: FakeAgent, g
         (pool({OLD: 3, NEW: 3}, 3), "members came or went meanwhile: rotate again"),
     ],
 )
-def test_r47_the_old_key_stays_while_somebody_has_not_moved(
+def test_r47_the_old_key_stays_until_all_members_use_the_new_one(
     fake: FakeAgent, gossip: Any, after: dict[str, Any], problem: str
 ) -> None:
     # The fake agent answers in order: list, install, use, list.
@@ -215,16 +213,14 @@ def test_reachability_compares_acks_with_live_members(
     assert gossip("reachability") == (code, f"Starting reachability test...\n{text}", "")
 
 
-def test_a_query_to_a_member_that_is_not_there_fails_at_once(fake: FakeAgent, gossip: Any) -> None:
+def test_a_query_to_an_unknown_member_fails_at_once(fake: FakeAgent, gossip: Any) -> None:
     fake.members = [member("web7")]
     code, out, err = gossip("query", "-node=wbe7", "load")
     assert (code, out, err) == (1, "", 'there is no member "wbe7"; did you mean "web7"?\n')
     assert not fake.requests_for("/v1/agent/query/load")
 
 
-def test_an_answer_is_shown_without_what_could_steer_a_terminal(
-    fake: FakeAgent, gossip: Any
-) -> None:
+def test_control_characters_in_a_response_are_escaped(fake: FakeAgent, gossip: Any) -> None:
     reply = {"Type": "response", "From": "a", "Payload": "G1sybQo="}
     answer = {"Name": "q", "Replies": [reply], "Truncated": True}
     fake.answer("/v1/agent/query/q", Answer.of(answer))

@@ -74,9 +74,7 @@ def test_status_is_a_regular_expression_searched_for(
 
 
 @pytest.mark.parametrize(("form", "out"), [("text", ""), ("json", "[]\n")])
-def test_nothing_that_matches_exits_with_2(
-    fake: FakeAgent, gossip: Any, form: str, out: str
-) -> None:
+def test_no_match_exits_with_2(fake: FakeAgent, gossip: Any, form: str, out: str) -> None:
     fake.members = [member("a")]
     assert gossip("members", "-status=failed", "-format", form) == (2, out, "")
 
@@ -138,7 +136,7 @@ def test_a_terminal_shows_the_status_in_colour(
     assert re.sub(r"\x1b\[\d+m", "", out) == plain
 
 
-def test_names_and_tags_cannot_steer_the_terminal(fake: FakeAgent, gossip: Any) -> None:
+def test_control_characters_in_names_and_tags_are_escaped(fake: FakeAgent, gossip: Any) -> None:
     fake.members = [member("\x1b[2Jevil\n", zone="\u202ex")]
     out = gossip("members", "-detailed").out
     assert "\\x1b[2Jevil\\n" in out

@@ -45,7 +45,7 @@ def test_json_lines_are_asked_for(fake: FakeAgent, gossip: Any, flag: str) -> No
     assert fake.requests[0].query == {"loglevel": "INFO", "logjson": "true"}
 
 
-def test_a_level_that_the_agent_does_not_know_is_its_error(fake: FakeAgent, gossip: Any) -> None:
+def test_the_agents_error_for_an_unknown_level_is_shown(fake: FakeAgent, gossip: Any) -> None:
     fake.answer(PATH, Answer(400, b"Unknown log level: loud"))
     code, out, err = gossip("monitor", "-log-level=loud")
 

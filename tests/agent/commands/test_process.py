@@ -63,7 +63,7 @@ class Follower:
         return self.process.returncode, err
 
     def close(self) -> None:
-        """End it whatever happened."""
+        """Stop the process unconditionally."""
         self.process.kill()
         self.process.communicate(timeout=20)
 
@@ -160,7 +160,7 @@ def test_a_follower_shows_an_event_when_it_happens_and_ends_with_0(
     assert tail.interrupt() == (0, "")
 
 
-def test_a_reader_that_has_seen_enough_ends_the_command_cleanly(fake: FakeAgent) -> None:
+def test_a_closed_pipe_ends_the_command_cleanly(fake: FakeAgent) -> None:
     fake.members = [member(f"node{number}") for number in range(5000)]
     with subprocess.Popen(
         [sys.executable, "-m", "agent", "members"],
@@ -178,7 +178,7 @@ def test_a_reader_that_has_seen_enough_ends_the_command_cleanly(fake: FakeAgent)
         assert process.stderr.read() == ""
 
 
-def test_a_follower_ends_when_nobody_reads_it_any_more(fake: FakeAgent, tail: Follower) -> None:
+def test_a_follower_ends_when_its_pipe_is_closed(fake: FakeAgent, tail: Follower) -> None:
     fake.add_event(event(1))
     assert tail.line()
     assert tail.process.stdout is not None
@@ -205,7 +205,7 @@ def test_text_that_the_terminal_lacks_is_escaped(fake: FakeAgent) -> None:
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="the system has no full device")
-def test_an_output_that_cannot_be_written_is_told_in_a_line() -> None:
+def test_an_output_error_is_reported_in_one_line() -> None:
     with Path("/dev/full").open("w") as full:
         done = subprocess.run(
             [sys.executable, "-m", "agent", "keygen"],

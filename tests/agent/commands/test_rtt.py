@@ -32,7 +32,7 @@ def own_name(fake: FakeAgent) -> None:
     fake.answer("/v1/agent/self", Answer.of({"Config": {"NodeName": "a", "Datacenter": "dc1"}}))
 
 
-def test_the_estimate_reads_as_consuls(fake: FakeAgent, gossip: Any) -> None:
+def test_the_estimate_has_consuls_format(fake: FakeAgent, gossip: Any) -> None:
     fake.answer(NODES, Answer.of([entry("a"), entry("B", 0.00059)]))
 
     code, out, err = gossip("rtt", "A", "b")
@@ -41,14 +41,14 @@ def test_the_estimate_reads_as_consuls(fake: FakeAgent, gossip: Any) -> None:
     assert out == "Estimated A <-> b rtt: 0.610 ms (using LAN coordinates)\n"
 
 
-def test_without_a_second_node_it_is_the_agents_own(fake: FakeAgent, gossip: Any) -> None:
+def test_the_second_node_defaults_to_the_agent(fake: FakeAgent, gossip: Any) -> None:
     own_name(fake)
     fake.answer(NODES, Answer.of([entry("a"), entry("b", 0.1)]))
 
     assert gossip("rtt", "b").out == "Estimated b <-> a rtt: 100.020 ms (using LAN coordinates)\n"
 
 
-def test_in_json_it_is_in_seconds(fake: FakeAgent, gossip: Any) -> None:
+def test_the_json_estimate_is_in_seconds(fake: FakeAgent, gossip: Any) -> None:
     fake.answer(NODES, Answer.of([entry("a"), entry("b", 0.00059)]))
 
     code, out, err = gossip("rtt", "a", "b", "-format=json")
@@ -115,14 +115,14 @@ def test_an_agent_without_a_wan_pool_says_so(fake: FakeAgent, gossip: Any) -> No
         (["-wan", "a", "b.dc1"], "with -wan, node names are <node name>.<datacenter>"),
     ],
 )
-def test_mistakes_are_explained_without_asking(
+def test_usage_errors_are_reported_without_a_request(
     fake: FakeAgent, gossip: Any, argv: list[str], text: str
 ) -> None:
     assert gossip("rtt", *argv) == (1, "", f"{text}\nsee gossip rtt -help\n")
     assert fake.requests == []
 
 
-def test_coordinates_that_are_off_are_an_error(fake: FakeAgent, gossip: Any) -> None:
+def test_invalid_coordinates_are_an_error(fake: FakeAgent, gossip: Any) -> None:
     fake.answer(NODES, Answer(401, b"Coordinate support disabled"))
 
     code, _, err = gossip("rtt", "a", "b")
@@ -146,7 +146,7 @@ def test_coordinates_that_are_off_are_an_error(fake: FakeAgent, gossip: Any) -> 
     ],
     ids=str,
 )
-def test_an_answer_that_is_no_coordinates_is_an_error(
+def test_a_malformed_coordinate_response_is_an_error(
     fake: FakeAgent, gossip: Any, answer: Any
 ) -> None:
     fake.answer(NODES, Answer.of(answer))

@@ -129,7 +129,7 @@ def test_the_json_form_names_what_was_done(fake: FakeAgent, gossip: Any) -> None
         ),
     ],
 )
-def test_a_command_line_that_asks_for_nothing_or_too_much_fails(
+def test_missing_or_conflicting_arguments_are_rejected(
     fake: FakeAgent, gossip: Any, argv: list[str], error: str
 ) -> None:
     code, out, err = gossip("services", *argv)
@@ -172,7 +172,7 @@ def test_services_are_registered_from_hcl(fake: FakeAgent, gossip: Any, tmp_path
     assert bodies == [{"name": "api", "port": 9003, "check": {"ttl": "1s"}}, {"name": "b"}]
 
 
-def test_what_the_agent_refuses_is_told_with_the_service(fake: FakeAgent, gossip: Any) -> None:
+def test_a_rejection_by_the_agent_names_the_service(fake: FakeAgent, gossip: Any) -> None:
     fake.answer(REGISTER, Answer(400, b"Invalid service address"))
     code, _, err = gossip("services", "register", "-name=web")
     assert code == 1
@@ -221,7 +221,7 @@ def test_maintenance_begins_and_ends(
     assert {key: request.query.get(key, "") for key in query} == query
 
 
-def test_what_is_out_of_service_is_shown_with_the_reason(fake: FakeAgent, gossip: Any) -> None:
+def test_active_maintenance_is_shown_with_its_reason(fake: FakeAgent, gossip: Any) -> None:
     checks = {
         "_service_maintenance:redis": {"ServiceID": "redis", "Notes": "why\x1b[2J"},
         "_node_maintenance": {"Node": "one", "Notes": "disk"},
@@ -247,7 +247,7 @@ def test_what_is_out_of_service_is_shown_with_the_reason(fake: FakeAgent, gossip
         (["-service=x"], "Service requires either -enable or -disable\n"),
     ],
 )
-def test_a_maintenance_that_contradicts_itself_fails_in_consuls_words(
+def test_conflicting_maintenance_flags_fail_with_consuls_messages(
     fake: FakeAgent, gossip: Any, argv: list[str], error: str
 ) -> None:
     assert gossip("maint", *argv) == (1, "", error)
@@ -264,7 +264,7 @@ def test_maintenance_of_an_unknown_service_names_the_nearest(fake: FakeAgent, go
     )
 
 
-def test_an_unknown_service_is_told_in_the_agents_words(fake: FakeAgent, gossip: Any) -> None:
+def test_the_agents_error_for_an_unknown_service_is_shown(fake: FakeAgent, gossip: Any) -> None:
     text = b'No service registered with ID "nope"'
     fake.answer("/v1/agent/service/maintenance/nope", Answer(404, text))
     assert gossip("maint", "-enable", "-service=nope").err == (

@@ -64,7 +64,7 @@ def test_existing_files_are_never_overwritten(gossip: Any) -> None:
     assert Path("dc1-client-consul-0-key.pem").read_text() == "precious"
 
 
-def test_the_names_that_a_certificate_is_for(gossip: Any) -> None:
+def test_a_certificate_has_the_requested_names(gossip: Any) -> None:
     gossip("tls", "ca", "create", "-domain=example.org.")
     more = ["-node=n1", "-additional-dnsname=a.example", "-additional-ipaddress=::1"]
     code, out, _ = gossip(
@@ -113,15 +113,23 @@ def test_a_certificate_that_outlives_its_ca_is_noted(gossip: Any) -> None:
         (["ca"], 'say "ca create" or "cert create"'),
         (["ca", "create", "-server"], "flag -server: is for `tls cert create`"),
         (["ca", "create", "-days=0"], "0 days are not from 1 to 36500"),
-        (["ca", "create", "-domain=a/b"], 'flag -domain: "a/b" has characters that names do not'),
+        (
+            ["ca", "create", "-domain=a/b"],
+            'flag -domain: "a/b" has characters that are not allowed',
+        ),
         (["cert", "create"], "give either -server or -client"),
         (["cert", "create", "-server", "-client"], "give either -server or -client"),
         (["cert", "create", "-client", "-node=x"], "flag -node: needs -server"),
-        (["cert", "create", "-client", "-dc=../x"], 'flag -dc: "../x" has characters that names'),
+        (
+            ["cert", "create", "-client", "-dc=../x"],
+            'flag -dc: "../x" has characters that are not allowed',
+        ),
         (["cert", "create", "-client"], f"cannot read {CA}: No such file or directory"),
     ],
 )
-def test_mistakes(gossip: Any, here: Path, argv: list[str], error: str) -> None:
+def test_invalid_arguments_are_rejected(
+    gossip: Any, here: Path, argv: list[str], error: str
+) -> None:
     code, out, err = gossip("tls", *argv)
     assert (code, out) == (1, "")
     assert err.startswith(error)

@@ -56,7 +56,7 @@ def test_an_empty_answer_is_printed_too(fake: FakeAgent, gossip: Any) -> None:
         (["-type=checks", "-state=critical"], "/v1/health/state/critical", {}),
     ],
 )
-def test_flags_say_what_is_asked(
+def test_flags_determine_the_request(
     fake: FakeAgent, gossip: Any, argv: list[str], path: str, query: dict[str, str]
 ) -> None:
     fake.answer(path, Answer.of([], index=1))
@@ -77,7 +77,7 @@ def test_flags_say_what_is_asked(
         (["-type=nodes", "-nonsense"], "unknown flag -nonsense"),
     ],
 )
-def test_what_makes_no_watch_is_not_asked(
+def test_an_invalid_watch_sends_no_request(
     fake: FakeAgent, gossip: Any, argv: list[str], error: str
 ) -> None:
     code, out, err = gossip("watch", *argv)
@@ -86,7 +86,7 @@ def test_what_makes_no_watch_is_not_asked(
     assert fake.requests == []
 
 
-def test_the_first_request_fails_like_any_other(fake: FakeAgent, gossip: Any) -> None:
+def test_the_first_request_is_not_retried(fake: FakeAgent, gossip: Any) -> None:
     fake.answer(NODES, Answer(500, b"No cluster leader"), Answer(200, b"<html>"))
     for reason in ("Unexpected response code: 500 (No cluster leader)", "not JSON"):
         code, out, err = gossip("watch", "-type=nodes", *FAIL)
@@ -108,7 +108,7 @@ def test_a_handler_gets_json_in_a_line_and_the_index(fake: FakeAgent, gossip_pro
     assert (code, err) == (1, "Error executing handler: exit status 3\n")
 
 
-def test_by_default_a_shell_reads_the_words_and_with_shell_false_none(
+def test_the_handler_runs_in_a_shell_unless_shell_is_false(
     fake: FakeAgent, gossip_process: Run
 ) -> None:
     echo = ["echo", "$(echo a)", "  b", ";exit 4"]
@@ -118,7 +118,7 @@ def test_by_default_a_shell_reads_the_words_and_with_shell_false_none(
     assert gossip_process("-type=event", *argv)[1] == "['$(a)', '  b', '-type=x', '-help']\n"
 
 
-def test_the_shell_is_the_users(
+def test_the_users_shell_is_used(
     fake: FakeAgent, gossip_process: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shell = tmp_path / "shell"
@@ -179,7 +179,7 @@ def test_an_agent_that_refuses_a_later_request_ends_the_watch(fake: FakeAgent, g
     )
 
 
-def test_each_change_is_told_until_the_watch_is_interrupted(
+def test_each_change_is_delivered_until_the_watch_is_interrupted(
     fake: FakeAgent, follower: Follower, tmp_path: Path
 ) -> None:
     file = tmp_path / "told"
@@ -216,7 +216,7 @@ def test_the_end_of_the_watch_ends_its_handler(
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_a_signal_while_the_handler_starts_waits_until_it_can_be_ended(
+def test_a_signal_is_deferred_while_the_handler_starts(
     fake: FakeAgent, gossip: Any, monkeypatch: pytest.MonkeyPatch, number: signal.Signals
 ) -> None:
     started: list[subprocess.Popen[bytes]] = []
@@ -237,7 +237,7 @@ def test_a_signal_while_the_handler_starts_waits_until_it_can_be_ended(
 
 
 def wait_for(condition: Callable[[], Any]) -> Any:
-    """What a condition gives once that is true."""
+    """Wait until the condition returns a true value, and return it."""
     return asyncio.run(eventually(condition, seconds=20))
 
 

@@ -1,10 +1,10 @@
-"""The command ``gossip``: finds the command, runs it, and turns every outcome into an exit code.
+"""The ``gossip`` entry point: dispatch to a command and return an exit code.
 
-Modules of commands are imported only when they are used: the commands that ask a running agent have
-to answer fast and load neither asyncio nor the gossip layer.
+Command modules are imported on demand. Commands that query a running agent must start fast, so they
+load neither asyncio nor the gossip layer.
 
 Exit codes: 0 success, 1 any error, 2 nothing matched (``members``), 127 no such command, 130
-interrupted. A command that follows changes and is interrupted has done its work: 0.
+interrupted. Interrupting a command that follows changes exits with 0.
 """
 
 from __future__ import annotations
@@ -33,15 +33,15 @@ COMMANDS = {
     "acl": "Create, change or list ACL tokens",
     "agent": "Run an agent",
     "catalog": "List the nodes, services or datacenters of the catalog",
-    "completion": "Print what a shell needs to complete commands by tab",
-    "decode": "Show what a packet or stream of the gossip protocol says",
+    "completion": "Print a shell script for tab completion",
+    "decode": "Decode a gossip packet or stream",
     "event": "Fire a user event",
     "events": "List the recent user events, or follow them",
     "force-leave": "Put a failed member into the left state",
     "health": "Show the checks of a datacenter, or the instances of a service",
     "info": "Show counters of the agent",
     "join": "Make the agent join other members",
-    "keygen": "Make a gossip key",
+    "keygen": "Generate a gossip key",
     "keyring": "List, change or rotate the gossip keys of the whole cluster",
     "kv": "Read, write, delete, export or import keys",
     "leave": "Make the agent leave its cluster and stop",
@@ -49,7 +49,7 @@ COMMANDS = {
     "maint": "Take the node or a service out of service, or bring it back",
     "members": "List the members of the cluster, or follow their changes",
     "monitor": "Follow the log of the agent",
-    "query": "Ask the members with a Serf query",
+    "query": "Send a Serf query to the members",
     "reachability": "Test whether every live member answers",
     "reload": "Make the agent read its configuration again",
     "rtt": "Estimate the round trip time between two nodes",
@@ -67,18 +67,18 @@ INTERRUPTED = 130
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run ``gossip`` with these arguments (default: the process's own) and return its exit code."""
+    """Run ``gossip`` with `argv` (default: `sys.argv`) and return its exit code."""
     args = list(sys.argv[1:] if argv is None else argv)
     for stream in (sys.stdout, sys.stderr):
-        if hasattr(stream, "reconfigure"):  # a terminal may lack characters that a name has
+        if hasattr(stream, "reconfigure"):  # the terminal's encoding may lack some characters
             stream.reconfigure(errors="backslashreplace")
     try:
         code = _run(args)
         sys.stdout.flush()
     except BrokenPipeError:
-        _drop_output()  # whoever read it has seen enough
+        _drop_output()  # the reader closed the pipe, as `head` does
         return 0
-    except OSError as error:  # the commands tell of their own: it is the output, as on a full disk
+    except OSError as error:  # commands handle their own I/O errors, so the output failed
         _drop_output()
         sys.stderr.write(f"cannot write the output: {error.strerror or error}\n")
         return 1
@@ -88,7 +88,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _drop_output() -> None:
-    """What is left in the buffer must not fail at exit."""
+    """Redirect stdout to the null device, so that the flush at exit cannot fail."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
 
 

@@ -1,8 +1,7 @@
 """Durations in the text form of Go's ``time.Duration``, as Consul writes them everywhere.
 
-A duration is a sequence of decimal numbers with a unit each: ``300ms``, ``1h30m``, ``1.5m``. Only
-``0`` may stand without a unit. The unit tells the reader what a bare number would leave open, so a
-bare number is refused rather than guessed at.
+A duration is a sequence of decimal numbers, each with a unit: ``300ms``, ``1h30m``, ``1.5m``. A
+bare number other than ``0`` is ambiguous and is rejected.
 """
 
 from __future__ import annotations
@@ -25,13 +24,12 @@ _LIMIT_TEXT = 128  # characters; far above any sensible duration, and bounds the
 
 
 def parse_duration(text: str) -> float:
-    """Seconds of a duration such as ``1h30m``.
+    """Parse a duration such as ``1h30m`` into seconds.
 
-    A leading sign is accepted as Go accepts it; whether a negative length makes sense is for the
-    caller to say.
+    A leading sign is accepted, as in Go. The caller decides whether negative values are valid.
 
     Raises:
-        ValueError: the text is not a duration or exceeds what Go can hold; the message is complete.
+        ValueError: the text is invalid or outside Go's range. The message is ready to show.
     """
     if len(text) > _LIMIT_TEXT:
         raise ValueError(f"invalid duration of {len(text)} characters")
@@ -62,12 +60,12 @@ def parse_duration(text: str) -> float:
 
 
 def is_duration(seconds: float) -> bool:
-    """Whether Go can hold a duration of so many seconds."""
+    """Whether the value fits Go's ``time.Duration``."""
     return -_LIMIT < seconds < _LIMIT
 
 
 def format_duration(seconds: float) -> str:
-    """The text that Go's ``Duration.String`` gives: ``1h30m0s``, ``1.5s``, ``200ms``, ``0s``.
+    """Format seconds like Go's ``Duration.String``: ``1h30m0s``, ``1.5s``, ``200ms``, ``0s``.
 
     Raises:
         ValueError: the value is not finite or exceeds what Go can hold.
@@ -105,7 +103,7 @@ def _split_unit(text: str) -> tuple[str, str]:
 
 
 def _decimal(ns: int, unit: int) -> str:
-    """`ns` in `unit` with as many decimals as it needs, and none when it needs none."""
+    """Format `ns` in `unit`, without trailing zeros."""
     whole, rest = divmod(ns, unit)
     if not rest:
         return str(whole)

@@ -1,10 +1,9 @@
-"""Command line flags as Go's ``flag`` package reads them, which is what Consul's users type.
+"""Parse command line flags like Go's ``flag`` package, as Consul's users expect.
 
-One dash or two mean the same; a value follows after ``=`` or as the next argument; a boolean takes
-its value only after ``=``, so that ``-server`` and ``-server=false`` both work; ``--`` ends the
-flags. Unlike in Go, flags may also follow positional arguments, and every error of a command line is
-reported instead of the first. ``argparse`` is not used: it knows neither of these spellings and
-costs a fifth of the time in which a short command has to answer.
+One dash and two are equivalent. A value follows ``=`` or is the next argument. A boolean takes a
+value only after ``=``, so ``-server`` and ``-server=false`` both work. ``--`` ends the flags.
+Unlike in Go, flags may follow positional arguments, and all errors are reported. ``argparse`` lacks
+this syntax and would use a fifth of a short command's time budget.
 """
 
 from __future__ import annotations
@@ -36,11 +35,7 @@ _WIDTH = 78
 
 
 class UsageError(Exception):
-    """A command line that cannot be carried out.
-
-    Attributes:
-        errors: one complete sentence per mistake, in the order of the command line.
-    """
+    """An invalid command line. `errors` has one message per error, in command line order."""
 
     def __init__(self, errors: Iterable[str]) -> None:
         self.errors = list(errors)
@@ -48,12 +43,12 @@ class UsageError(Exception):
 
 
 class Flag:
-    """One flag that a command knows.
+    """The definition of one flag.
 
     Args:
         name: without dashes.
-        text: what it does, one or two sentences.
-        value: the word that stands for its value in the help; empty for a boolean.
+        text: help text, one or two sentences.
+        value: placeholder for the value in the help; empty for a boolean.
         many: it may be given several times, and its values are collected in order.
         integer: the value is a decimal integer.
         secret: its value never appears in an error.
@@ -85,11 +80,7 @@ class Flag:
         self.hidden = hidden
 
     def convert(self, text: str) -> str | int | bool:
-        """The value of this flag from its text.
-
-        Raises:
-            UsageError: the text does not fit.
-        """
+        """Convert the text to this flag's type, or raise `UsageError`."""
         shown = "(hidden)" if self.secret else f'"{text}"'
         if not self.value:
             found = parse_bool(text)
@@ -104,17 +95,17 @@ class Flag:
         return text
 
 
-FORMAT = Flag("format", "Form of the output: text or json (default text).", value="form")
+FORMAT = Flag("format", "Output format: text or json (default text).", value="form")
 HELP = Flag("help", "Show this text.", aliases=("h",), hidden=True)
 
 
 class ParsedFlags:
-    """What a command line says.
+    """A parsed command line.
 
     Attributes:
         values: flag name to value; a flag that was not given is absent.
         args: the positional arguments.
-        errors: one complete sentence per mistake, in the order of the command line.
+        errors: one message per error, in command line order.
         given: (name, value) of every flag, in that order.
     """
 
@@ -151,15 +142,10 @@ def parse_flags(
     flags_first: bool = False,
     secret_args: bool = False,
 ) -> ParsedFlags:
-    """Read a command line; mistakes are listed in the result's `errors`, the rest is still read.
+    """Parse a whole command line, collecting errors in the result's `errors`.
 
-    A scalar given twice takes its last value, as in Go.
-
-    Args:
-        flags: that are known.
-        argv: the command line.
-        flags_first: the first positional argument ends the flags, as in Go.
-        secret_args: errors do not quote the word after an unknown flag.
+    A repeated scalar takes its last value, as in Go. With `flags_first`, the first positional
+    argument ends the flags. With `secret_args`, errors do not quote the word after an unknown flag.
     """
     known = {name: flag for flag in flags for name in (flag.name, *flag.aliases)}
     parsed = ParsedFlags()
@@ -191,12 +177,12 @@ def parse_flags(
 def _read_flag(
     word: str, rest: list[str], known: Mapping[str, Flag], parsed: ParsedFlags, *, secret: bool
 ) -> None:
-    """Read one flag, `word` without its dashes, taking its value from `rest` when it needs one."""
+    """Parse the flag `word`, given without dashes. Take its value from `rest` if needed."""
     name, equals, text = word.partition("=")
     flag = known.get(name)
     if flag is None:
         if not equals and rest and not rest[0].startswith("-"):
-            text = rest.pop(0)  # most likely its value: one mistake, one error
+            text = rest.pop(0)  # probably its value; avoid a second error
         raise UsageError([_unknown(name, "" if secret else text, known)])
     if not equals:
         if flag.value and not rest:
@@ -216,21 +202,17 @@ def _unknown(name: str, text: str, known: Iterable[str]) -> str:
 
 
 def looks_secret(name: str) -> bool:
-    """Whether a name, perhaps misspelt, may belong to a value that has to stay out of messages."""
+    """Whether a name, even if misspelt, suggests that its value is a secret."""
     lowered = name.lower()
     return any(word in lowered for word in _SECRET_WORDS) or bool(suggest(lowered, _SECRETS))
 
 
 def suggest(word: str, choices: Iterable[str], *, dash: bool = False, cutoff: float = 0.6) -> str:
-    """``; did you mean "…"?`` with the nearest of the choices, or nothing when none is near.
+    """Return ``; did you mean "…"?`` with the closest choice, or an empty string.
 
-    Args:
-        word: that is not one of them.
-        choices: that are known.
-        dash: they are flags.
-        cutoff: how near, from 0 to 1.
+    `dash` formats the choice as a flag. `cutoff` is the minimum similarity, from 0 to 1.
     """
-    import difflib  # noqa: PLC0415 - only mistakes pay for it
+    import difflib  # noqa: PLC0415 - needed only for errors
 
     near = difflib.get_close_matches(word, list(choices), n=1, cutoff=cutoff)
     if not near:
@@ -239,7 +221,7 @@ def suggest(word: str, choices: Iterable[str], *, dash: bool = False, cutoff: fl
 
 
 def wrap(text: str, indent: str) -> str:
-    """The text in lines of at most 78 characters, each behind `indent`."""
+    """Wrap and indent the text to at most 78 columns."""
     lines, line = [], indent
     for word in text.split():
         if len(line) + len(word) + 1 > _WIDTH and line.strip():

@@ -5,11 +5,11 @@ from __future__ import annotations
 __all__ = ["BUILD", "PRODUCT", "PROTOCOL", "PROTOCOL_MAX", "PROTOCOL_MIN", "REVISION", "VERSION"]
 
 PRODUCT = "gossip-agent"
-"""The name of the package, the same wherever this agent says what it is."""
+"""The package name, used wherever the agent identifies itself."""
 VERSION = "0.1.0"
 """A semantic version; Consul ignores a member as a server when it cannot parse this."""
 REVISION = PRODUCT
-"""Where Consul has its commit: here it names the implementation."""
+"""Names this implementation in the field where Consul reports its commit."""
 BUILD = f"{VERSION}:{REVISION}"
 """The ``build`` tag."""
 PROTOCOL, PROTOCOL_MIN, PROTOCOL_MAX = 2, 2, 3

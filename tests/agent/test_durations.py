@@ -53,7 +53,7 @@ def test_a_duration_is_numbers_with_units(text: str, seconds: float) -> None:
         ("9" * 200 + "s", "invalid duration of 201 characters"),
     ],
 )
-def test_what_is_no_duration_is_refused_with_a_reason(text: str, reason: str) -> None:
+def test_an_invalid_duration_is_rejected_with_a_reason(text: str, reason: str) -> None:
     with pytest.raises(ValueError, match="duration") as caught:
         parse_duration(text)
     assert reason in str(caught.value)
@@ -80,13 +80,13 @@ def test_a_duration_is_written_as_go_writes_it(seconds: float, text: str) -> Non
 
 
 @pytest.mark.parametrize("seconds", [float("nan"), float("inf"), -float("inf"), 1e10])
-def test_what_go_cannot_hold_is_not_written(seconds: float) -> None:
+def test_a_duration_outside_gos_range_is_not_formatted(seconds: float) -> None:
     with pytest.raises(ValueError, match="out of range"):
         format_duration(seconds)
 
 
 @given(st.integers(-(2**53), 2**53))
-def test_what_is_written_is_read_back_to_the_nanosecond(ns: int) -> None:
+def test_durations_round_trip_to_the_nanosecond(ns: int) -> None:
     assert round(parse_duration(format_duration(ns / 1e9)) * 1e9) == pytest.approx(ns, abs=1)
 
 

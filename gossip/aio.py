@@ -314,16 +314,16 @@ class Cluster(PoolView):
         """
         node = self._usable()
         checked_text("name", name)
-        told: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        sent: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
-        def on_told(_now: float) -> None:
-            if not told.done():
-                told.set_result(None)
+        def on_sent(_now: float) -> None:
+            if not sent.done():
+                sent.set_result(None)
 
-        if node.force_leave(name, self._clock(), prune=prune, on_told=on_told):
+        if node.force_leave(name, self._clock(), prune=prune, on_sent=on_sent):
             self._driver.wake()
             async with asyncio.timeout(self.config.broadcast_timeout):
-                await told
+                await sent
         member = node.members.get(name)
         return MemberStatus.NONE if member is None else member.status
 
@@ -386,14 +386,14 @@ class Cluster(PoolView):
             timeout,
         )
         replies = QueryReplies(self._stats)
-        collector = node.query(
+        open_query = node.query(
             question, self._clock(), on_reply=replies.receive, on_closed=replies.ended
         )
 
         def close() -> None:
-            node.close_query(collector, self._clock())
+            node.close_query(open_query, self._clock())
 
-        replies.opened(node.driver_time(collector.deadline), close)
+        replies.opened(node.driver_time(open_query.deadline), close)
         self._driver.wake()
         return replies
 

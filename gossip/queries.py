@@ -25,7 +25,7 @@ __all__ = ["QueryHandler", "QueryHandlers", "QueryReplies"]
 
 logger = logging.getLogger(__name__)
 
-MAX_HELD_BYTES = 4 * 1024 * 1024
+MAX_BUFFERED_BYTES = 4 * 1024 * 1024
 """Bytes of answers kept for whoever reads them slowly; further ones are dropped and counted."""
 MAX_HANDLING = 64
 """Queries being handled at a time; further ones are not answered, and counted."""
@@ -49,7 +49,7 @@ class QueryReplies:
         self.deadline = 0.0
         self._stats = stats
         self._items: deque[QueryReply] = deque()
-        self._held = 0
+        self._buffered = 0
         self._ready = asyncio.Event()
         self._closed = False
         self._on_close: Callable[[], None] | None = None
@@ -64,7 +64,7 @@ class QueryReplies:
             self._ready.clear()
             await self._ready.wait()
         reply = self._items.popleft()
-        self._held -= _size_of(reply)
+        self._buffered -= _size_of(reply)
         return reply
 
     async def __aenter__(self) -> Self:
@@ -92,10 +92,10 @@ class QueryReplies:
 
     def receive(self, reply: QueryReply, _now: float) -> None:
         """A reply came."""
-        if self._held + _size_of(reply) > MAX_HELD_BYTES:
+        if self._buffered + _size_of(reply) > MAX_BUFFERED_BYTES:
             self._stats["query_replies_dropped"] += 1
             return
-        self._held += _size_of(reply)
+        self._buffered += _size_of(reply)
         self._items.append(reply)
         self._ready.set()
 

@@ -47,7 +47,7 @@ CLOSE_TIMEOUT = 3.0
 MAX_SIZE = 64 * 1024 * 1024
 """Of a larger file only the end is read, bytes; rewriting keeps it far smaller."""
 _OPEN = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_APPEND
-_SHORT_OF_LOCKS = 8
+_LOCK_ATTEMPTS = 8
 """How often a file is opened anew that its owner replaces meanwhile."""
 
 
@@ -74,7 +74,7 @@ class SnapshotFile:
             make_private_folder(self._path.parent)
             if problem := problem_with_file(self._path, "snapshot"):
                 raise ConfigError(problem)
-            for _ in range(_SHORT_OF_LOCKS):
+            for _ in range(_LOCK_ATTEMPTS):
                 self._file = os.open(self._path, _OPEN, 0o600)
                 self._lock(self._file)
                 if self._is_in_place():

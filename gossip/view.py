@@ -80,8 +80,8 @@ class PoolView:
     def member(self, name: str) -> Member | None:
         """Who is known by a name."""
         members = self.node.members
-        held = members.get(name)
-        return None if held is None else members.view(held)
+        member = members.get(name)
+        return None if member is None else members.view(member)
 
     def local_member(self) -> Member:
         """Ourselves."""

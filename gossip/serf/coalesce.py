@@ -48,7 +48,7 @@ class Coalescer:
         self._timers = timers
         self._deliver = deliver
         self._members: dict[str, MemberEvent] = {}
-        self._told: dict[str, type[MemberEvent]] = {}
+        self._delivered: dict[str, type[MemberEvent]] = {}
         self._user: dict[str, list[UserEvent]] = {}
         self._user_events = 0
         self._quiet: Timer | None = None
@@ -58,7 +58,7 @@ class Coalescer:
         """Take an event in, or pass it on when it may not be merged."""
         match event:
             case UserEvent(coalesce=True):
-                self._hold(event)
+                self._buffer(event)
             case UserEvent() | QueryReceived() | NameConflictLost():
                 self._deliver(event)
                 return
@@ -71,14 +71,14 @@ class Coalescer:
         if self._user_events >= MAX_USER_EVENTS:
             self._flush(now)
 
-    def _hold(self, event: UserEvent) -> None:
-        held = self._user.setdefault(event.name, [])
-        if held and held[0].ltime < event.ltime:
-            self._user_events -= len(held)
-            held.clear()
-        if not held or held[0].ltime == event.ltime:
+    def _buffer(self, event: UserEvent) -> None:
+        buffered = self._user.setdefault(event.name, [])
+        if buffered and buffered[0].ltime < event.ltime:
+            self._user_events -= len(buffered)
+            buffered.clear()
+        if not buffered or buffered[0].ltime == event.ltime:
             self._user_events += 1
-            held.append(event)
+            buffered.append(event)
 
     def _flush(self, _now: float) -> None:
         for timer in (self._quiet, self._latest):
@@ -88,11 +88,11 @@ class Coalescer:
         user, self._user, self._user_events = self._user, {}, 0
         for name, event in members.items():
             kind = type(event)
-            if kind is MemberUpdated or self._told.get(name) is not kind:
-                self._told[name] = kind
+            if kind is MemberUpdated or self._delivered.get(name) is not kind:
+                self._delivered[name] = kind
                 self._deliver(event)
             if kind is MemberReaped:
-                del self._told[name]
+                del self._delivered[name]
         for events in user.values():
             for user_event in events:
                 self._deliver(user_event)

@@ -44,9 +44,9 @@ class NameConflict:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._next_vote_at = 0.0
-        self._booked = False
+        self._scheduled = False
         self._other: NodeInfo | None = None
-        self._collector: OpenQuery | None = None
+        self._open_query: OpenQuery | None = None
         self._votes = 0
         self._voters = 0
 
@@ -65,10 +65,10 @@ class NameConflict:
     def begin(self, other: NodeInfo, now: float) -> None:
         """Another node claims our name: have the pool vote, later if it just did."""
         node = self._node
-        if node.lifecycle is not Lifecycle.ALIVE or self._booked:
+        if node.lifecycle is not Lifecycle.ALIVE or self._scheduled:
             return
         if now < self._next_vote_at:
-            self._booked = True
+            self._scheduled = True
             node.membership.timers.call_at(self._next_vote_at, lambda now: self._resume(other, now))
             return
         name = node.config.name
@@ -76,14 +76,14 @@ class NameConflict:
         self._next_vote_at = now + VOTE_INTERVAL
         self._other, self._votes, self._voters = other, 0, 0
         try:
-            self._collector = node.asking.ask(
+            self._open_query = node.query_manager.ask(
                 question, now, on_reply=self._count, on_closed=self._decide
             )
         except LimitError as error:
             node.membership.notice(f"name conflict: no vote: {error}")
 
     def _resume(self, other: NodeInfo, now: float) -> None:
-        self._booked = False
+        self._scheduled = False
         self.begin(other, now)
 
     def _count(self, reply: QueryReply, _now: float) -> None:
@@ -110,8 +110,8 @@ class NameConflict:
         return member is not None and name != self._node.config.name and member.status not in GONE
 
     def _decide(self, now: float) -> None:
-        node, collector = self._node, self._collector
-        closed_early = collector is None or now < collector.deadline
+        node, open_query = self._node, self._open_query
+        closed_early = open_query is None or now < open_query.deadline
         if closed_early or node.lifecycle is not Lifecycle.ALIVE:
             return
         votes, voters = self._votes, self._voters

@@ -80,14 +80,14 @@ class SerfDelegate:
         """A member changed its tags."""
         self._node.members.updated(record, now)
 
-    def notify_conflict(self, held: NodeInfo, other: NodeInfo, now: float) -> None:
+    def notify_conflict(self, existing: NodeInfo, other: NodeInfo, now: float) -> None:
         """Two nodes use one name."""
         node = self._node
-        where, elsewhere = join_host_port(*held.address), join_host_port(*other.address)
+        where, elsewhere = join_host_port(*existing.address), join_host_port(*other.address)
         node.membership.notice(
-            f"name conflict: {held.name} is at {where}, {elsewhere} claims it too"
+            f"name conflict: {existing.name} is at {where}, {elsewhere} claims it too"
         )
-        if held is node.membership.own.info and node.config.resolve_name_conflicts:
+        if existing is node.membership.own.info and node.config.resolve_name_conflicts:
             node.name_conflict.begin(other, now)
 
     def notify_message(
@@ -109,13 +109,13 @@ class SerfDelegate:
                 if node.witness(node.query_clock, message.ltime) and (
                     node.queries.receive(message, now, source=source, sealed=sealed)
                 ):
-                    secret = node.asking.is_secret(message.name)
+                    secret = node.query_manager.is_secret(message.name)
                     queue = node.membership.dissemination.queries
                     node.broadcast(queue, data, source, now, secret=secret)
             case Relay():
                 node.queries.forward(message, sealed=sealed)
             case QueryResponse():
-                node.asking.receive(message, now, source=source, sealed=sealed)
+                node.query_manager.receive(message, now, source=source, sealed=sealed)
             case _:
                 node.stats["messages_unexpected_serf"] += 1
 

@@ -78,7 +78,7 @@ class Queries:
         """
         if not self._is_new(query):
             return False
-        if not sealed and self._node.asking.is_secret(query.name):
+        if not sealed and self._node.query_manager.is_secret(query.name):
             if self._is_for_us(query):
                 self._refuse_clear(query, source, now)
             return False  # other members would refuse it too
@@ -88,7 +88,7 @@ class Queries:
             if query.name.startswith(INTERNAL_PREFIX):
                 self._answer_internal(query, now)
             else:
-                self._tell(query, now)
+                self._deliver(query, now)
         return not query.flags & QueryFlag.NO_BROADCAST
 
     def respond(self, query: QueryReceived, payload: bytes, now: float) -> None:
@@ -120,7 +120,7 @@ class Queries:
             refused: the answer holds no key, and its receiver may have none to decrypt it with.
         """
         try:
-            secret = not refused and self._node.asking.is_secret(query.name)
+            secret = not refused and self._node.query_manager.is_secret(query.name)
             self._send(query, flags, payload, now, secret=secret)
         except LimitError:
             self._node.stats["query_responses_too_large"] += 1
@@ -202,7 +202,7 @@ class Queries:
         else:
             answer(query, now)
 
-    def _tell(self, query: Query, now: float) -> None:
+    def _deliver(self, query: Query, now: float) -> None:
         """Tell the application, and keep what an answer needs."""
         deadline = deadline_of(query, now)
         if len(self._unanswered) >= MAX_UNANSWERED:
@@ -210,7 +210,7 @@ class Queries:
             self._node.stats["queries_given_up"] += 1
         kept = replace(query, filters=[], payload=b"")
         self._unanswered[query.ltime, query.id] = kept, deadline
-        told = QueryReceived(
+        event = QueryReceived(
             query.id,
             query.ltime,
             query.name,
@@ -218,7 +218,7 @@ class Queries:
             query.source_node,
             self._node.driver_time(deadline),
         )
-        self._node.notify(told, now)
+        self._node.notify(event, now)
 
     def _refuse_clear(self, query: Query, source: Address | None, now: float) -> None:
         """Count and report a key query in plain text, and answer it with the reason."""
@@ -242,9 +242,9 @@ class Queries:
             raise LimitError(
                 f"answer of {len(payload)} bytes exceeds, encoded, the limit of {limit} bytes"
             )
-        if node.asking.is_ours(query):
+        if node.query_manager.is_ours(query):
             own = QueryResponse(query.ltime, query.id, node.config.name, flags, payload)
-            node.asking.receive(own, now, source=None, sealed=True)
+            node.query_manager.receive(own, now, source=None, sealed=True)
         elif is_usable(query.addr, query.port):
             address = format_address(query.addr, query.port)
             node.membership.send_packet([_packed(encoded, secret=secret)], address)

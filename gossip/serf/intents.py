@@ -39,31 +39,31 @@ class RecentIntents:
 
     def __init__(self, timeout: float) -> None:
         self._timeout = timeout
-        self._held: dict[str, tuple[Intent, float]] = {}
+        self._stored: dict[str, tuple[Intent, float]] = {}
 
     def __len__(self) -> int:
-        return len(self._held)
+        return len(self._stored)
 
     def offer(self, intent: Intent, now: float) -> bool:
         """Keep an intent if it is newer than the one held; tells whether it was."""
-        held = self._held.pop(intent.node, None)
-        if held is not None and intent.ltime <= held[0].ltime:
-            self._held[intent.node] = held
+        stored = self._stored.pop(intent.node, None)
+        if stored is not None and intent.ltime <= stored[0].ltime:
+            self._stored[intent.node] = stored
             return False
-        if len(self._held) >= MAX_RECENT_INTENTS:
-            del self._held[next(iter(self._held))]
-        self._held[intent.node] = (intent, now)
+        if len(self._stored) >= MAX_RECENT_INTENTS:
+            del self._stored[next(iter(self._stored))]
+        self._stored[intent.node] = (intent, now)
         return True
 
     def get(self, node: str) -> Intent | None:
         """The intent held about a node."""
-        held = self._held.get(node)
-        return held[0] if held is not None else None
+        stored = self._stored.get(node)
+        return stored[0] if stored is not None else None
 
     def expire(self, now: float) -> None:
         """Forget what is older than the timeout."""
-        for node in [n for n, (_, at) in self._held.items() if now - at > self._timeout]:
-            del self._held[node]
+        for node in [n for n, (_, at) in self._stored.items() if now - at > self._timeout]:
+            del self._stored[node]
 
 
 class Intents:
@@ -87,7 +87,7 @@ class Intents:
 
     def receive(self, intent: Intent, data: bytes, source: Address | None, now: float) -> None:
         """An intent came by gossip, as these bytes; what is new is passed on."""
-        if self._take_in(intent, now):
+        if self._accept(intent, now):
             self._node.broadcast(self._queue, data, source, now)
 
     def merge(self, state: StateSync, now: float) -> None:
@@ -95,10 +95,10 @@ class Intents:
         left = set(state.left_members)
         for name in state.left_members:
             ltime = state.status_ltimes.get(name, 0) + 1
-            self._take_in(LeaveIntent(ltime, name, prune=False), now)
+            self._accept(LeaveIntent(ltime, name, prune=False), now)
         for name, ltime in state.status_ltimes.items():
             if name not in left:
-                self._take_in(JoinIntent(ltime, name), now)
+                self._accept(JoinIntent(ltime, name), now)
 
     def apply(self, intent: Intent, now: float) -> bool:
         """Apply an intent whose time has been witnessed; tells whether it was news."""
@@ -132,7 +132,7 @@ class Intents:
         node.broadcast(self._queue, intent.encode(), None, now)
 
     def force_leave(
-        self, name: str, now: float, *, prune: bool, on_told: Callable[[float], None] | None
+        self, name: str, now: float, *, prune: bool, on_sent: Callable[[float], None] | None
     ) -> bool:
         """Declare that a member left; see `Node.force_leave`."""
         node = self._node
@@ -141,12 +141,12 @@ class Intents:
         intent = LeaveIntent(node.member_clock.increment(), name, prune=prune)
         self.apply(intent, now)
         if node.membership.table.alive > 1:
-            node.broadcast(self._queue, intent.encode(), None, now, on_told=on_told)
-        elif on_told is not None:
-            on_told(now)
+            node.broadcast(self._queue, intent.encode(), None, now, on_sent=on_sent)
+        elif on_sent is not None:
+            on_sent(now)
         return True
 
-    def _take_in(self, intent: Intent, now: float) -> bool:
+    def _accept(self, intent: Intent, now: float) -> bool:
         node = self._node
         return node.witness(node.member_clock, intent.ltime) and self.apply(intent, now)
 

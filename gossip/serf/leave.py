@@ -57,13 +57,13 @@ class Departure:
             self._say_farewell(now)
             return
         message = UserMessage(intent.encode()).encode()
-        membership.tell_all(message)
+        membership.send_to_all(message)
         queue = membership.dissemination.intents
         if self._can_hurry():
             queue.push(message, now, transmits=membership.dissemination.farewell_transmits())
             self._timer = membership.timers.call_at(now + INTENT_LEAD, self._say_farewell)
         else:
-            queue.push(message, now, on_finished=self._intent_told)
+            queue.push(message, now, on_finished=self._intent_sent)
             self._timer = membership.timers.call_at(
                 now + node.config.broadcast_timeout, self._say_farewell
             )
@@ -73,7 +73,7 @@ class Departure:
         alive = self._node.membership.table.alive
         return alive <= FAREWELL_FANOUT + 1 and self._node.only_our_kind()
 
-    def _intent_told(self, now: float) -> None:
+    def _intent_sent(self, now: float) -> None:
         # The packet with the last copy is still being filled; the farewell must not overtake it.
         self._node.membership.timers.call_at(now, self._say_farewell)
 

@@ -132,7 +132,7 @@ class Node:
             ).offer
         self._snapshot = snapshot
         if snapshot is not None:
-            emit = self._taken_down(emit, snapshot)
+            emit = self._recording(emit, snapshot)
         self.notify = emit
         requests = Requests(self.membership.state_exchange.exchange_with_anyone)
         self.intents = Intents(self, requests)
@@ -140,7 +140,7 @@ class Node:
         self.coordinates: PoolCoordinates | None = None
         if config.coordinates:
             self.coordinates = PoolCoordinates(config.name, self.members, self.stats, rng)
-        self.asking = QueryManager(self, rng)
+        self.query_manager = QueryManager(self, rng)
         self.name_conflict = NameConflict(self)
         self.queries = Queries(
             self,
@@ -231,7 +231,7 @@ class Node:
         now: float,
         *,
         prune: bool = False,
-        on_told: Callable[[float], None] | None = None,
+        on_sent: Callable[[float], None] | None = None,
     ) -> bool:
         """Declare that a member left; a running one refutes it.
 
@@ -239,12 +239,12 @@ class Node:
             name: the member.
             now: the driver's time.
             prune: forget it altogether.
-            on_told: called with local time when the broadcast has been told.
+            on_sent: called with local time when the broadcast has been told.
 
         Returns:
             False when nobody has that name: then nothing happens.
         """
-        return self.intents.force_leave(name, self.enter(now), prune=prune, on_told=on_told)
+        return self.intents.force_leave(name, self.enter(now), prune=prune, on_sent=on_sent)
 
     def event_pause(self, now: float) -> float:
         """Seconds to wait before the next `user_event`, so that no node finds it too old; mostly 0."""
@@ -271,15 +271,17 @@ class Node:
         Raises:
             LimitError: it is too large, or too many are open; nothing was sent.
         """
-        return self.asking.ask(question, self.enter(now), on_reply=on_reply, on_closed=on_closed)
+        return self.query_manager.ask(
+            question, self.enter(now), on_reply=on_reply, on_closed=on_closed
+        )
 
-    def close_query(self, collector: OpenQuery, now: float) -> None:
+    def close_query(self, open_query: OpenQuery, now: float) -> None:
         """Take no more replies to a query of ours."""
-        self.asking.close(collector, self.enter(now))
+        self.query_manager.close(open_query, self.enter(now))
 
     def close_queries(self, now: float) -> None:
         """Close all queries of ours: the driver stops."""
-        self.asking.close_all(self.enter(now))
+        self.query_manager.close_all(self.enter(now))
 
     def respond(self, query: QueryReceived, payload: bytes, now: float) -> None:
         """Answer a query that the application was told of.
@@ -374,7 +376,7 @@ class Node:
         message: bytes,
         source: Address | None,
         now: float,
-        on_told: Callable[[float], None] | None = None,
+        on_sent: Callable[[float], None] | None = None,
         *,
         secret: bool = False,
     ) -> None:
@@ -385,14 +387,14 @@ class Node:
             message: its bytes, with the Serf type byte.
             source: who sent it and so has it; None for our own.
             now: local time.
-            on_told: called when all its copies are sent.
+            on_sent: called when all its copies are sent.
             secret: it leaves in encrypted packets only.
         """
         packet = Secret(USER + message) if secret else USER + message
         if not self.membership.broadcast_fits(packet):
             self.stats["broadcasts_too_large"] += 1  # push/pull carries what gossip cannot
             return
-        queue.push(packet, now, source=source, on_finished=on_told)
+        queue.push(packet, now, source=source, on_finished=on_sent)
         least = self.config.min_queue_depth
         most = max(least, 2 * len(self.members)) if least else self.config.max_queue_depth
         if len(queue) > most:
@@ -410,17 +412,17 @@ class Node:
         self.user_events.forget_before(snapshot.event_clock + 1)
         self.queries.min_time = snapshot.query_clock + 1
 
-    def _taken_down(
+    def _recording(
         self, emit: Callable[[Event, float], None], snapshot: Snapshot
     ) -> Callable[[Event, float], None]:
         """Have events taken down before they are merged with others or delivered."""
 
-        def taken_down(event: Event, now: float) -> None:
+        def record_and_emit(event: Event, now: float) -> None:
             if not snapshot.record(event):
                 self.stats["snapshot_members_refused"] += 1
             emit(event, now)
 
-        return taken_down
+        return record_and_emit
 
     def _left(self, _now: float) -> None:
         self.lifecycle = Lifecycle.LEFT

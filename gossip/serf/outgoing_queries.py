@@ -160,16 +160,16 @@ class QueryManager:
         encoded = self._checked(query)
         limit = REPLIES_PER_MEMBER * len(node.members) + SPARE_REPLIES
         deadline = now + query.timeout_ns / 1e9
-        collector = OpenQuery(query, deadline, limit, on_reply, on_closed, secret=secret)
-        self._open[query.ltime, query.id] = collector
-        collector.timer = node.membership.timers.call_at(
-            deadline, lambda now: self.close(collector, now)
+        open_query = OpenQuery(query, deadline, limit, on_reply, on_closed, secret=secret)
+        self._open[query.ltime, query.id] = open_query
+        open_query.timer = node.membership.timers.call_at(
+            deadline, lambda now: self.close(open_query, now)
         )
         node.witness(node.query_clock, query.ltime)
         node.queries.receive(query, now, source=None, sealed=True)
         queue = node.membership.dissemination.queries
         node.broadcast(queue, encoded, None, now, secret=secret)
-        return collector
+        return open_query
 
     def is_secret(self, name: str) -> bool:
         """Whether a query of this name and its replies are sent encrypted only, as we have keys."""
@@ -187,9 +187,9 @@ class QueryManager:
             sealed: whether it came encrypted, or is our own.
         """
         node = self._node
-        collector = self._open.get((response.ltime, response.id))
+        open_query = self._open.get((response.ltime, response.id))
         counter = "query_responses_unexpected"
-        if collector is not None and collector.secret and not sealed:
+        if open_query is not None and open_query.secret and not sealed:
             counter = "key_answers_in_clear"
             where = f" at {join_host_port(*source)}" if source else ""
             node.membership.notice_in_clear(
@@ -197,24 +197,24 @@ class QueryManager:
                 "turn on verify_outgoing there",
                 now,
             )
-        elif collector is not None:
-            counter = collector.receive(response, now)
+        elif open_query is not None:
+            counter = open_query.receive(response, now)
         node.stats[counter] += 1
 
     def is_ours(self, query: Query) -> bool:
         """Whether a query is one of ours that is open: its replies need no network."""
         return (query.ltime, query.id) in self._open
 
-    def close(self, collector: OpenQuery, now: float) -> None:
+    def close(self, open_query: OpenQuery, now: float) -> None:
         """Take no more replies; closing again does nothing."""
-        if self._open.pop((collector.ltime, collector.id), None) is not None:
-            self._node.membership.timers.cancel(collector.timer)
-            collector.on_closed(now)
+        if self._open.pop((open_query.ltime, open_query.id), None) is not None:
+            self._node.membership.timers.cancel(open_query.timer)
+            open_query.on_closed(now)
 
     def close_all(self, now: float) -> None:
         """Close everything that is open: the node stops."""
-        for collector in list(self._open.values()):
-            self.close(collector, now)
+        for open_query in list(self._open.values()):
+            self.close(open_query, now)
 
     def default_timeout(self) -> float:
         """Serf's time for answers, seconds: longer in a larger pool."""

@@ -29,12 +29,12 @@ class Upkeep:
     def __init__(self, node: Node, rng: Random, now: float) -> None:
         self._node = node
         self._rng = rng
-        self._book(now, node.config.reap_interval, self._reap)
+        self._schedule(now, node.config.reap_interval, self._reap)
         # Nodes that were started together would all wait together for the next attempt.
         interval = node.config.reconnect_interval
-        self._book(now, interval, self._reconnect, first=interval * rng.random())
+        self._schedule(now, interval, self._reconnect, first=interval * rng.random())
 
-    def _book(
+    def _schedule(
         self,
         now: float,
         interval: float,
@@ -43,7 +43,7 @@ class Upkeep:
         first: float | None = None,
     ) -> None:
         def run(now: float) -> None:
-            self._book(now, interval, task)
+            self._schedule(now, interval, task)
             task(now)
 
         self._node.membership.timers.call_at(now + (interval if first is None else first), run)

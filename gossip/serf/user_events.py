@@ -65,13 +65,13 @@ class UserEvents:
                 f"user event of {len(encoded)} bytes, encoded, exceeds the limit of {limit} bytes"
             )
         node.event_clock.increment()
-        self._take_in(event, now)
+        self._accept(event, now)
         node.broadcast(self._queue, encoded, None, now)
         return event.ltime
 
     def receive(self, event: UserEvent, data: bytes, source: Address | None, now: float) -> None:
         """An event came by gossip, as these bytes; a new one is passed on."""
-        if self._node.witness(self._node.event_clock, event.ltime) and self._take_in(event, now):
+        if self._node.witness(self._node.event_clock, event.ltime) and self._accept(event, now):
             self._node.broadcast(self._queue, data, source, now)
 
     def merge(self, state: StateSync, now: float, *, ignore_old: bool) -> None:
@@ -88,7 +88,7 @@ class UserEvents:
         for ltime, events in state.events:
             for name, payload in events:
                 if node.witness(node.event_clock, ltime):
-                    self._take_in(UserEvent(ltime, name, payload, coalesce=False), now)
+                    self._accept(UserEvent(ltime, name, payload, coalesce=False), now)
 
     def forget_before(self, ltime: int) -> None:
         """Events before this time are not ours to deliver."""
@@ -96,7 +96,7 @@ class UserEvents:
         ring.min_time = max(ring.min_time, ltime)
         self._repair.forget_before(ltime)
 
-    def _take_in(self, event: UserEvent, now: float) -> bool:
+    def _accept(self, event: UserEvent, now: float) -> bool:
         verdict = self._node.ring.offer(event, self._node.event_clock.time)
         if verdict is Verdict.NEW:
             self._repair.received(event.ltime, now)

@@ -77,7 +77,7 @@ class TransmitQueue:
         self._tiers: list[OrderedDict[Broadcast, None]] = []
         self._tier_bytes: list[int] = []
         self._by_subject: dict[str, Broadcast] = {}
-        self._told: deque[Broadcast] = deque()
+        self._finished: deque[Broadcast] = deque()
         self.length = 0
         """How many broadcasts wait; the same as `len`, for those who ask at every packet."""
 
@@ -241,9 +241,9 @@ class TransmitQueue:
         self.length -= 1
         broadcast.finished = True
         broadcast.known = set()
-        self._told.append(broadcast)
-        if len(self._told) > MAX_TOLD:
-            self._forget(self._told.popleft())
+        self._finished.append(broadcast)
+        if len(self._finished) > MAX_TOLD:
+            self._forget(self._finished.popleft())
         if broadcast.on_finished is not None:
             broadcast.on_finished(now)
 

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from gossip.swim.members import NodeInfo, Record
     from gossip.wire.address import Address
 
-__all__ = ["Delegate", "NullDelegate"]
+__all__ = ["Delegate"]
 
 
 class Delegate(Protocol):
@@ -32,7 +32,7 @@ class Delegate(Protocol):
     def notify_update(self, record: Record, now: float) -> None:
         """An alive member changed its meta."""
 
-    def notify_conflict(self, held: NodeInfo, other: NodeInfo, now: float) -> None:
+    def notify_conflict(self, existing: NodeInfo, other: NodeInfo, now: float) -> None:
         """Another address claims the name of a member; ours is kept."""
 
     def notify_message(
@@ -54,42 +54,3 @@ class Delegate(Protocol):
 
     def notify_ping_complete(self, record: Record, rtt: float, payload: bytes) -> None:
         """A direct ping was answered in time, `rtt` seconds later."""
-
-
-class NullDelegate:
-    """A membership without a layer above it: everything is admitted, nothing is told."""
-
-    def admit(self, newcomers: Sequence[tuple[NodeInfo, int]]) -> str | None:  # noqa: ARG002 - the protocol's signature
-        """Admit everybody."""
-        return None
-
-    def notify_join(self, record: Record, now: float) -> None:
-        """Ignore it."""
-
-    def notify_leave(self, record: Record, now: float) -> None:
-        """Ignore it."""
-
-    def notify_update(self, record: Record, now: float) -> None:
-        """Ignore it."""
-
-    def notify_conflict(self, held: NodeInfo, other: NodeInfo, now: float) -> None:
-        """Ignore it."""
-
-    def notify_message(
-        self, data: bytes, source: Address | None, now: float, *, sealed: bool
-    ) -> None:
-        """Ignore it."""
-
-    def local_state(self, *, join: bool) -> bytes:  # noqa: ARG002 - the protocol's signature
-        """Nothing to tell."""
-        return b""
-
-    def merge_remote_state(self, data: bytes, now: float, *, join: bool, ignore_old: bool) -> None:
-        """Ignore it."""
-
-    def ack_payload(self) -> bytes:
-        """Nothing to tell."""
-        return b""
-
-    def notify_ping_complete(self, record: Record, rtt: float, payload: bytes) -> None:
-        """Ignore it."""

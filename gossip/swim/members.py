@@ -71,7 +71,7 @@ class Record:
         return self.status >= Status.DEAD
 
 
-def supersedes(news: Status, incarnation: int, held: Status, held_incarnation: int) -> bool:
+def supersedes(news: Status, incarnation: int, current: Status, current_incarnation: int) -> bool:
     """Tell whether news about another member replaces what we hold (SWIM section 4.2).
 
     Only the member raises its incarnation, so an accusation at the incarnation we hold is
@@ -79,11 +79,11 @@ def supersedes(news: Status, incarnation: int, held: Status, held_incarnation: i
     """
     match news:
         case Status.ALIVE:
-            return incarnation > held_incarnation
+            return incarnation > current_incarnation
         case Status.SUSPECT:
-            return incarnation >= held_incarnation and held is Status.ALIVE
+            return incarnation >= current_incarnation and current is Status.ALIVE
         case _:
-            return incarnation >= held_incarnation and held <= Status.SUSPECT
+            return incarnation >= current_incarnation and current <= Status.SUSPECT
 
 
 class MemberTable:

@@ -119,7 +119,7 @@ class Membership(Outbox):
         self.own.incarnation = 1
         self._become_alive(self.own, now)
         self.delegate.notify_join(self.own, now)
-        self._tell_alive(self.own, None, now)
+        self._broadcast_alive(self.own, None, now)
         self.prober.start(now)
         self.state_exchange.start(now)
 
@@ -185,7 +185,7 @@ class Membership(Outbox):
         self.own.incarnation += 1
         self.delegate.notify_update(self.own, now)
         if not self.leaving:  # or it would call us back to life
-            self._tell_alive(self.own, None, now)
+            self._broadcast_alive(self.own, None, now)
 
     def leave(self, now: float) -> None:
         """Say farewell: dead from ourselves, to `FAREWELL_FANOUT` members at once.
@@ -215,7 +215,7 @@ class Membership(Outbox):
         """Queue one packet of these messages, with a checksum for a member that understands one."""
         self.send_packet(parts, member.info.address, crc=member.info.protocol_max >= 5)
 
-    def tell_all(self, message: bytes) -> None:
+    def send_to_all(self, message: bytes) -> None:
         """Send a message to up to `FAREWELL_FANOUT` members at once, one packet each."""
         for record in self.table.choose(FAREWELL_FANOUT, self.is_reachable):
             self.send_to(record, [message])
@@ -284,13 +284,13 @@ class Membership(Outbox):
         record = self.table.get(alive.node)
         stays = record is not None and record.info.lives_at(alive.addr, alive.port)
         if record is not None and stays and record is not self.own:
-            held = record.status, record.incarnation
-            if not supersedes(Status.ALIVE, alive.incarnation, *held):
+            current = record.status, record.incarnation
+            if not supersedes(Status.ALIVE, alive.incarnation, *current):
                 return  # nearly every alive ends here
         if self.leaving and alive.node == self.config.name:
             return
-        if doubt := reject_reason(alive, record):
-            self.stats[doubt] += 1
+        if counter := reject_reason(alive, record):
+            self.stats[counter] += 1
             return
         info = NodeInfo(alive.node, alive.addr, alive.port, alive.meta, alive.vsn)
         if record is self.own:
@@ -323,7 +323,7 @@ class Membership(Outbox):
             return
         if suspect.node in self._suspicions:
             if self._suspicions.confirm(suspect.node, suspect.sender, now):
-                self._tell(suspect.node, suspect.encode(), source, now)
+                self._broadcast(suspect.node, suspect.encode(), source, now)
             return
         if not supersedes(Status.SUSPECT, suspect.incarnation, record.status, record.incarnation):
             return
@@ -335,7 +335,7 @@ class Membership(Outbox):
         self.table.set_status(record, Status.SUSPECT, now)
         self._suspicions.begin(suspect.node, suspect.sender, len(self.table), now)
         self.stats["suspected"] += 1
-        self._tell(suspect.node, suspect.encode(), source, now)
+        self._broadcast(suspect.node, suspect.encode(), source, now)
 
     def handle_dead(self, dead: Dead, source: Address | None, now: float) -> None:
         """Somebody is declared dead, or says itself that it leaves."""
@@ -354,7 +354,7 @@ class Membership(Outbox):
         if record is self.own:
             self._say_farewell(dead, now)
         else:
-            self._tell(dead.node, dead.encode(), source, now)
+            self._broadcast(dead.node, dead.encode(), source, now)
             if status is Status.DEAD:
                 self._reminders.add(record, now)
         self.delegate.notify_leave(record, now)
@@ -366,8 +366,8 @@ class Membership(Outbox):
         record = self.table.get(news.node)
         if record is None or news.incarnation < record.incarnation:
             return None
-        if doubt := reject_accusation_reason(news, record):
-            self.stats[doubt] += 1
+        if counter := reject_accusation_reason(news, record):
+            self.stats[counter] += 1
             return None
         return record
 
@@ -401,7 +401,7 @@ class Membership(Outbox):
         record.incarnation = incarnation
         if record.status is not Status.ALIVE:
             self._become_alive(record, now)
-        self._tell_alive(record, source, now)
+        self._broadcast_alive(record, source, now)
         if was_gone:
             self.delegate.notify_join(record, now)
         elif old_meta != info.meta:
@@ -429,10 +429,10 @@ class Membership(Outbox):
         self.own.incarnation = max(self.own.incarnation, incarnation) + 1
         self.awareness.apply(1)
         self.stats["refuted"] += 1
-        self._tell_alive(self.own, None, now)
+        self._broadcast_alive(self.own, None, now)
 
-    def _tell_alive(self, record: Record, source: Address | None, now: float) -> None:
-        self._tell(record.info.name, self._alive(record), source, now)
+    def _broadcast_alive(self, record: Record, source: Address | None, now: float) -> None:
+        self._broadcast(record.info.name, self._alive(record), source, now)
 
     @staticmethod
     def _alive(record: Record) -> bytes:
@@ -440,13 +440,13 @@ class Membership(Outbox):
         alive = Alive(record.incarnation, info.name, info.addr, info.port, info.meta, info.vsn)
         return alive.encode()
 
-    def _tell(self, subject: str, message: bytes, source: Address | None, now: float) -> None:
+    def _broadcast(self, subject: str, message: bytes, source: Address | None, now: float) -> None:
         self.dissemination.membership.push(message, now, subject=subject, source=source)
         self.dissemination.wake(now)
 
     def _say_farewell(self, dead: Dead, now: float) -> None:
         message = dead.encode()
-        self.tell_all(message)
+        self.send_to_all(message)
         transmits = self.dissemination.farewell_transmits()
         self.dissemination.membership.push(message, now, subject=dead.node, transmits=transmits)
         self.dissemination.wake(now)

@@ -173,7 +173,7 @@ class Prober:
             self.tcp_only.add(record.info.name, now)
         else:
             self.tcp_only.discard(record.info.name)
-            membership.awareness.apply(self._own_fault(probe))
+            membership.awareness.apply(self._health_penalty(probe))
             membership.stats["probes_failed"] += 1
             membership.handle_suspect(
                 Suspect(probe.incarnation, record.info.name, self._config.name), None, now
@@ -181,7 +181,7 @@ class Prober:
         self._catch_up(now)
 
     @staticmethod
-    def _own_fault(probe: _Probe) -> int:
+    def _health_penalty(probe: _Probe) -> int:
         """How much a failed probe says about ourselves."""
         if probe.tcp is not None and probe.tcp.refused:
             return 0  # the target's machine answered, so our network works
@@ -245,8 +245,8 @@ class Prober:
         reply_to = _reply_address(ping.source_addr, ping.source_port, source)
         ack = Ack(ping.seq_no, membership.delegate.ack_payload()).encode()
         # News is for members. Whoever merely claims to be one would use up its copies.
-        telling = source == reply_to and membership.dissemination.pending
-        member = membership.member_at(ping.source_node, source) if telling else None
+        piggyback = source == reply_to and membership.dissemination.pending
+        member = membership.member_at(ping.source_node, source) if piggyback else None
         membership.send(ack, reply_to, now, member)
 
     def handle_indirect_ping(self, request: IndirectPing, source: Address, now: float) -> None:

@@ -43,7 +43,7 @@ class StateExchange:
         """Begin the periodic exchanges, at a random phase."""
         interval = self._membership.config.push_pull_interval
         if interval:
-            self._book(now + self._membership.rng.random() * interval)
+            self._schedule(now + self._membership.rng.random() * interval)
 
     def settle(self, now: float) -> None:
         """Exchange states with a random member in a moment.
@@ -164,11 +164,11 @@ class StateExchange:
             raise JoinError(reason)
 
     def _is_admitted(self, node: PushPullNode, port: int) -> bool:
-        held = self._membership.table.get(node.name)
+        record = self._membership.table.get(node.name)
         return (
-            held is not None
-            and held.info.lives_at(node.addr, port)
-            and (node.meta, node.vsn) == (held.info.meta, held.info.vsn)
+            record is not None
+            and record.info.lives_at(node.addr, port)
+            and (node.meta, node.vsn) == (record.info.meta, record.info.vsn)
         )
 
     def _merge_node(self, node: PushPullNode, now: float) -> None:
@@ -187,14 +187,14 @@ class StateExchange:
             case _:
                 membership.stats["states_refused"] += 1
 
-    def _book(self, at: float) -> None:
+    def _schedule(self, at: float) -> None:
         self._membership.timers.call_at(at, self._on_interval)
 
     def _on_interval(self, now: float) -> None:
         self.exchange_with_anyone(now)
         membership = self._membership
         nodes = len(membership.table)
-        self._book(now + membership.config.push_pull_interval * push_pull_scale(nodes))
+        self._schedule(now + membership.config.push_pull_interval * push_pull_scale(nodes))
 
     def exchange_with_anyone(self, now: float) -> None:
         """Exchange states with a random alive member now."""

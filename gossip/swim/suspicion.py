@@ -123,7 +123,7 @@ class Suspicions:
 
     def begin(self, name: str, accuser: str, members: int, now: float) -> None:
         """Start the timeout of a new suspect in a table of so many members."""
-        self._hold(name, Suspicion(accuser, *suspicion_bounds(self._config, members), now), now)
+        self._schedule(name, Suspicion(accuser, *suspicion_bounds(self._config, members), now), now)
 
     def confirm(self, name: str, accuser: str, now: float) -> bool:
         """Count another accuser of a suspect; False when that is no news."""
@@ -131,27 +131,27 @@ class Suspicions:
         if not suspicion.confirm(accuser):
             return False
         self._timers.cancel(timer)
-        self._hold(name, suspicion, now)
+        self._schedule(name, suspicion, now)
         return True
 
     def end(self, name: str) -> None:
         """It refuted, or is dead."""
-        held = self._held.pop(name, None)
-        if held is not None:
-            self._timers.cancel(held[1])
+        entry = self._held.pop(name, None)
+        if entry is not None:
+            self._timers.cancel(entry[1])
 
     def postpone(self, until: float, now: float) -> None:
         """Declare nobody dead before then."""
         for name, (suspicion, timer) in list(self._held.items()):
             suspicion.postpone(until)
             self._timers.cancel(timer)
-            self._hold(name, suspicion, now)
+            self._schedule(name, suspicion, now)
 
-    def _hold(self, name: str, suspicion: Suspicion, now: float) -> None:
+    def _schedule(self, name: str, suspicion: Suspicion, now: float) -> None:
         def warn(now: float) -> None:
             suspicion.warn(now + self._config.probe_timeout)
             self._warn(name, now)
-            self._hold(name, suspicion, now)
+            self._schedule(name, suspicion, now)
 
         def time_out(now: float) -> None:
             self._declare_dead(name, now)

@@ -29,7 +29,7 @@ class TcpOnly:
     def __init__(self, membership: Membership) -> None:
         self._membership = membership
         self._names: set[str] = set()
-        self._untold: set[str] = set()
+        self._unreported: set[str] = set()
         self._quiet = False
 
     def names(self) -> list[str]:
@@ -43,23 +43,23 @@ class TcpOnly:
         if name in self._names:
             return
         self._names.add(name)
-        self._untold.add(name)
+        self._unreported.add(name)
         self._membership.stats["udp_unreachable"] += 1
         if not self._quiet:
-            self._tell(now)
+            self._report(now)
 
     def discard(self, name: str) -> None:
         """A member answered over UDP, or not at all."""
         self._names.discard(name)
-        self._untold.discard(name)
+        self._unreported.discard(name)
 
     def forget_unknown(self) -> None:
         """Members were forgotten."""
         for name in [name for name in self._names if self._membership.table.get(name) is None]:
             self.discard(name)
 
-    def _tell(self, now: float) -> None:
-        names, self._untold = sorted(self._untold), set()
+    def _report(self, now: float) -> None:
+        names, self._unreported = sorted(self._unreported), set()
         shown = some_of(names, NAMES_IN_NOTICE)
         verb = "answers" if len(names) == 1 else "answer"
         self._membership.notice(f"{shown} {verb} over TCP but not over UDP")
@@ -68,8 +68,8 @@ class TcpOnly:
 
     def _on_quiet_over(self, now: float) -> None:
         self._quiet = False
-        if self._untold:
-            self._tell(now)
+        if self._unreported:
+            self._report(now)
 
 
 def some_of(names: Sequence[str], most: int) -> str:

@@ -21,7 +21,7 @@ from gossip import (
     QueryError,
     QueryReceived,
 )
-from gossip.queries import HANDLER_THREADS, MAX_HANDLING, MAX_HELD_BYTES, QueryReplies
+from gossip.queries import HANDLER_THREADS, MAX_BUFFERED_BYTES, MAX_HANDLING, QueryReplies
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -178,7 +178,7 @@ async def test_closing_the_cluster_ends_replies_and_handlers(start_node: StartNo
 async def test_r42_replies_that_nobody_reads_are_bounded(start_node: StartNode) -> None:
     cluster = await start_node("one")
     replies = QueryReplies(cluster._stats)
-    half = bytes(MAX_HELD_BYTES // 2)
+    half = bytes(MAX_BUFFERED_BYTES // 2)
 
     for name in ("a", "b", "c"):
         replies.receive(QueryAnswer(name, half), 0.0)

@@ -337,7 +337,7 @@ def test_r19_force_leave_makes_left_of_failed_and_is_told_to_all() -> None:
     rig.node.member_clock.time = 9
     told: list[float] = []
 
-    assert rig.node.force_leave("ann", rig.now, on_told=told.append)
+    assert rig.node.force_leave("ann", rig.now, on_sent=told.append)
 
     assert rig.status("ann") is LEFT
     assert rig.told() == [("left", "ann")]
@@ -371,7 +371,7 @@ def test_force_leave_with_nobody_to_tell_is_told_at_once() -> None:
     rig.hear(Dead(1, "ann", "bob"))
     told: list[float] = []
 
-    rig.node.force_leave("ann", rig.now, on_told=told.append)
+    rig.node.force_leave("ann", rig.now, on_sent=told.append)
 
     assert told == [rig.now]
     assert rig.status("ann") is LEFT

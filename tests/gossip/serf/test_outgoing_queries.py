@@ -23,7 +23,7 @@ class Asked:
     def __init__(self, rig: NodeRig, name: str = "uptime", **question: Any) -> None:
         self.replies: list[QueryReply] = []
         self.closed_at: list[float] = []
-        self.collector: OpenQuery = rig.node.query(
+        self.open_query: OpenQuery = rig.node.query(
             Question(name, **question),
             rig.now,
             on_reply=lambda reply, _now: self.replies.append(reply),
@@ -31,7 +31,7 @@ class Asked:
         )
 
     def answer(self, sender: str, payload: bytes = b"", flags: int = 0) -> QueryResponse:
-        return QueryResponse(self.collector.ltime, self.collector.id, sender, flags, payload)
+        return QueryResponse(self.open_query.ltime, self.open_query.id, sender, flags, payload)
 
     def ack(self, sender: str) -> QueryResponse:
         return self.answer(sender, flags=QueryFlag.ACK)
@@ -65,11 +65,11 @@ def test_a_query_carries_what_was_asked_and_where_replies_go() -> None:
     ]
     assert rig.queued("queries") == [
         Query(
-            41, asked.collector.id, ip_of("me"), PORT, "me", filters, QueryFlag.ACK, 2,
+            41, asked.open_query.id, ip_of("me"), PORT, "me", filters, QueryFlag.ACK, 2,
             1_500_000_000, "deploy", b"v2",
         )
     ]  # fmt: skip
-    assert 0 <= asked.collector.id < 2**31
+    assert 0 <= asked.open_query.id < 2**31
     assert rig.node.query_clock.time == 42
 
 
@@ -79,7 +79,7 @@ def test_the_default_timeout_grows_with_the_pool(members: int, timeout: float) -
 
     asked = Asked(rig)
 
-    assert asked.collector.deadline - rig.now == pytest.approx(timeout)
+    assert asked.open_query.deadline - rig.now == pytest.approx(timeout)
 
 
 def test_acks_and_answers_are_told_once_per_member() -> None:
@@ -109,7 +109,7 @@ def test_acks_and_answers_are_told_once_per_member() -> None:
 def test_replies_of_another_time_or_number_or_without_a_sender_are_counted_and_dropped() -> None:
     rig = rig_with("ann")
     asked = Asked(rig, nodes=["ann"])
-    ltime, number = asked.collector.ltime, asked.collector.id
+    ltime, number = asked.open_query.ltime, asked.open_query.id
 
     rig.hear_serf(
         QueryResponse(ltime + 1, number, "ann", 0, b""),
@@ -141,8 +141,8 @@ def test_a_query_closed_early_is_closed_once() -> None:
     rig = rig_with("ann")
     asked = Asked(rig, nodes=["ann"])
 
-    rig.node.close_query(asked.collector, rig.now)
-    rig.node.close_query(asked.collector, rig.now)
+    rig.node.close_query(asked.open_query, rig.now)
+    rig.node.close_query(asked.open_query, rig.now)
     rig.advance(10)
     rig.hear_serf(asked.answer("ann"))
 
@@ -158,7 +158,7 @@ def test_we_are_asked_too_and_our_reply_needs_no_network() -> None:
     assert isinstance(told, QueryReceived)
     rig.node.respond(told, b"ours", rig.now)
 
-    assert (told.name, told.source, told.deadline) == ("uptime", "me", asked.collector.deadline)
+    assert (told.name, told.source, told.deadline) == ("uptime", "me", asked.open_query.deadline)
     assert asked.replies == [QueryAck("me"), QueryAnswer("me", b"ours")]
     assert all(to != (rig.m.own.info.address) for _, to in rig.sent())
 
@@ -234,7 +234,7 @@ def test_s13_open_queries_are_bounded() -> None:
 
     with pytest.raises(LimitError, match="open already"):
         Asked(rig)
-    rig.node.close_query(open_queries[7].collector, rig.now)
+    rig.node.close_query(open_queries[7].open_query, rig.now)
     Asked(rig)
 
 

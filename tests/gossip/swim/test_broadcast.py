@@ -126,7 +126,7 @@ def test_of_what_was_told_the_oldest_is_forgotten_first() -> None:
         queue.push(b"%d" % number, 0.0, subject=f"node-{number % 7}" if number % 2 else None)
         take(queue)
 
-    assert len(queue._told) == MAX_TOLD
+    assert len(queue._finished) == MAX_TOLD
     assert len(queue._index) <= MAX_TOLD
     assert b"0" not in queue._index
     assert b"%d" % (MAX_TOLD + 2) in queue._index

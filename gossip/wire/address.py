@@ -1,7 +1,7 @@
-"""Addresses: packed bytes of the wire, the text that people read, and what users type as a seed.
+"""Converts between packed addresses, address text and seeds typed by users.
 
-The wire carries 4 or 16 bytes. Members compare and pass on those bytes as they came, so nothing here
-is applied to what is stored; text is for display, for sockets and for the application.
+The wire carries 4 or 16 bytes. Members compare and forward them verbatim, so stored addresses are
+never normalized. Text is for display, sockets and the application.
 """
 
 from __future__ import annotations
@@ -58,9 +58,9 @@ def parse_ip(text: str) -> bytes:
 
 
 def normal_ip(text: str) -> str:
-    """The one spelling of an IP address: IPv4-mapped IPv6 as IPv4, a zone id only where it says something.
+    """Return the canonical form of an IP address. IPv4-mapped IPv6 becomes IPv4.
 
-    Link-local addresses keep theirs. With others the system's resolver would not take it.
+    Only link-local addresses keep their zone. The system resolver rejects it on others.
 
     Raises:
         ConfigError: the text is not an IP address.
@@ -79,7 +79,7 @@ def normal_ip(text: str) -> str:
 
 @lru_cache(maxsize=4096)
 def plain_ip(text: str) -> str:
-    """An IP address as members know it: in its one spelling and without a zone id.
+    """Return the canonical form of an IP address without its zone.
 
     Raises:
         ConfigError: the text is not an IP address.
@@ -88,7 +88,7 @@ def plain_ip(text: str) -> str:
 
 
 def is_usable(raw: bytes, port: int) -> bool:
-    """Tell whether a packet may be sent to an address that a peer named.
+    """Return whether a packet may be sent to an address that a peer named.
 
     False for anything but 4 or 16 bytes, ports outside 1 to 65535, and unspecified, multicast and
     broadcast addresses. (A bad destination can close an asyncio transport for good.)
@@ -103,18 +103,18 @@ def is_usable(raw: bytes, port: int) -> bool:
 
 
 def join_host_port(host: str, port: int) -> str:
-    """Write host and port as people do, IPv6 in brackets."""
+    """Format ``host:port``, with brackets around IPv6."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def parse_seed(text: str, default_port: int) -> tuple[str | None, str, int]:
-    """Read an address to join as a user types it: node name if given, host, port.
+    """Parse a seed address into an optional node name, a host and a port.
 
-    Understood are ``host``, ``host:port``, ``[v6]``, ``[v6]:port``, bare IPv6, zone ids, IPv4-mapped
-    IPv6 (returned as IPv4) and ``name/`` in front of any of these. Nothing is resolved.
+    Accepts ``host``, ``host:port``, ``[v6]``, ``[v6]:port``, bare IPv6, zones and IPv4-mapped IPv6
+    (returned as IPv4), each with an optional ``name/`` prefix. Names are not resolved.
 
     Raises:
-        ConfigError: the text is none of these; it names the text and what is wrong with it.
+        ConfigError: the seed is malformed.
     """
     name, slash, rest = text.partition("/")
     if not slash:

@@ -1,7 +1,7 @@
-"""The plain message inside a stream's wrappers, read piece by piece.
+"""Incremental parser for the message inside a stream's wrappers.
 
-It is a type byte and a map; a push/pull goes on with node records and the user state, a user message
-with its payload. Pieces are parsed as they come, each once, and nothing is kept but the result.
+A message is a type byte and a map. Node records and user state follow in a push/pull, and the
+payload in a user message. Each piece is parsed once, and only the result is kept.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _READERS: Final[dict[int, Callable[[Fields], Message]]] = {
 
 
 class BodyReader:
-    """Reads one plain stream message; feed it until it gives the message."""
+    """Reads one plain stream message. Call `feed` until it returns the message."""
 
     def __init__(self) -> None:
         self.layer = "stream"
@@ -61,9 +61,9 @@ class BodyReader:
         self._tail_missing = 0
 
     def feed(self, piece: bytes) -> Message | None:
-        """Take the next piece; give the message once it is complete.
+        """Parse the next piece and return the message once it is complete.
 
-        The work is proportional to the piece. Bytes behind the message are ignored.
+        The work is proportional to the piece. Trailing bytes are ignored.
 
         Raises:
             WireError: the type does not belong here, or the message is malformed or too large;
@@ -90,7 +90,7 @@ class BodyReader:
         self._maps.layer = self.layer = _NAMES[kind]
 
     def _read_maps(self) -> Message | None:
-        """Read the header and the node records that are there."""
+        """Read the header and the node records received so far."""
         if not self._header_read:
             header = self._maps.next()
             if header is None:

@@ -1,13 +1,12 @@
-"""msgpack as memberlist and Serf speak it, and nothing else of msgpack.
+"""The subset of msgpack that memberlist and Serf use.
 
-Written is the old specification ("raw" for text and bytes, no str8, no bin), but for `pack_current`. Read is anything: text
-and bytes in old and new families, integers of any width and sign that fit, nil for a missing or empty
-value, a list of small integers for bytes; unknown keys are skipped. What does not parse raises
-`WireError`; no input raises anything else, and no input makes us reserve memory from a length that it
-only declares.
+Encoding follows the old specification ("raw" for text and bytes, no str8 or bin), except in
+`pack_current`. Decoding accepts both specifications, integers of any width that fit, nil for an
+empty value and a list of small integers for bytes. Unknown keys are skipped. Malformed input raises
+only `WireError`, and declared lengths cannot force large allocations.
 
-The readers below take a decoded map and a key. They sit on the path of every packet, hence the exact
-type checks (`bool` is not an integer here) and the single module-level `Packer`.
+The field readers take a decoded map and a key. They run for every packet, hence the exact type
+checks (`bool` is not an integer here) and the shared `Packer`.
 """
 
 from __future__ import annotations
@@ -58,7 +57,7 @@ __all__ = [
 ]
 
 Fields: TypeAlias = dict[bytes, Any]
-"""A decoded map: keys are bytes, values what msgpack made of them."""
+"""A decoded map with bytes keys and unvalidated values."""
 
 # What msgpack's C and Python readers raise on hostile input: FormatError, StackError and ExtraData
 # are ValueErrors; lists as map keys give TypeError, timestamps OverflowError.
@@ -73,7 +72,7 @@ _escaping_pack = msgpack.Packer(use_bin_type=False, unicode_errors="surrogateesc
 
 
 class FieldError(Exception):
-    """A field has a value that its type does not allow; turned into `WireError` by the message."""
+    """A field has an invalid value. The message decoder converts this to `WireError`."""
 
     def __init__(self, key: bytes, reason: str) -> None:
         super().__init__(key, reason)
@@ -101,7 +100,7 @@ def pack_large(obj: object) -> bytes:
 
 
 def pack_current(obj: object) -> bytes:
-    """Encode a value as the current specification has it, with str8 and bin."""
+    """Encode a value in the current specification, with str8 and bin."""
     packed: bytes = _current_pack(obj)
     return packed
 
@@ -110,7 +109,7 @@ def pack_current(obj: object) -> bytes:
 
 
 def unpack(data: bytes, layer: str) -> tuple[Any, bytes]:
-    """Decode the first value in `data`; also give the bytes that follow it.
+    """Return the first value in `data` and the remaining bytes.
 
     Raises:
         WireError: it does not parse, or a list in it exceeds `LIST_MAX`.
@@ -127,7 +126,7 @@ def decode_fields(data: bytes, layer: str) -> Fields:
     """Decode a map; bytes after it are ignored, as Go's decoder does, and nil is an empty map.
 
     Raises:
-        WireError: it does not parse or is no map.
+        WireError: the data is malformed or not a map.
     """
     try:
         value = _unpackb(data, raw=True, max_array_len=LIST_MAX)
@@ -291,7 +290,7 @@ def meta(fields: Fields, key: bytes) -> bytes:
 
 
 def decode_text(value: object, key: bytes) -> str:
-    """Read text that stands in a list or is a key; nil is empty."""
+    """Decode a list element or map key as text; nil is empty."""
     if type(value) is bytes:
         return value.decode("utf-8", "surrogateescape")
     if value is None:
@@ -330,7 +329,8 @@ def _refusal(key: bytes, value: object, expected: str) -> FieldError:
 class MapStream:
     """Reads one map after another from data that arrives in pieces, then the bytes that follow.
 
-    A piece is parsed once however small the pieces are. The bytes of one map are bounded by `limit`.
+    A piece is parsed once however small the pieces are. The bytes of one map are bounded by
+    `limit`.
     """
 
     def __init__(self, layer: str, limit: int = RECORD_MAX) -> None:
@@ -339,22 +339,22 @@ class MapStream:
         self._fed = 0
         self._start = 0
         self.offset = 0
-        """Where the map that was read last begins, or the one being read when reading failed."""
-        # Without a read size each would reserve a megabyte from the start.
+        """Offset of the last map read, or of the map that failed to parse."""
+        # Without read_size, each unpacker allocates a megabyte up front.
         self._unpacker = msgpack.Unpacker(
             raw=True, read_size=4096, max_buffer_size=0, max_array_len=LIST_MAX
         )
 
     def feed(self, data: bytes | memoryview) -> None:
-        """Add data; call `next` until it gives None before adding more, or memory piles up."""
+        """Add data. To bound memory, call `next` until it returns None before adding more."""
         self._unpacker.feed(data)
         self._fed += len(data)
 
     def next(self) -> Fields | None:
-        """Give the next map, or None while it is incomplete.
+        """Return the next map, or None while it is incomplete.
 
         Raises:
-            WireError: it does not parse, is no map or is longer than the limit.
+            WireError: the data is malformed, not a map or over the limit.
         """
         self.offset = self._start
         try:
@@ -378,11 +378,11 @@ class MapStream:
 
     @property
     def pending(self) -> int:
-        """Bytes that were fed and belong to no map that was given."""
+        """The number of buffered bytes after the last map returned."""
         return self._fed - self._start
 
     def rest(self) -> bytes:
-        """Take the bytes that were fed and belong to no map."""
+        """Return and consume the bytes after the last map."""
         left: bytes = self._unpacker.read_bytes(self._fed - self._start)
         self._start = self._fed
         return left
@@ -392,11 +392,11 @@ class MapStream:
 
 
 class StateScanner:
-    """Walks an encoded state of up to megabytes by its expected shape.
+    """Decodes a state of up to several megabytes by following its expected shape.
 
-    Decoding such a state in one go would let a few hundred bytes of nested list headers reserve
-    gigabytes; here a list of any length is walked element by element, while an element keeps to
-    `LIST_MAX`. Every method raises `WireError` when the bytes are not what was asked for.
+    Decoding it in one call would let a few hundred bytes of nested list headers allocate gigabytes.
+    Long lists are instead read element by element, and each element is limited by `LIST_MAX`. All
+    methods raise `WireError` on unexpected data.
     """
 
     def __init__(self, data: bytes, layer: str) -> None:
@@ -413,7 +413,7 @@ class StateScanner:
         return int(self._unpacker.tell())
 
     def map_header(self) -> int:
-        """Enter a map and give its number of entries; nil counts as an empty map."""
+        """Enter a map and return its length; nil counts as empty."""
         if self.skip_nils(1):
             return 0
         try:
@@ -422,7 +422,7 @@ class StateScanner:
             raise self._error("a map", error) from None
 
     def array_header(self, limit: int) -> int:
-        """Enter a list and give its number of elements, at most `limit`; nil counts as empty."""
+        """Enter a list and return its length, at most `limit`; nil counts as empty."""
         if self.skip_nils(1):
             return 0
         try:
@@ -445,14 +445,14 @@ class StateScanner:
             raise self._error("a value", error) from None
 
     def skip(self) -> None:
-        """Pass over the next value without decoding it."""
+        """Skip the next value without decoding it."""
         try:
             self._unpacker.skip()
         except _SCAN_ERRORS as error:
             raise self._error("a value", error) from None
 
     def skip_nils(self, limit: int) -> int:
-        """Pass over at most `limit` nils that stand next to each other; give their number."""
+        """Skip up to `limit` consecutive nils and return their number."""
         start = self._unpacker.tell()
         if not self._data.startswith(b"\xc0", start):
             return 0

@@ -1,4 +1,4 @@
-"""The value of a network coordinate, apart from its encoding: who only computes needs no msgpack."""
+"""The network coordinate type, kept apart from its encoding so that it loads without msgpack."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ __all__ = ["Coordinate"]
 
 
 class Coordinate(NamedTuple):
-    """Where a node is in Vivaldi's space; seconds, but for `error`.
+    """A node's position in Vivaldi space. All fields except `error` are in seconds.
 
-    The round trip between two nodes is about the distance of their `vec`, plus both heights (the way
-    from the node to the network) and both adjustments, see `gossip.serf.coordinates.distance`.
+    The round trip between two nodes is about the distance between their `vec`, plus both heights
+    (access link delays) and both adjustments; see `gossip.serf.coordinates.distance`.
     """
 
     vec: tuple[float, ...]
     error: float
-    """How little the node trusts its coordinate: 1.5 at first, near 0 once it is settled."""
+    """The coordinate's uncertainty: 1.5 at first, near 0 once it has converged."""
     adjustment: float
     height: float

@@ -5,11 +5,11 @@ The shape is::
     {"layers": ["label", "encrypt-v1", "crc32", "compress-lzw", "compound"],   # outermost first
      "messages": [{"type": 4, "name": "alive", "body": {...}, "tags": {...}}, ...]}
 
-Text fields are strings, the binary ones (`BINARY_FIELDS`) lower-case hex, nil is None, and a body has
-the keys that were on the wire. Beside the body may stand ``tags`` of a meta, ``payload_decoded`` of an
-ack, query or response, ``filters_decoded`` of a query, ``serf_type`` and ``serf_name`` of a user
-message; a push/pull has ``header``, ``nodes`` and ``user_state`` instead of a body. Keys of the
-encryption queries are shown as they are: this is a debugging tool.
+Text fields are strings, the binary ones (`BINARY_FIELDS`) lower-case hex, nil is None, and a body
+has the keys that were on the wire. Beside the body may stand ``tags`` of a meta,
+``payload_decoded`` of an ack, query or response, ``filters_decoded`` of a query, ``serf_type`` and
+``serf_name`` of a user message; a push/pull has ``header``, ``nodes`` and ``user_state`` instead of
+a body. Keys of the encryption queries are shown as they are: this is a debugging tool.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ BINARY_FIELDS: Final = frozenset(
     {"Addr", "Meta", "Vsn", "Payload", "Target", "SourceAddr", "Key", "IP", "Filters"}
 )
 
-_DEPTH_MAX: Final = 32  # of maps and lists inside each other; unknown fields can hold anything
+_DEPTH_MAX: Final = 32  # nesting limit, since unknown fields can hold anything
 
 _MESSAGE_NAMES: Final = {
     MessageType.PING: "ping",
@@ -172,7 +172,7 @@ def _serf(data: bytes) -> dict[str, Any]:
 
 
 def _extras(message: SerfMessage) -> dict[str, Any]:
-    """Decode what a query or a response carries, as far as it is Serf's own."""
+    """Decode the filters and Serf-internal payloads of a query or response."""
     extras: dict[str, Any] = {}
     if isinstance(message, Query):
         if message.name.startswith("_serf_") and message.name.endswith(("-key", "-keys")):

@@ -39,7 +39,7 @@ OVERHEAD: Final = 1 + NONCE_SIZE + TAG_SIZE
 
 
 class KeyringError(GossipError):
-    """A change of the keyring is refused; the keyring is as before. Texts are memberlist's."""
+    """A keyring change was rejected and had no effect. The messages are memberlist's."""
 
 
 class KeySizeError(KeyringError):
@@ -117,7 +117,7 @@ class Keyring:
         return self._keys[0][0] if self._keys else None
 
     def install(self, key: bytes) -> None:
-        """Add a key behind the others; one that is installed already stays where it is.
+        """Append a key unless it is already installed.
 
         Raises:
             KeySizeError: it is not 16, 24 or 32 bytes long.
@@ -144,7 +144,7 @@ class Keyring:
         self._keys = (*chosen, *(entry for entry in self._keys if entry[0] != key))
 
     def remove(self, key: bytes) -> None:
-        """Drop a key; one that is not installed counts as dropped.
+        """Remove a key if it is installed.
 
         Raises:
             KeyInUseError: it is the primary key.
@@ -154,11 +154,12 @@ class Keyring:
         self._keys = tuple(entry for entry in self._keys if entry[0] != key)
 
     def encrypt(self, plain: bytes, aad: bytes, nonce: bytes, *, version: int = 1) -> bytes:
-        """Seal with the primary key; the ring must not be empty.
+        """Encrypt with the primary key. The ring must not be empty.
 
         Args:
-            plain: what to seal.
-            aad: what is authenticated besides: the label, on streams behind the 5 header bytes.
+            plain: the plaintext.
+            aad: additional authenticated data: the label, preceded on streams by the 5 header
+                bytes.
             nonce: 12 random bytes, never used twice with one key.
             version: 1, or 0 to pad as memberlist's protocol 1 does.
         """
@@ -169,7 +170,7 @@ class Keyring:
         return (b"\x01" if version else b"\x00") + nonce + sealed
 
     def decrypt(self, data: bytes, aad: bytes) -> bytes:
-        """Open an envelope of version 0 or 1 with any key of the ring.
+        """Decrypt an envelope of version 0 or 1 with any key of the ring.
 
         Raises:
             WireError: the version is unknown, it is too short, or no key opens it.
@@ -195,10 +196,10 @@ class Keyring:
 
 
 def _unpad(plain: bytes) -> bytes:
-    """Take off PKCS#7 padding, checked whole.
+    """Validate and remove PKCS#7 padding.
 
-    The version byte is not authenticated: a packet of version 1 whose byte was flipped gets here, and
-    its last byte would be taken for a length.
+    The version byte is not authenticated. Without a full check, a version 1 packet with that byte
+    flipped would be silently truncated.
     """
     padding = plain[-1] if plain else 0
     whole = not len(plain) % BLOCK_SIZE and 1 <= padding <= BLOCK_SIZE

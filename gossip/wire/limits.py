@@ -1,8 +1,8 @@
-"""Every bound on what arrives from the network, in one table.
+"""All limits on data from the network.
 
-A peer that exceeds one is refused with a `WireError` that names the limit; nothing is allocated from
-a length that a peer merely declares. "memberlist" and "Serf" mark bounds that genuine members apply
-themselves, so no genuine member is refused by them; "ours" marks stricter ones, with the reason.
+Exceeding one raises a `WireError` that names it. Nothing is allocated from a declared length alone.
+"memberlist" and "Serf" mark limits that those implementations also apply. "ours" marks stricter
+ones, with the reason.
 """
 
 from __future__ import annotations
@@ -73,9 +73,11 @@ STREAM_SLICE: Final = 32 * KIB
 META_MAX: Final = 512
 """Bytes of a member's meta, that is, of its encoded tags (memberlist)."""
 NAME_MAX: Final = 255
-"""Bytes of a node name (ours: memberlist has no bound of its own, Serf and Consul allow 128 and 63)."""
+"""Bytes of a node name (ours: memberlist has no bound of its own, Serf and Consul allow 128 and
+63)."""
 LIST_MAX: Final = 512
-"""Elements of a list inside a message (ours: msgpack reserves the declared size at each nesting level)."""
+"""Elements of a list inside a message (ours: msgpack reserves the declared size at each nesting
+level)."""
 EVENTS_MAX: Final = 65_536
 """Slots, and events in all of them, in one Serf state (ours: Serf's ring has 512 slots)."""
 FILTER_NODES_MAX: Final = 65_536

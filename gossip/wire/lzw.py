@@ -1,8 +1,8 @@
 """LZW as memberlist compresses with it: least significant bit first, codes of 9 to 12 bits.
 
-This is the code of GIF with 8-bit literals, not TIFF's with its early change of width. Output of
-`compress` is what Go's ``compress/lzw`` writes. In pure Python it costs about 0.25 us per code, the
-dearest step of all on the path of a packet: we decompress always and compress only on request.
+This is GIF's variant with 8-bit literals, without TIFF's early width change. `compress` matches
+Go's ``compress/lzw``. At about 0.25 us per code it is the most expensive step in handling a packet,
+so outgoing compression is optional.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _CLEAR: Final = 256
 _END: Final = 257
 _FULL: Final = 4096  # table entries at the largest width
 _LITERALS: Final = [bytes((value,)) for value in range(256)]
-_CHUNK: Final = 64  # input bytes between two looks at the output; each can expand to 4 KiB
+_CHUNK: Final = 64  # input bytes between output size checks; each can expand to 4 KiB
 
 
 class Decompressor:
@@ -70,7 +70,7 @@ class Decompressor:
         return bytes(out)
 
     def _expand(self, chunk: bytes, position: int, out: bytearray) -> None:  # noqa: C901 - one loop
-        """Append to `out` what the codes that end in `chunk` stand for."""
+        """Decode the codes that end in `chunk` and append the result to `out`."""
         table, previous = self._table, self._previous
         bits, bit_count, width = self._bits, self._bit_count, self._width
         mask, size = (1 << width) - 1, len(self._table)
@@ -117,7 +117,7 @@ class Decompressor:
 
 
 def decompress(data: bytes, limit: int) -> bytes:
-    """Decompress at once what is known to be small.
+    """Decompress small data in one call.
 
     Raises:
         WireError: the data is damaged or expands beyond `limit` bytes.

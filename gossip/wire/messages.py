@@ -152,7 +152,7 @@ class Ack:
 
 @dataclass(slots=True)
 class Nack:
-    """News that an indirect probe failed, though the prober itself is well."""
+    """Reports that an indirect ping got no ack, and shows that the helper is reachable."""
 
     seq_no: int
 
@@ -178,7 +178,7 @@ class Suspect:
 
 @dataclass(slots=True)
 class Dead:
-    """News that `node` failed, or that it left when it is its own sender."""
+    """Announces that `node` failed, or that it left if it is also the sender."""
 
     incarnation: int
     node: str
@@ -193,9 +193,9 @@ class Dead:
 
 @dataclass(slots=True)
 class Alive:
-    """News that a member runs, with where it is, its meta (Serf: tags) and its six versions.
+    """Announces a live member with its address, meta (Serf's tags) and six version bytes.
 
-    `addr` and `vsn` are as they came, of any length: what may be believed is the receiver's decision.
+    `addr` and `vsn` may have any length. The receiver must validate them.
     """
 
     incarnation: int
@@ -303,7 +303,7 @@ def _alive_from(f: Fields) -> Alive:
 
 
 def _subject(f: Fields) -> str:
-    """Read whom news is about; news about nobody is damaged, genuine members send none."""
+    """Read the name of the message's subject, which must not be empty."""
     node = name(f, b"Node")
     if not node:
         raise FieldError(b"Node", "it is empty")
@@ -363,5 +363,5 @@ def read_fields(reader: Callable[[Fields], _T], body: bytes, layer: str) -> _T:
 
 
 def field_error(error: FieldError, layer: str, offset: int) -> WireError:
-    """Turn a field's error into the message's."""
+    """Convert a `FieldError` to a `WireError`."""
     return WireError(f"{layer}: {error.key.decode()}: {error.reason}", layer=layer, offset=offset)

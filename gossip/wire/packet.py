@@ -4,8 +4,8 @@
 
     label | encryption | CRC-32 | compression | compound | message(s)
 
-Label and encryption stand at the front once, the checksum right behind them once; compression and
-compound may hold each other, to a bounded depth.
+Label, encryption and checksum each appear at most once, in that order. Compression and compound
+layers may nest to a limited depth.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ _WRAPPERS: Final = frozenset({_COMPOUND, _COMPRESS, _HAS_CRC, _HAS_LABEL})
 
 
 def split_label(data: bytes) -> tuple[bytes | None, int]:
-    """Read the label in front of a packet and where the rest begins; None without a label.
+    """Return a packet's label, or None, and the offset of the remaining data.
 
     Raises:
         WireError: the label is cut short or empty.
@@ -72,15 +72,15 @@ def split_label(data: bytes) -> tuple[bytes | None, int]:
 
 
 class LayerSettings:
-    """What packets and streams of one pool have in common.
+    """Settings shared by the packet and stream codecs of a pool.
 
     Args:
         keyring: keys; None or empty for no encryption. It may change at any time.
         label: the pool's label; empty for none.
-        skip_inbound_label_check: a proxy has taken the label off what arrives.
-        verify_incoming: refuse what is not encrypted although there are keys.
-        verify_outgoing: encrypt what is sent when there are keys.
-        compress: compress what is sent; what arrives is always decompressed.
+        skip_inbound_label_check: expect no incoming label, because a proxy strips it.
+        verify_incoming: reject unencrypted traffic if there are keys.
+        verify_outgoing: encrypt outgoing traffic if there are keys.
+        compress: compress outgoing traffic. Incoming traffic is always decompressed.
         new_nonce: gives 12 unpredictable bytes per call.
 
     Raises:
@@ -115,10 +115,10 @@ class LayerSettings:
         self.new_nonce = new_nonce
 
     def check_label(self, label: bytes | None) -> None:
-        """Judge the label found in front of a packet or stream, None when there was none.
+        """Validate the label of a packet or stream. None means that it had no label.
 
         Raises:
-            WireError: it is not the one that is expected.
+            WireError: the label does not match.
         """
         if self.skip_inbound_label_check:
             if label is not None:
@@ -134,22 +134,22 @@ class LayerSettings:
 
     @property
     def encrypts(self) -> bool:
-        """Whether what is sent is encrypted."""
+        """Whether outgoing traffic is encrypted."""
         return self.verify_outgoing and bool(self.keyring)
 
 
 class Secret(bytes):
-    """An encoded message that leaves in encrypted packets only, also where `verify_outgoing` is off.
+    """An encoded message that is always sent encrypted, even with `verify_outgoing` off.
 
-    The mark is the type, so that it stays with the message through queues and relays. Whoever marks a
-    message has a key: a keyring that has one never becomes empty.
+    Using a type keeps the mark through queues and relays. A key is always available: only nodes
+    with keys mark messages, and a keyring never becomes empty.
     """
 
     __slots__ = ()
 
 
 class _Budget:
-    """What the compressed parts of one packet may still expand to, in bytes."""
+    """The remaining decompression allowance for one packet, in bytes."""
 
     __slots__ = ("left",)
 
@@ -179,8 +179,8 @@ class PacketCodec(LayerSettings):
     ) -> list[bytes]:
         """Wrap encoded messages into as few packets as 255 per compound allows.
 
-        Where packets leave in the clear, each `Secret` travels apart from the other messages: some
-        receivers have no key yet, and would miss a ping that is encrypted.
+        When outgoing encryption is off, `Secret` messages get separate packets. A receiver without
+        a key would otherwise miss a ping packed with them.
 
         Args:
             parts: the messages, type byte first; several travel as a compound.
@@ -267,7 +267,7 @@ class PacketCodec(LayerSettings):
         layers.append("compound")
         for part in self._parts(data):
             if part and part[0] != _COMPOUND and part[0] != _COMPRESS:
-                leaves.append(part)  # nearly all: the call below costs more than this packet
+                leaves.append(part)  # fast path: avoid the recursive call
                 continue
             try:
                 self._unwrap(part, leaves, layers, depth - 1, budget)
@@ -275,7 +275,7 @@ class PacketCodec(LayerSettings):
                 self.dropped_parts += 1
 
     def _parts(self, data: bytes) -> list[bytes]:
-        """Cut a compound into the parts that are there whole."""
+        """Split a compound into its parts, dropping truncated ones."""
         if len(data) < 2:
             raise WireError("compound: ends before its count", layer="compound", offset=1)
         count = data[1]
@@ -325,7 +325,7 @@ def _decompressed(data: bytes, budget: _Budget) -> bytes:
         raise field_error(error, "compress", 1) from None
     if algorithm:
         raise WireError(f"compress: algorithm {algorithm} is unknown", layer="compress", offset=1)
-    available, budget.left = budget.left, 0  # a part that fails has used up what there was
+    available, budget.left = budget.left, 0  # a failing part uses up the whole budget
     plain = decompress(content, available)
     budget.left = available - len(plain)
     return plain
@@ -344,10 +344,10 @@ def _checked(data: bytes) -> bytes:
 
 
 def is_probe_traffic(data: bytes) -> bool:
-    """Guess, without decoding, whether a packet's first message keeps somebody from being suspected.
+    """Guess, without decoding, whether a packet starts with a probe or alive message.
 
-    Pings, acks and alives go in front where packets have to wait. Behind a label, encryption or
-    compression nothing shows, and all packets are alike.
+    These packets get priority in the inbox. Labelled, encrypted and compressed packets cannot be
+    classified.
     """
     start = 5 if data[:1] == b"\x0c" else 0
     if data[start : start + 1] == b"\x07" and len(data) > start + 1:

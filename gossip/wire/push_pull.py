@@ -50,9 +50,8 @@ class PushPullNode:
 class PushPull:
     """A full state: every member the sender knows, and the state of the layer above.
 
-    `skipped` counts the records left out on receipt because a name or meta exceeds our limits.
-    Genuine members do not make such records, but they would pass on somebody's; refusing the state
-    for one of them would let that somebody cut us off from everybody.
+    `skipped` counts received records that were dropped for an oversized name or meta. Serf agents
+    forward such records, so rejecting the whole state would let one bad member isolate this node.
     """
 
     join: bool

@@ -1,12 +1,12 @@
-"""Serf's agent RPC: what clients such as the ``serf`` command line and an agent say to each other.
+"""Serf's agent RPC protocol, used by clients such as the ``serf`` command.
 
     request   {Command, Seq} and, for most commands, a body     client to agent
     answer    {Error, Seq} and, for some commands, a body        agent to client
     record    {Error, Seq} and a body, again and again           of stream, monitor and query
 
-These are msgpack maps of the current specification on a TCP connection, one behind the other. Requests
-may be pipelined; an answer or a record is told by the ``Seq`` of its request. A client reads the body
-that belongs to its command even behind an error, unless the error is `AUTH_REQUIRED`.
+Messages are consecutive msgpack maps (current specification) on a TCP connection. Requests may be
+pipelined. Answers and records carry the ``Seq`` of their request. A body follows even after an
+error, except for `AUTH_REQUIRED`.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ __all__ = [
 VERSION: Final = 1
 """The only version of this protocol."""
 AUTH_REQUIRED: Final = "Authentication required"
-"""The one error behind which no body follows."""
+"""The only error that is never followed by a body."""
 KEY_COMMANDS: Final = frozenset({"install-key", "use-key", "remove-key"})
 STREAMS: Final = frozenset({"stream", "monitor", "query"})
 """Commands whose answer is followed by records."""
@@ -75,9 +75,9 @@ class Request:
 
 
 class RequestReader:
-    """Reads a client's requests from bytes that arrive in pieces; a record of one is bounded.
+    """Parses a client's requests incrementally, with a size limit per map.
 
-    Feed it, then take requests until there is none: not before the next piece, or memory piles up.
+    To bound memory, call `next` until it returns None before feeding more data.
     """
 
     def __init__(self) -> None:
@@ -97,7 +97,7 @@ class RequestReader:
         """The next request, or None while it is incomplete.
 
         Raises:
-            WireError: this is not a request; nothing behind it can be read.
+            WireError: the request is malformed, and the rest of the stream is unreadable.
         """
         if self._header is None:
             fields = self._maps.next()

@@ -81,7 +81,7 @@ class QueryFlag(IntEnum):
 
 @dataclass(slots=True)
 class LeaveIntent:
-    """A member is about to leave, or is declared gone by force-leave; `prune` forgets it at once."""
+    """Announces a voluntary or forced leave. `prune` removes the member immediately."""
 
     ltime: int
     node: str
@@ -205,7 +205,7 @@ class MemberInfo:
 
 @dataclass(slots=True)
 class ConflictResponse:
-    """What a node knows about the name in question; None when it knows nobody of that name."""
+    """A node's record of the disputed name, or None if it has none."""
 
     member: MemberInfo | None
 
@@ -265,7 +265,7 @@ class KeyResponse:
 
 @dataclass(slots=True)
 class Relay:
-    """A Serf message to be sent on, as it is, to another node as a user message."""
+    """Asks the receiver to forward a Serf message unchanged to another node."""
 
     dest_addr: bytes
     dest_port: int

@@ -96,7 +96,7 @@ def decode_state(body: bytes) -> StateSync:
 
 
 def _is_name(value: object) -> bool:
-    """Tell whether a name is within the limit; longer ones are passed over, see `PushPull`."""
+    """Whether a name is within the limit. Longer ones are skipped; see `PushPull`."""
     return type(value) is not bytes or len(value) <= NAME_MAX
 
 
@@ -116,7 +116,7 @@ def _status_ltimes(scanner: StateScanner) -> dict[str, int]:
             for member in times
             if _is_name(member)
         }
-    except FieldError as error:  # of the member's, whose name may be any bytes
+    except FieldError as error:  # its key is a member name, which may not be UTF-8
         raise FieldError(b"StatusLTimes", error.reason) from None
 
 

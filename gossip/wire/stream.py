@@ -9,8 +9,8 @@
             | 10 length(4) envelope                       encrypted, holds one of the above
 
 A push/pull has no outer length: its header tells how many node records follow and how many bytes of
-user state. `StreamReader` therefore reads as bytes arrive, without waiting for the peer to close and
-without reserving memory for what a header merely announces.
+user state. `StreamReader` therefore reads as bytes arrive, without waiting for the peer to close
+and without reserving memory for what a header merely announces.
 
 States of a reader::
 
@@ -58,7 +58,7 @@ class StreamCodec(LayerSettings):
             dialer: whether we opened the connection; only the dialer's side carries the label.
 
         Raises:
-            LimitError: it is larger than a peer would accept encrypted, 20 MiB.
+            LimitError: the encrypted message exceeds the 20 MiB that peers accept.
         """
         if self.compress:
             message = compressed(message)
@@ -66,7 +66,8 @@ class StreamCodec(LayerSettings):
             length = len(message) + ENCRYPTION_OVERHEAD
             if length > ENCRYPTED_STREAM_MAX:
                 raise LimitError(
-                    f"a stream message of {length} bytes exceeds the limit of {ENCRYPTED_STREAM_MAX}"
+                    f"a stream message of {length} bytes exceeds the limit of "
+                    f"{ENCRYPTED_STREAM_MAX}"
                 )
             header = bytes((_ENCRYPT,)) + length.to_bytes(4)
             message = header + self.seal(message, header + self.label_bytes)
@@ -101,7 +102,7 @@ class StreamReader:
         self._dialer = dialer
         self._stage = _Stage.ENVELOPE if dialer else _Stage.LABEL
         self._data = bytearray()
-        self._sealed = False  # the data is an envelope's content: what arrives is not part of it
+        self._sealed = False  # once _data holds decrypted content, further input is ignored
         self._stalled = True
         self._taken = 0
         self._packed: MapStream | None = None
@@ -124,16 +125,16 @@ class StreamReader:
         return self._sealed
 
     def feed(self, data: bytes) -> None:
-        """Add what arrived."""
+        """Buffer received bytes."""
         if data and not self._sealed and self._stage is not _Stage.DONE:
             self._data += data
             self._stalled = False
 
     def read(self) -> Message | None:
-        """Work on what was fed, for a few milliseconds at most; give the message when complete.
+        """Parse for at most a few milliseconds and return the message once it is complete.
 
-        None means that data is missing or, if `busy`, that `read` should be called again after
-        others have had their turn.
+        None means that more data is needed or, if `busy`, that the caller should yield and call
+        again.
 
         Raises:
             WireError: the stream is refused.
@@ -150,7 +151,7 @@ class StreamReader:
         return message
 
     def feed_eof(self) -> None:
-        """Note that the peer closed its side; call `read` until not `busy` before.
+        """Signal the end of input. First call `read` until the reader is not `busy`.
 
         Raises:
             WireError: it closed inside a message.
@@ -161,17 +162,16 @@ class StreamReader:
             raise error
 
     def error_reply(self, error: WireError) -> bytes | None:
-        """Give the bytes that tell the dialer why it was refused; None if it is not told.
+        """Return the encoded error reply for the dialer, or None if none is due.
 
-        As in memberlist only an acceptor replies, and neither to a wrong label nor to a stream
-        that just ended.
+        As in memberlist, only an acceptor replies, and not to a wrong label or a truncated stream.
         """
         if self._dialer or error.layer in {"label", "stream"}:
             return None
         return self._codec.encode(ErrorReply(str(error)).encode(), dialer=False)
 
     def _finish(self) -> None:
-        """Drop all that was kept."""
+        """Release the buffers."""
         self._stage = _Stage.DONE
         self._data = bytearray()
         self._packed = self._expander = self._body = None
@@ -191,7 +191,7 @@ class StreamReader:
         )
 
     def _step(self) -> Message | None:
-        """Pass the stages for which there is data, and one slice of a message."""
+        """Advance through the stages that have data, and parse one slice of the message."""
         for stage, pass_stage in (
             (_Stage.LABEL, self._pass_label),
             (_Stage.ENVELOPE, self._pass_envelope),
@@ -263,7 +263,7 @@ class StreamReader:
         return True
 
     def _pass_type(self) -> bool:
-        """Tell a compressed message from others; False when there is no type byte."""
+        """Detect compression. Return False if the type byte has not arrived."""
         if not self._data:
             return False
         if self._data[0] == _COMPRESS:
@@ -276,10 +276,10 @@ class StreamReader:
         return True
 
     def _pass_compressed(self) -> bool:
-        """Gather a compressed message, a slice per call; False when it is not there whole."""
+        """Buffer one slice of a compressed message. Return False while it is incomplete."""
         assert self._packed is not None  # noqa: S101 - made when this stage began
         if self._data:
-            self._packed.feed(self._take(16 * STREAM_SLICE))  # copied only: larger slices do
+            self._packed.feed(self._take(16 * STREAM_SLICE))  # only a copy, so use larger slices
         fields = self._packed.next()
         if fields is None:
             return False

@@ -39,7 +39,7 @@ _TAG_FILTER: Final = 1
 
 
 def encode_tags(tags: dict[str, str]) -> bytes:
-    """Write tags as a member's meta; the caller minds the limit of 512 bytes."""
+    """Encode tags as member meta. The caller enforces the 512-byte limit."""
     return b"\xff" + pack(tags)
 
 
@@ -94,7 +94,7 @@ Filter: TypeAlias = NodeFilter | TagFilter
 
 
 def decode_filter(data: bytes) -> Filter:
-    """Read one element of `Query.filters`; a query with one that fails is not for us.
+    """Decode one element of `Query.filters`. A query with an invalid filter is not answered.
 
     Raises:
         WireError: the type is unknown or the body malformed.
@@ -131,9 +131,9 @@ def encode_coordinate(coordinate: Coordinate) -> bytes:
 
 
 def decode_coordinate(payload: bytes) -> Coordinate | None:
-    """Read an ack's payload; None when the peer has coordinates off or another version of them.
+    """Decode an ack's payload; None if it is empty or has an unknown coordinate version.
 
-    The number of dimensions is for the caller to judge.
+    The caller checks the number of dimensions.
 
     Raises:
         WireError: the map is malformed or has a NaN or infinity, which would spread.

@@ -211,7 +211,7 @@ def test_state_scanner_walks_lists_longer_than_the_limit_of_one_value() -> None:
     assert [scanner.value() for _ in range(size)] == [7] * size
 
 
-def test_state_scanner_passes_over_what_is_not_wanted() -> None:
+def test_state_scanner_skips_what_is_not_wanted() -> None:
     scanner = StateScanner(codec.pack([[1, [2]], None, None, {"a": 1}, None]), "test")
     assert scanner.array_header(5) == 5
     scanner.skip()

@@ -1,4 +1,4 @@
-"""Descriptions for people: total, and honest about what was left out."""
+"""Readable descriptions of packets and streams, including dropped parts."""
 
 from __future__ import annotations
 

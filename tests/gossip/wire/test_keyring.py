@@ -59,7 +59,7 @@ def test_remove_never_takes_the_primary_key() -> None:
     with pytest.raises(KeyInUseError, match="Removing the primary key is not allowed"):
         ring.remove(A)
     ring.remove(B)
-    ring.remove(B)  # absent: already as wished
+    ring.remove(B)  # removing an absent key succeeds
     assert ring.keys == (A,)
 
 
@@ -104,7 +104,7 @@ def test_text_that_is_no_key_is_refused_without_showing_it(text: str) -> None:
 @pytest.mark.parametrize("key", [A, B, C])
 @pytest.mark.parametrize("version", [0, 1])
 @pytest.mark.parametrize("size", [0, 1, 15, 16, 17, 1400])
-def test_both_versions_are_opened(key: bytes, version: int, size: int) -> None:
+def test_both_encryption_versions_decrypt(key: bytes, version: int, size: int) -> None:
     ring = Keyring([key])
     plain = bytes(range(256))[:size] or bytes(size)
     sealed = ring.encrypt(plain, b"aad", NONCE, version=version)
@@ -114,7 +114,7 @@ def test_both_versions_are_opened(key: bytes, version: int, size: int) -> None:
     assert overhead == 29 if version else 30 <= overhead <= 45
 
 
-def test_any_key_opens_the_primary_seals() -> None:
+def test_any_key_decrypts_and_the_primary_encrypts() -> None:
     old, new = Keyring([A]), Keyring([B, A])
     assert new.decrypt(old.encrypt(b"x", b"", NONCE), b"") == b"x"
     with pytest.raises(WireError, match="No installed keys could decrypt"):
@@ -139,7 +139,7 @@ def test_other_authenticated_data_is_refused() -> None:
         (b"\x00" + bytes(44), "No installed keys"),
     ],
 )
-def test_envelope_that_cannot_be_one_is_refused(data: bytes, text: str) -> None:
+def test_malformed_envelope_is_refused(data: bytes, text: str) -> None:
     with pytest.raises(WireError, match=text):
         Keyring([A]).decrypt(data, b"")
 

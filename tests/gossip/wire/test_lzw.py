@@ -65,7 +65,7 @@ def test_code_beyond_the_table_is_refused(codes: list[int]) -> None:
     assert "the code" in str(refusal.value)
 
 
-def test_bytes_behind_the_end_marker_are_ignored() -> None:
+def test_bytes_after_the_end_marker_are_ignored() -> None:
     assert decompress(compress(b"hello") + b"\xff" * 100, 10) == b"hello"
 
 

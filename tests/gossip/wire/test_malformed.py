@@ -29,7 +29,7 @@ def names(transport: str, *, refused: bool) -> list[str]:
     ]
 
 
-def test_r28_corpus_is_there() -> None:
+def test_r28_corpus_exists() -> None:
     assert len(CORPUS) >= 40
 
 
@@ -46,7 +46,7 @@ def test_r28_packet_is_refused_by_the_layer_at_fault(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", names("udp", refused=False))
-def test_r28_packet_is_used_as_far_as_it_is_good(name: str) -> None:
+def test_r28_valid_parts_of_a_damaged_packet_are_used(name: str) -> None:
     case, data = load(name)
     codec = packet_codec()
 

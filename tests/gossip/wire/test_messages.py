@@ -61,7 +61,7 @@ def test_missing_fields_are_zero() -> None:
 
 
 @pytest.mark.parametrize("kind", [3, 4, 5])
-def test_news_about_nobody_is_refused(kind: int) -> None:
+def test_empty_subject_name_is_refused(kind: int) -> None:
     with pytest.raises(WireError, match="Node: it is empty"):
         decode_message(bytes((kind,)) + pack({"Incarnation": 1}))
 

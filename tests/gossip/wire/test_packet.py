@@ -109,7 +109,7 @@ def test_r29_part_has_a_16_bit_length(size: int, fits: bool) -> None:
             codec.encode(parts)
 
 
-def test_truncated_compound_gives_what_is_there() -> None:
+def test_truncated_compound_yields_its_complete_parts() -> None:
     codec = packet_codec()
     whole = compound(PING, PING, PING)
     assert codec.decode(whole[:-1]) == [PING, PING]

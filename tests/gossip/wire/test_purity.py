@@ -27,13 +27,13 @@ def imports(path: Path) -> list[tuple[str, bool]]:
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.name)
-def test_module_imports_neither_clock_nor_network_nor_chance(path: Path) -> None:
+def test_module_imports_no_clock_network_or_randomness(path: Path) -> None:
     roots = {module.partition(".")[0] for module, _ in imports(path)}
     assert not roots & FORBIDDEN
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.name)
-def test_module_imports_only_its_own_floor(path: Path) -> None:
+def test_module_imports_only_its_own_layer(path: Path) -> None:
     own = [module for module, _ in imports(path) if module.startswith(("gossip", "agent"))]
     assert all(module.startswith("gossip.wire") or module == "gossip.errors" for module in own)
 

@@ -90,7 +90,7 @@ def test_text_that_is_not_utf_8_survives() -> None:
     assert request.command == "bad\udcff"
 
 
-def test_a_request_in_progress_is_told() -> None:
+def test_partial_request_is_reported_as_pending() -> None:
     reader = RequestReader()
     assert not reader.pending
     for piece in (b"\x82\xa7Comm", b"and\xa5event\xa3Seq\x01", b"\x80"):

@@ -92,7 +92,7 @@ def test_state_has_a_bound_on_slots_and_on_events_in_them() -> None:
         decode_serf(too_many)
 
 
-def test_state_passes_over_names_beyond_the_limit() -> None:
+def test_state_skips_names_beyond_the_limit() -> None:
     long, fits = "x" * (NAME_MAX + 1), "x" * NAME_MAX
     state = StateSync(1, {long: 1, fits: 2}, [long, fits], 1, [], 1)
     decoded = decode_serf(state.encode())
@@ -131,7 +131,7 @@ def test_state_of_another_shape_is_refused(fields: dict[str, object]) -> None:
     assert refusal.value.layer == "pushPull"
 
 
-def test_a_status_time_that_is_none_is_refused_whatever_bytes_its_members_name_is() -> None:
+def test_invalid_status_time_is_refused_for_any_member_name() -> None:
     with pytest.raises(WireError, match="pushPull: StatusLTimes: 1 bytes is not") as refusal:
         decode_serf(b"\x02" + pack_large({"StatusLTimes": {"a\udcbd\n": b"x"}}))
 
@@ -159,7 +159,7 @@ def test_relay_with_damaged_destination_is_refused() -> None:
         decode_serf(b"\x09" + pack({"DestAddr": {"IP": ADDR, "Port": 65536}}))
 
 
-def test_conflict_response_tells_a_member_or_nobody() -> None:
+def test_conflict_response_holds_a_member_or_none() -> None:
     member = MemberInfo("b", ADDR, 7946, {"role": "web"}, 1, 1, 5, 2, 2, 5, 5)
     assert decode_serf(ConflictResponse(member).encode()) == ConflictResponse(member)
     assert ConflictResponse(None).encode() == b"\x06\xc0"
@@ -198,5 +198,5 @@ def test_anything_else_is_refused(data: bytes) -> None:
         decode_serf(data)
 
 
-def test_bytes_behind_a_message_are_ignored() -> None:
+def test_bytes_after_a_message_are_ignored() -> None:
     assert decode_serf(JoinIntent(1, "b").encode() + b"\xc1") == JoinIntent(1, "b")

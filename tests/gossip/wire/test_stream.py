@@ -128,7 +128,7 @@ def test_plain_stream_with_keys_is_refused_as_memberlist_does() -> None:
     assert reply_to(reader, error, stream_codec(KEY)) == ErrorReply(text)
 
 
-def test_r47_stream_of_another_key_is_refused_in_our_key() -> None:
+def test_r47_wrong_key_error_is_encrypted_with_our_key() -> None:
     reader = StreamReader(stream_codec(KEY), dialer=False)
     error = refusal(reader, stream_codec(OTHER_KEY).encode(Ack(1).encode(), dialer=True))
     text = "No installed keys could decrypt the message"
@@ -148,7 +148,7 @@ def test_dialer_does_not_answer_a_bad_answer() -> None:
     assert reader.error_reply(refusal(reader, Ack(1).encode())) is None
 
 
-def test_bytes_behind_the_message_are_ignored() -> None:
+def test_bytes_after_the_message_are_ignored() -> None:
     codec = stream_codec()
     for data in (Ack(1).encode(), STATE.encode(), UserMessage(b"\x03").encode_stream()):
         reader = StreamReader(codec, dialer=False)
@@ -190,7 +190,7 @@ def test_type_that_is_no_message_of_a_stream_is_refused(kind: int) -> None:
     assert str(kind) in str(refusal(StreamReader(stream_codec(), dialer=False), packed))
 
 
-def test_unknown_fields_in_header_and_nodes_are_passed_over() -> None:
+def test_unknown_fields_in_header_and_nodes_are_skipped() -> None:
     header = pack({"Join": True, "New": [1, {"a": 2}], "Nodes": 1, "UserStateLen": 0})
     node = pack({"Addr": ADDR, "Name": "b", "Newer": None, "Port": 1})
     message = read_all(StreamReader(stream_codec(), dialer=False), [b"\x06" + header + node])

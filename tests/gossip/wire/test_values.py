@@ -84,7 +84,7 @@ def test_absent_coordinate_and_other_versions_are_none(payload: bytes) -> None:
 
 @pytest.mark.parametrize("number", [nan, inf, -inf])
 @pytest.mark.parametrize("key", ["Vec", "Error", "Adjustment", "Height"])
-def test_r33_coordinate_with_a_number_that_spreads_is_refused(key: str, number: float) -> None:
+def test_r33_non_finite_coordinate_is_refused(key: str, number: float) -> None:
     fields: dict[str, object] = {"Vec": [0.0] * 8, "Error": 1.5, "Adjustment": 0.0, "Height": 1e-5}
     fields[key] = [number] if key == "Vec" else number
     with pytest.raises(WireError, match="not finite"):

@@ -1,4 +1,4 @@
-"""Recorded traffic of genuine Serf agents: decodes to what it said, re-encodes to the same bytes."""
+"""Recorded Serf traffic decodes as expected and re-encodes to the same bytes."""
 
 from __future__ import annotations
 

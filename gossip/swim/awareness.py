@@ -1,7 +1,7 @@
-"""Awareness: how much this node doubts itself (Lifeguard's local health multiplier).
+"""Lifeguard's local health multiplier.
 
-A node whose probes fail although others vouch for it, or that has to refute accusations, is probably
-slow itself; it then probes more slowly instead of accusing the healthy.
+A node that misses expected nacks or has to refute suspicions is probably slow itself. It then
+probes more slowly, to avoid suspecting healthy members.
 """
 
 from __future__ import annotations
@@ -21,5 +21,5 @@ class Awareness:
         self.score = min(max(self.score + delta, 0), self._maximum - 1)
 
     def scale(self, interval: float) -> float:
-        """An interval stretched by our doubt, seconds."""
+        """Scale an interval by the health score."""
         return interval * (self.score + 1)

@@ -1,10 +1,9 @@
-"""The transmit-limited queue: news waiting to be told, least-told first.
+"""The broadcast queue (memberlist's TransmitLimitedQueue).
 
-Every broadcast is sent ``retransmit_mult * ceil(log10(n + 1))`` times and then forgotten; newer news
-about the same subject replaces older (memberlist's TransmitLimitedQueue). Packets are filled from the
-tier of fewest transmits upwards, and within a tier in the order of arrival: memberlist takes the
-longest, then the newest first, which under load starves the oldest events until receivers find them
-too old to accept.
+Each broadcast is sent ``retransmit_mult * ceil(log10(n + 1))`` times. A newer one about the same
+subject replaces it. Packets take the least transmitted broadcasts first, in order of arrival.
+memberlist prefers the longest and newest, which under load delays old events until receivers reject
+them.
 """
 
 from __future__ import annotations
@@ -23,23 +22,24 @@ __all__ = ["MESSAGE_OVERHEAD", "Broadcast", "TransmitQueue", "retransmit_limit"]
 MESSAGE_OVERHEAD = 2
 """Bytes that a compound packet adds per message."""
 LOOKAHEAD = 8
-"""How many messages that do not fit, or are known to the target, are passed over in a tier."""
+"""Most messages skipped per tier because they do not fit or the target has them."""
 EVIDENCE_SHARE = 3 / 4
 EVIDENCE_LEAST = 6
-"""Heard from so many members, as a part of the limit and at least, a broadcast needs one copy less."""
+"""A broadcast is sent once less after arriving from `EVIDENCE_SHARE` times the transmit limit in
+members, but at least this many."""
 MAX_KNOWN = 64
-"""How many members are remembered, per broadcast, to have it."""
+"""Most senders remembered per broadcast."""
 MAX_TOLD = 512
-"""How many finished broadcasts are remembered, per queue, because copies keep coming."""
+"""Finished broadcasts remembered per queue, to recognize late duplicates."""
 
 
 def retransmit_limit(multiplier: int, members: int) -> int:
-    """How often each broadcast is sent in a cluster of so many members."""
+    """Return how often each broadcast is sent in a cluster of this size."""
     return max(1, multiplier * ceil(log10(members + 1)))
 
 
 class Broadcast:
-    """One encoded message on its way to everybody; `known` are those who have sent it to us."""
+    """A queued message. `known` holds the addresses that we received it from."""
 
     __slots__ = ("finished", "known", "message", "on_finished", "queue", "subject", "transmits")
 
@@ -63,9 +63,8 @@ class TransmitQueue:
     """Broadcasts of one kind, each sent `limit` times; `limit` follows the cluster's size.
 
     Args:
-        index: every queued broadcast by its message, and those finished lately that nothing has
-            replaced; shared by the queues of one node.
-        all_among: tells whether all members there are to tell are among these addresses.
+        index: queued and recently finished broadcasts by message, shared by a node's queues.
+        all_among: returns whether the given addresses include all gossip targets.
     """
 
     def __init__(
@@ -79,7 +78,7 @@ class TransmitQueue:
         self._by_subject: dict[str, Broadcast] = {}
         self._finished: deque[Broadcast] = deque()
         self.length = 0
-        """How many broadcasts wait; the same as `len`, for those who ask at every packet."""
+        """Same as `len`, but cheaper on the per-packet path."""
 
     def __len__(self) -> int:
         return self.length
@@ -97,10 +96,10 @@ class TransmitQueue:
         """Queue a message.
 
         Args:
-            message: as it stands in a packet, type byte included.
+            message: the encoded message, including its type byte.
             now: local time.
             subject: older broadcasts about it are dropped as finished.
-            source: who told us, and so need not be told.
+            source: the sender, which needs no copy.
             on_finished: called once when it has been sent `limit` times or was replaced.
             transmits: how many copies count as sent already.
         """
@@ -125,8 +124,7 @@ class TransmitQueue:
         Args:
             out: receives the messages.
             room: bytes left in the packet, each message costing `MESSAGE_OVERHEAD` more.
-            target: who receives the packet; what came from there is passed over, and its copy is
-                kept for somebody to whom it may be news.
+            target: the recipient. Messages received from it are skipped and not counted.
             now: local time, for `on_finished`.
 
         Returns:
@@ -148,7 +146,7 @@ class TransmitQueue:
             else:
                 self._put(broadcast)
         for broadcast in known:
-            if self._all_among(broadcast.known):  # those who did not have it are gone
+            if self._all_among(broadcast.known):  # the members that lacked it are gone
                 self._withdraw(broadcast)
                 self._finish(broadcast, now)
         return room
@@ -156,8 +154,8 @@ class TransmitQueue:
     def heard(self, broadcast: Broadcast, source: Address, now: float) -> None:
         """Note that a member has a broadcast already.
 
-        When everybody has it, it is finished. When many have it, see `evidence`, one copy
-        less is sent.
+        The broadcast finishes once all members have it. It is sent once less when `evidence`
+        members have it.
         """
         if broadcast.finished or source in broadcast.known:
             return
@@ -173,11 +171,11 @@ class TransmitQueue:
                 self._put(broadcast)
 
     def evidence(self) -> int:
-        """From how many members a broadcast must have been heard to need one copy less."""
+        """Return how many members must send us a broadcast to save one transmission."""
         return max(ceil(self.limit * EVIDENCE_SHARE), EVIDENCE_LEAST)
 
     def fewest_transmits(self) -> int | None:
-        """How often the least-told broadcast has been sent, or None when the queue is empty."""
+        """Return the lowest transmit count, or None if the queue is empty."""
         if self.length:
             for transmits, tier in enumerate(self._tiers):
                 if tier:
@@ -194,7 +192,7 @@ class TransmitQueue:
         )
 
     def prune(self, most: int, now: float) -> int:
-        """Drop the most-told broadcasts until at most `most` remain; returns how many."""
+        """Drop the most transmitted broadcasts until `most` remain. Return the number dropped."""
         dropped = max(self.length - most, 0)
         for tier in reversed(self._tiers):
             while tier and self.length > most:

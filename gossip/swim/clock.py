@@ -1,14 +1,13 @@
-"""Local time: the time during which this process was really running.
+"""Local time, which advances only while this process is running.
 
-A process that was stopped (SIGSTOP, a paused virtual machine, a blocked loop) finds on waking that
-every deadline has passed, and would accuse whoever could not be heard meanwhile. So the core lives on
-a clock of its own: a wake-up that comes much later than its deadline is a *stall*, and the time lost
-does not count. After a stall the clock stands still for a moment, so that the packets that piled up
-are read before any timer judges their senders.
+A process that was stopped (SIGSTOP, a paused VM, a blocked loop) wakes with all deadlines expired
+and would suspect healthy members. A wake-up long after its deadline is therefore a *stall*, and the
+lost time is not counted. The clock then pauses briefly, so that queued packets are read before any
+timer fires.
 
     running --wake-up late by > STALL_THRESHOLD--> holding --WAKE_GRACE passed--> running
 
-Lifeguard (Dadgar et al., 2018) asks a member to doubt itself first; this is the same idea for time.
+This applies the local health idea of Lifeguard (Dadgar et al., 2018) to time.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from math import inf, nextafter
 __all__ = ["STALL_THRESHOLD", "WAKE_GRACE", "LocalClock"]
 
 STALL_THRESHOLD = 0.1
-"""A wake-up later than this, seconds, was a stall."""
+"""Seconds of lateness above which a wake-up counts as a stall."""
 WAKE_GRACE = 0.05
 """How long the clock stands still after a stall, seconds."""
 
@@ -32,7 +31,7 @@ class LocalClock:
         self._hold_until = -inf
 
     def enter(self, now: float, due: float | None) -> tuple[float, float]:
-        """Local time at `now`, and by how much this wake-up was late if it ends a stall, else 0.
+        """Return the local time and the length of the stall that just ended, or 0.
 
         Args:
             now: the driver's monotonic time.
@@ -54,8 +53,7 @@ class LocalClock:
     def driver_time(self, local: float) -> float:
         """The driver's time at which local time will be `local`, if nothing stalls.
 
-        Entering at that time gives `local` or more, in spite of rounding: a deadline that is just
-        not reached when the driver wakes would be asked for again and again.
+        The result is rounded up. Otherwise the driver could wake just before the deadline and spin.
         """
         at = local + self._lost
         if at - self._lost < local:

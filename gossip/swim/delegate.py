@@ -1,4 +1,4 @@
-"""What the membership asks of the layer above it (memberlist's delegate.go)."""
+"""The interface from membership to the layer above (memberlist's delegate.go)."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ class Delegate(Protocol):
     """The user of a `Membership`. Calls happen inside its inputs; all times are local time."""
 
     def admit(self, newcomers: Sequence[tuple[NodeInfo, int]]) -> str | None:
-        """Why these may not be in our pool, one of them or all together; None when they may.
+        """Return a reason to reject these members, or None to admit them.
 
-        They are those of a state to be merged that are not held as they are, or a single one; the
-        number is the state (`gossip.swim.members.Status`) that they are said to be in.
+        `newcomers` is one gossiped member, or the new and changed members of a push/pull. Each has
+        its claimed `gossip.swim.members.Status`.
         """
 
     def notify_join(self, record: Record, now: float) -> None:
-        """A member became alive that was unknown, dead or left."""
+        """An unknown, dead or departed member became alive."""
 
     def notify_leave(self, record: Record, now: float) -> None:
         """A member became dead or left."""
@@ -33,7 +33,7 @@ class Delegate(Protocol):
         """An alive member changed its meta."""
 
     def notify_conflict(self, existing: NodeInfo, other: NodeInfo, now: float) -> None:
-        """Another address claims the name of a member; ours is kept."""
+        """Another address claims a member's name. The existing record is kept."""
 
     def notify_message(
         self, data: bytes, source: Address | None, now: float, *, sealed: bool
@@ -47,10 +47,10 @@ class Delegate(Protocol):
         """Our part of a push/pull."""
 
     def merge_remote_state(self, data: bytes, now: float, *, join: bool, ignore_old: bool) -> None:
-        """Their part of a push/pull; `ignore_old` asks not to replay events from before a join."""
+        """Merge the peer's part of a push/pull. `ignore_old` skips events from before a join."""
 
     def ack_payload(self) -> bytes:
-        """What rides on our acks."""
+        """Return the payload for our acks."""
 
     def notify_ping_complete(self, record: Record, rtt: float, payload: bytes) -> None:
         """A direct ping was answered in time, `rtt` seconds later."""

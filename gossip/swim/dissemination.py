@@ -1,15 +1,14 @@
-"""Dissemination: when broadcasts leave, and to whom.
+"""Decides when broadcasts are sent, and to which members.
 
-memberlist sends what is queued at a tick of 200 ms to three members drawn at random. The wire does not
-ask for that: a peer sees ordinary packets whenever they come. So here
+memberlist sends to three random members every 200 ms. The wire protocol does not require that
+schedule, and ours differs:
 
-* a new broadcast's first copies leave at once (*eager*), the last quarter at the ticks, so that a
-  burst of loss or a paused receiver does not take all copies together;
-* targets come from a shuffled ring, so the copies of one broadcast go to different members;
-* when tokens are short fewer copies leave at once, so that the first ones of every broadcast can;
-* a token bucket bounds the packets to what memberlist would send, ``gossip_nodes`` per
-  ``gossip_interval``; only a backlog larger than that raises the rate, up to `MAX_SPEEDUP` times,
-  because the alternative is a queue that grows until receivers find its events too old.
+* The first copies of a broadcast are sent immediately (*eager*). The last quarter waits for ticks,
+  so that a burst of loss or a paused receiver cannot lose all copies.
+* Targets come from a shuffled ring, so the copies go to different members.
+* A token bucket limits packets to memberlist's rate, ``gossip_nodes`` per ``gossip_interval``. A
+  backlog raises the rate by up to `MAX_SPEEDUP`, so that queued events do not become too old.
+* When tokens are low, each broadcast gets fewer eager copies, so that all get some.
 
 There is no timer while nothing is queued.
 """
@@ -35,33 +34,33 @@ __all__ = ["Dissemination", "GossipRing"]
 MAX_SPEEDUP = 32
 """How much faster than memberlist a backlog may be sent."""
 DRAIN_TIME = 0.25
-"""A backlog is sent at the rate that would empty it in so many seconds."""
+"""Target time for draining a backlog, in seconds."""
 KEPT_SHARE = 4
-"""One of so many copies is kept for the ticks."""
+"""1/KEPT_SHARE of the copies wait for ticks."""
 MIN_PAUSE = 0.005
-"""Out of tokens, or nearly so, wait at least so long: waking costs as much as sending."""
+"""Shortest wait when tokens are low, in seconds. A wake-up costs as much as a send."""
 TAIL_TICKS = 3
-"""When first copies have left at once, the last ones wait for up to so many ticks more: most of them
-then ride on probes and acks, and cost no packet."""
+"""Most extra ticks that copies wait after the eager ones. Most of them then piggyback on probes and
+acks."""
 PLENTY = 0.6
-"""Tokens are short below this part of what a quiet time gives."""
+"""Fraction of the bucket below which tokens count as low."""
 RESERVE = 0.3
-"""This part of it is left by the ticks to first copies. Below it only one copy of a broadcast does not
-wait for a tick, and that one waits for `MIN_PAUSE`: what comes meanwhile travels with it, and no packet sets
-off another one at once, along a chain of nodes that grows as long as there is news."""
+"""Fraction of the bucket reserved for eager copies. Below it, a broadcast gets one eager copy,
+delayed by `MIN_PAUSE`. The delay batches messages and prevents long chains of packets that each
+trigger the next."""
 EAGER_WHEN_SHORT = 3
-"""Copies of a broadcast that leave at once in between."""
+"""Eager copies per broadcast when tokens are between `RESERVE` and `PLENTY`."""
 FLOOD = 8
-"""A rate raised so many times is a flood of events."""
+"""Rate multiplier above which the backlog counts as a flood."""
 BURST_TICKS = 10
-"""How many ticks' worth of packets may leave at once after a quiet time."""
+"""Capacity of the token bucket, in ticks' worth of packets."""
 
 
 class GossipRing:
-    """The members worth telling news, in a random order that keeps changing.
+    """The gossip targets, in a continuously reshuffled order.
 
-    Any half ring's length of successive targets is free of repetitions: a member that was just
-    chosen changes places only with one that was chosen within the last half round.
+    No target repeats within half a round, because a chosen member swaps places only with one chosen
+    in the last half round.
     """
 
     def __init__(self, rng: Random) -> None:
@@ -73,7 +72,7 @@ class GossipRing:
         return len(self._ring)
 
     def add(self, record: Record) -> None:
-        """Make a member a target, unless it is one."""
+        """Add a member if it is not in the ring."""
         if record.in_gossip_ring:
             return
         record.in_gossip_ring = True
@@ -92,7 +91,7 @@ class GossipRing:
         return len(addresses) >= len(ring) and all(r.info.address in addresses for r in ring)
 
     def next(self, eligible: Callable[[Record], bool]) -> Record | None:
-        """The next target; members that are not eligible any more leave the ring on the way."""
+        """Return the next target, removing ineligible members along the way."""
         ring = self._ring
         while ring:
             index = self._cursor = self._cursor % len(ring)
@@ -104,7 +103,7 @@ class GossipRing:
                 continue
             back = self._rng.randrange(len(ring) // 2 + 1)
             if len(ring) == 2:
-                back = 0  # neither comes twice in a row: all copies might go to one that is deaf
+                back = 0  # alternate, or an unreachable member might get every copy
             ring[index], ring[index - back] = ring[index - back], record
             self._cursor = index + 1
             return record
@@ -116,9 +115,9 @@ class Dissemination:
 
     Args:
         config: intervals, fan-out and budget.
-        timers: where ticks are booked.
+        timers: schedules the ticks.
         rng: order of targets and phase of the ticks.
-        send: sends one packet of broadcasts to a member, and tells whether there was any for it.
+        send: sends one packet of broadcasts to a member; returns False if there were none.
         room: bytes of broadcasts that one packet holds.
     """
 
@@ -156,7 +155,7 @@ class Dissemination:
 
     @property
     def pending(self) -> bool:
-        """Whether anything is queued: `len`, for those who ask at every packet of a quiet pool."""
+        """Whether anything is queued. Cheaper than `len` in an idle pool."""
         if self._woken and not len(self):
             self._woken = False
         return self._woken
@@ -172,11 +171,11 @@ class Dissemination:
                 queue.limit = retransmit_limit(multiplier, members)
 
     def farewell_transmits(self) -> int:
-        """How many copies of a farewell count as sent once it has been told directly."""
+        """Return how many copies of a farewell count as sent after sending it directly."""
         return self.membership.limit - ceil(self.membership.limit / KEPT_SHARE)
 
     def wake(self, now: float) -> None:
-        """Something was queued, or a first target appeared: book what sends it."""
+        """Schedule sending, after a broadcast was queued or the first target appeared."""
         self._woken = True
         if not self.ring:
             return
@@ -194,9 +193,9 @@ class Dissemination:
             self._flush = self._timers.call_at(now + pause, self._on_flush)
 
     def heard(self, message: bytes, source: Address, now: float) -> bool:
-        """Tell whether a received message waits here to be sent, or was lately: then it is no news.
+        """Return whether a message duplicates a queued or recent broadcast, and note its sender.
 
-        It costs one look-up, and most messages of a busy pool are such copies. Who sent it has it.
+        Most messages in a busy pool are duplicates, and this check costs one lookup.
         """
         broadcast = self._index.get(message)
         if broadcast is None:
@@ -205,7 +204,7 @@ class Dissemination:
         return True
 
     def take(self, room: int, target: Address | None, now: float) -> list[bytes]:
-        """Broadcasts for a packet to `target` with so much room, counted as sent."""
+        """Return up to `room` bytes of broadcasts for `target` and count them as sent."""
         messages: list[bytes] = []
         for queue in self.queues:
             if queue.length:
@@ -229,7 +228,7 @@ class Dissemination:
         dead_since = now - self._config.gossip_to_the_dead_time
 
         def eligible(record: Record) -> bool:
-            # The dead hear of their death for a while, so that they can refute it.
+            # Recently dead members still get gossip, so that they can refute.
             return record.status <= Status.SUSPECT or (
                 record.status is Status.DEAD and record.changed_at >= dead_since
             )
@@ -237,7 +236,7 @@ class Dissemination:
         return eligible
 
     def _send_packets(self, most: int, now: float) -> int:
-        """Send up to `most` packets; returns how many there was something for."""
+        """Send up to `most` packets and return the number sent."""
         eligible, sent = self._eligible(now), 0
         for _ in range(most):
             target = self.ring.next(eligible)
@@ -247,23 +246,23 @@ class Dissemination:
         return sent
 
     def _eager_now(self, rate: float) -> int:
-        """How many copies of a broadcast leave at once: fewer when tokens are short.
+        """Return the number of eager copies per broadcast, which is lower when tokens are low.
 
-        At some events per second all of an event's eager copies would use up the tokens, and the first
-        copies of the next one would wait for theirs; the rest go at the ticks, several events in a packet.
-        In a flood every packet is full anyway, and order is all: what is told first has to arrive first.
+        At a few events per second, one event's eager copies would use the tokens that the next one
+        needs. The remaining copies are batched at ticks instead. In a flood, packets are full
+        anyway and preserving order matters more.
         """
         if self._tokens >= self._burst * PLENTY or rate > self._base_rate * FLOOD:
             return self._eager_limit
         return min(self._eager_limit, EAGER_WHEN_SHORT if self._tokens >= self._reserve else 1)
 
     def _on_flush(self, now: float) -> None:
-        """Send first copies while there are tokens, and come back when there will be one."""
+        """Send eager copies until the tokens run out, then reschedule."""
         self._flush = None
         rate = self._rate()
         self._refill(rate, now)
         if rate > self._base_rate and self._tick is not None:
-            # A backlog does not wait for probes to ride on.
+            # With a backlog, do not wait to piggyback on probes.
             self._timers.cancel(self._tick)
             soon = now + self._config.gossip_nodes / rate
             self._tick = self._timers.call_at(min(self._tick.at, soon), self._on_tick)
@@ -280,11 +279,11 @@ class Dissemination:
                 return
 
     def _on_tick(self, now: float) -> None:
-        """memberlist's gossip: up to `gossip_nodes` targets hear whatever is queued."""
+        """Send queued broadcasts to up to `gossip_nodes` targets, as memberlist does."""
         self._tick = None
         rate = self._rate()
         self._refill(rate, now)
-        # First copies may have used up the tokens: the two together keep to the rate.
+        # Ticks and eager copies share one token bucket.
         most = min(self._config.gossip_nodes, round(self._tokens - self._reserve))
         self._tokens -= self._send_packets(most, now)
         if len(self) and len(self.ring):

@@ -1,13 +1,12 @@
-"""One TCP conversation as a machine: push/pull, fallback ping, user message.
+"""State machines for TCP exchanges: push/pull, fallback ping and user message.
 
     dialer:    connecting --connected--> sent --answer--> done
     acceptor:  reading --push/pull, ping--> answered, done
                        --user message----> done
 
-The driver opens what `Membership.take_dials` gives it, moves bytes, and calls `handle_timeout` when
-`deadline` has passed. Whatever goes wrong ends in `done` with a text in `error`; nothing is raised.
-A compressed state is unpacked in slices: while `busy`, the driver calls `work` again when it has let
-others run.
+The driver connects the exchanges from `Membership.take_dials`, moves bytes and calls
+`handle_timeout` after `deadline`. Failures set `done` and `error` instead of raising. Compressed
+state is decoded in slices: while `busy`, the driver yields to other tasks and calls `work`.
 """
 
 from __future__ import annotations
@@ -34,8 +33,8 @@ class Exchange:
         address: the peer.
         done: nothing more will be read; the driver sends what is left and closes.
         error: why it failed, or None.
-        refused: the peer's machine answered that nobody listens there.
-        displaced: it is done before its peer said anything: the driver cuts the connection at once.
+        refused: the peer's host refused the connection.
+        displaced: the connection was evicted while silent. The driver aborts it.
     """
 
     dialer = True
@@ -71,13 +70,13 @@ class Exchange:
         self._renew(self._membership.enter(now))
 
     def receive_data(self, data: bytes, now: float) -> None:
-        """Bytes came."""
+        """Process received bytes."""
         if not self.done:
             self._reader.feed(data)
             self._advance(self._membership.enter(now))
 
     def work(self, now: float) -> None:
-        """Go on with what has been received."""
+        """Continue processing buffered data."""
         if not self.done:
             self._advance(self._membership.enter(now))
 
@@ -96,12 +95,12 @@ class Exchange:
         self._fail(error, self._membership.enter(now))
 
     def refuse(self, now: float) -> None:
-        """The connection was refused: the machine is there, and nobody listens."""
+        """Fail because the peer's host refused the connection."""
         self.refused = True
         self.fail("connection refused", now)
 
     def data_to_send(self) -> bytes:
-        """Bytes for the peer, each given once."""
+        """Return and clear the bytes to send."""
         data = bytes(self._out)
         self._out.clear()
         return data
@@ -140,7 +139,7 @@ class Exchange:
 
 
 class PushPullExchange(Exchange):
-    """Our state for theirs: periodic anti-entropy, or a join."""
+    """An outgoing state exchange, for periodic anti-entropy or a join."""
 
     def __init__(
         self,
@@ -185,7 +184,7 @@ class PingExchange(Exchange):
         self._seq_no = seq_no
 
     def connected(self, now: float) -> None:
-        """Send the ping; its deadline is the probe's and stays."""
+        """Send the ping, keeping the probe's deadline."""
         self._membership.enter(now)
         self._send(self._ping)
 
@@ -197,17 +196,13 @@ class PingExchange(Exchange):
             case ErrorReply(error):
                 self._fail(f"the peer refused: {error}", now)
             case _:
-                self._fail("the answer is no ack of our ping", now)
+                self._fail("the answer is not an ack of our ping", now)
 
 
 class InboundExchange(Exchange):
-    """A conversation that a peer began.
+    """An exchange opened by a peer.
 
-    Args:
-        membership: the node.
-        address: the peer.
-        deadline: in local time.
-        spoke: called with this exchange when bytes came.
+    `deadline` is in local time. `spoke` is called whenever bytes arrive.
     """
 
     dialer = False
@@ -223,21 +218,21 @@ class InboundExchange(Exchange):
         self._spoke = spoke
 
     def receive_data(self, data: bytes, now: float) -> None:
-        """Bytes came."""
+        """Process received bytes."""
         self._spoke(self)
         super().receive_data(data, now)
 
     def displace(self, now: float) -> None:
-        """End, because others need the place; `now` is local time."""
+        """Evict this connection to make room for another. `now` is local time."""
         self.displaced = True
-        self._fail("others need the place of this silent connection", now)
+        self._fail("silent connection evicted at the connection limit", now)
 
     def _handle(self, message: Message, now: float) -> None:
         membership = self._membership
         match message:
             case PushPull():
-                # Answer before merging, with all we know: the peer needs our state to refute
-                # what is wrong about itself even when we refuse its own.
+                # Answer before merging. Even if we reject its state, the peer needs ours to refute
+                # claims about itself.
                 exchange = membership.state_exchange
                 self._send(exchange.own_state(join=message.join).encode())
                 exchange.merge(message, now, join=message.join, ignore_old=False, dialed=False)

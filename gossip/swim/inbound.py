@@ -1,4 +1,4 @@
-"""Inbound connections: an exchange for each that gets a place, see `gossip.swim.places`."""
+"""Accepts inbound connections within the limits of `gossip.swim.places`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 __all__ = ["Inbound"]
 
 REFRESH = 1.0
-"""Seconds for which the addresses of members are remembered: reading them takes time with every member."""
+"""Seconds to cache member addresses, since collecting them scans the whole table."""
 
 
 class Inbound:
@@ -34,7 +34,7 @@ class Inbound:
         return len(self._places)
 
     def accept(self, address: Address, now: float) -> Exchange | None:
-        """A machine for a connection, or None to close it: there is no place for it."""
+        """Return the exchange for an inbound connection, or None if over the connection limit."""
         membership, self._now = self._membership, now
         exchange = InboundExchange(
             membership, address, now + membership.config.tcp_timeout, self._places.spoke
@@ -58,7 +58,7 @@ class Inbound:
         exchange.displace(self._now)
 
     def _has_members(self, network: str, now: float) -> bool:
-        """Whether members live there: ourselves, or any that has not left."""
+        """Whether a member that has not left, including this one, is in the network."""
         if now >= self._refresh_at:
             self._refresh_at = now + REFRESH
             self._members = {

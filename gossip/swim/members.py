@@ -1,4 +1,4 @@
-"""The member table: what we hold about everybody, and the one rule of what replaces it."""
+"""The member table and the precedence rule for membership messages."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ __all__ = ["MemberTable", "NodeInfo", "Record", "Status", "supersedes"]
 
 @dataclass(slots=True, frozen=True)
 class NodeInfo:
-    """What a member says about itself; one object may serve many views.
+    """A member's advertised identity. Instances can be shared between nodes.
 
     `addr` is kept verbatim, 4 or 16 bytes: peers compare and pass on the raw bytes.
     """
@@ -35,12 +35,12 @@ class NodeInfo:
         object.__setattr__(self, "address", format_address(self.addr, self.port))
 
     def lives_at(self, addr: bytes, port: int) -> bool:
-        """Whether it says that it can be reached there."""
+        """Whether the member advertises this address."""
         return self.port == port and self.addr == addr
 
     @property
     def protocol_max(self) -> int:
-        """Highest memberlist protocol it understands (PMax), 0 when it does not say."""
+        """The highest memberlist protocol supported (PMax), or 0 if unknown."""
         return self.vsn[1] if len(self.vsn) > 1 else 0
 
 
@@ -48,8 +48,8 @@ class Record:
     """Our view of one member.
 
     Attributes:
-        former: the incarnation at which a former life of this name, at another address, ended. The
-            new one starts below it, and until it has refuted, old news would look new.
+        former: the last incarnation of this name at its previous address. The new owner starts
+            lower, so stale messages would look new until it refutes them.
     """
 
     __slots__ = ("changed_at", "former", "in_gossip_ring", "incarnation", "info", "status")
@@ -72,10 +72,10 @@ class Record:
 
 
 def supersedes(news: Status, incarnation: int, current: Status, current_incarnation: int) -> bool:
-    """Tell whether news about another member replaces what we hold (SWIM section 4.2).
+    """Whether a message about another member overrides our record (SWIM section 4.2).
 
-    Only the member raises its incarnation, so an accusation at the incarnation we hold is
-    believed, while a claim of health has to be strictly newer than the accusation it answers.
+    Only the member raises its incarnation. An accusation is therefore accepted at the current
+    incarnation, but an alive message must be strictly newer.
     """
     match news:
         case Status.ALIVE:
@@ -131,10 +131,10 @@ class MemberTable:
     def next_to_probe(self, reap: Callable[[Record], bool], own: Record) -> Record | None:
         """The next alive or suspect member in the probe order, or None when there is none.
 
-        When the order is through, records for which `reap` says so are removed and the rest is
-        shuffled, so that each member is probed once per round (SWIM section 4.3).
+        After each round, records selected by `reap` are removed and the rest are shuffled. Each
+        member is probed once per round (SWIM section 4.3).
         """
-        for _ in range(2):  # the rest of this round and all of the next: it has another order
+        for _ in range(2):  # the rest of this round, then the reshuffled next one
             size = len(self._probe_order)
             while self._probe_cursor < size:
                 record = self._probe_order[self._probe_cursor]

@@ -1,7 +1,7 @@
 """Membership: the SWIM state machine of one node, without I/O (what memberlist does).
 
-Feed it packets, exchanges and time, then drain packets and dials. All times here are local time (see
-`gossip.swim.clock`); exchanges, which the driver calls itself, translate through `enter`.
+Feed it packets, exchanges and time, then drain packets and dials. All times here are local time
+(see `gossip.swim.clock`); exchanges, which the driver calls itself, translate through `enter`.
 
     (unknown) --alive--> ALIVE --suspect--> SUSPECT --timeout, dead--> DEAD --reaped--> (unknown)
                            ^                   |                        |
@@ -52,11 +52,11 @@ if TYPE_CHECKING:
 __all__ = ["Membership", "own_versions"]
 
 FAREWELL_FANOUT = 64
-"""A leaving node tells so many members itself; its own departure is worth the packets."""
+"""Most members that a leaving node notifies directly."""
 
 
 def own_versions(serf_protocol: int) -> bytes:
-    """The six version bytes of a node of ours: memberlist 1-5 speaking 2, Serf 2-5."""
+    """Return our six version bytes: memberlist 1-5 speaking 2, and Serf 2-5."""
     return bytes((1, 5, 2, 2, 5, serf_protocol))
 
 
@@ -65,9 +65,9 @@ class Membership(Outbox):
 
     Args:
         config: the pool's settings.
-        info: what we say about ourselves.
-        packet_codec: layers of datagrams.
-        stream_codec: layers of TCP streams.
+        info: this node's advertised identity.
+        packet_codec: wraps and unwraps datagrams.
+        stream_codec: wraps and unwraps TCP messages.
         delegate: the layer above.
         rng: every random choice.
         enter: translates the driver's time into local time (and notices stalls).
@@ -108,12 +108,12 @@ class Membership(Outbox):
         self.state_exchange = StateExchange(self)
         self._reminders = Reminders(self)
         self.inbound = Inbound(self)
-        self.own = Record(info, 0.0)  # replaced by the table's at the start
+        self.own = Record(info, 0.0)  # placeholder until start()
 
     # Inputs
 
     def start(self, now: float) -> None:
-        """Become a member of our own: incarnation 1, alive, and the schedules run."""
+        """Add this node as alive at incarnation 1 and start the timers."""
         info = self.own.info
         self.own = self.table.add(info, now)
         self.own.incarnation = 1
@@ -124,7 +124,7 @@ class Membership(Outbox):
         self.state_exchange.start(now)
 
     def receive_packet(self, data: bytes, source: Address, now: float) -> None:
-        """One datagram; whatever is wrong with it is counted and dropped."""
+        """Process a datagram. Invalid content is counted and dropped."""
         try:
             parts = self.packet_codec.decode(data)
         except WireError as error:
@@ -148,22 +148,22 @@ class Membership(Outbox):
                 self._handle(message, part, source, now)
 
     def handle_timeout(self, now: float) -> None:
-        """Do what is due."""
+        """Run the timers that are due."""
         self.timers.run_due(now)
 
     def stalled(self, late: float, now: float) -> None:
-        """This process did not run for `late` seconds; `now` is where its time goes on."""
+        """Recover from a stall of `late` seconds. Local time resumes at `now`."""
         self.stats["stalls"] += 1
         self.awareness.apply(1)
         self.prober.abandon()
-        # A first cycle of listening before anybody is declared dead.
+        # Listen for one probe interval before declaring any member dead.
         self._suspicions.postpone(now + self.config.probe_interval, now)
         if late > self.config.probe_interval:
-            # Ask how the others saw us meanwhile, to refute it.
+            # Fetch a peer's state to refute accusations made during the stall.
             self.state_exchange.settle(now)
 
     def accept(self, address: Address, now: float) -> Exchange | None:
-        """A machine for an inbound connection, or None to close it: there is no place."""
+        """Return the exchange for an inbound connection, or None if over the connection limit."""
         return self.inbound.accept(address, now)
 
     def join(self, address: Address, now: float, *, ignore_old: bool) -> PushPullExchange:
@@ -171,12 +171,12 @@ class Membership(Outbox):
         return self.state_exchange.dial(address, now, join=True, ignore_old=ignore_old)
 
     def update_meta(self, meta: bytes, now: float) -> None:
-        """Tell everybody our new meta."""
+        """Broadcast our new meta."""
         info = self.own.info
         self._update(NodeInfo(info.name, info.addr, info.port, meta, info.vsn), now)
 
     def update_address(self, addr: bytes, now: float) -> None:
-        """Announce another address, while nobody knows the old one: they would see a name conflict."""
+        """Advertise a new address. Members that know the old one would see a name conflict."""
         info = self.own.info
         self._update(NodeInfo(info.name, addr, info.port, info.meta, info.vsn), now)
 
@@ -184,13 +184,13 @@ class Membership(Outbox):
         self.own.info = info
         self.own.incarnation += 1
         self.delegate.notify_update(self.own, now)
-        if not self.leaving:  # or it would call us back to life
+        if not self.leaving:  # an alive message would undo the leave
             self._broadcast_alive(self.own, None, now)
 
     def leave(self, now: float) -> None:
-        """Say farewell: dead from ourselves, to `FAREWELL_FANOUT` members at once.
+        """Send a dead message about ourselves directly to up to `FAREWELL_FANOUT` members.
 
-        We go on answering; the caller decides when to stop.
+        The node keeps answering until the caller stops it.
         """
         self.leaving = True
         self.prober.stop()
@@ -201,9 +201,9 @@ class Membership(Outbox):
     def send(
         self, message: bytes, address: Address, now: float, member: Record | None = None
     ) -> None:
-        """Queue a message, with news riding along when the receiver is known to be a member.
+        """Queue a message, piggybacking broadcasts if the receiver is a member.
 
-        Strangers get no news: an answer must not be much larger than the question.
+        Other receivers get no broadcasts, to prevent traffic amplification.
         """
         parts = [message]
         if member is not None and self.dissemination.pending:
@@ -230,7 +230,7 @@ class Membership(Outbox):
         return record if record is not None and record.info.address == address else None
 
     def next_to_probe(self, now: float) -> Record | None:
-        """The next member to probe; at the end of a round the long dead are forgotten."""
+        """Return the next member to probe. Long-dead members are reaped after each round."""
         oldest = now - self.config.gossip_to_the_dead_time
 
         def reap(record: Record) -> bool:
@@ -250,7 +250,7 @@ class Membership(Outbox):
         return bool(parts)
 
     def is_reachable(self, record: Record) -> bool:
-        """Whether it is somebody else who is alive."""
+        """Whether the record is another member that is alive."""
         return record is not self.own and record.status is Status.ALIVE
 
     # Receiving
@@ -280,7 +280,7 @@ class Membership(Outbox):
                 self.stats[f"messages_unexpected_{raw[0]}"] += 1
 
     def handle_alive(self, alive: Alive, source: Address | None, now: float) -> None:
-        """Somebody claims to be alive."""
+        """Apply an alive message."""
         record = self.table.get(alive.node)
         stays = record is not None and record.info.lives_at(alive.addr, alive.port)
         if record is not None and stays and record is not self.own:
@@ -315,10 +315,10 @@ class Membership(Outbox):
         self._accept_alive(record, info, alive.incarnation, source, now)
 
     def handle_suspect(self, suspect: Suspect, source: Address | None, now: float) -> None:
-        """Somebody is accused of not answering."""
+        """Apply a suspect message."""
         record = self._accused(suspect)
         if record is None:
-            if suspect.incarnation < self.own.incarnation:  # it has missed our refutation
+            if suspect.incarnation < self.own.incarnation:  # the sender missed our refutation
                 self._answer(suspect, source)
             return
         if suspect.node in self._suspicions:
@@ -338,7 +338,7 @@ class Membership(Outbox):
         self._broadcast(suspect.node, suspect.encode(), source, now)
 
     def handle_dead(self, dead: Dead, source: Address | None, now: float) -> None:
-        """Somebody is declared dead, or says itself that it leaves."""
+        """Apply a dead message. One sent by its own subject means that the member left."""
         record = self._accused(dead)
         status = Status.LEFT if dead.sender == dead.node else Status.DEAD
         if record is None or not supersedes(
@@ -359,10 +359,10 @@ class Membership(Outbox):
                 self._reminders.add(record, now)
         self.delegate.notify_leave(record, now)
 
-    # The parts of the state machine
+    # State transitions
 
     def _accused(self, news: Suspect | Dead) -> Record | None:
-        """The record that a credible accusation is about, unless it is older than the record."""
+        """Return the accused member's record; None if it is unknown or the message is rejected."""
         record = self.table.get(news.node)
         if record is None or news.incarnation < record.incarnation:
             return None
@@ -387,14 +387,14 @@ class Membership(Outbox):
             alive.incarnation == own.incarnation
             and (alive.meta, alive.vsn) != (own.info.meta, own.info.vsn)
         ):
-            # Peers remember us from before a restart: take the lead again.
+            # Peers remember a previous run of this node. Supersede its incarnation.
             self._refute(alive.incarnation, now)
 
     def _accept_alive(
         self, record: Record, info: NodeInfo, incarnation: int, source: Address | None, now: float
     ) -> None:
         self._suspicions.end(info.name)
-        if record.status is Status.DEAD and record.incarnation:  # 0 has who is new
+        if record.status is Status.DEAD and record.incarnation:  # new records have 0
             self.state_exchange.returned(record, now)
         was_gone, old_meta = record.gone, record.info.meta
         record.info = info
@@ -415,9 +415,9 @@ class Membership(Outbox):
                 self.dissemination.wake(now)
 
     def _answer(self, suspect: Suspect, source: Address | None) -> None:
-        """Tell an accuser that accuses us to our face that we are alive.
+        """Send an alive message straight back to a member that suspects us.
 
-        What is told to all may miss it: whoever was cut off for long is dead to all, and no target.
+        A broadcast may miss it: after a long partition it is considered dead and gets no gossip.
         """
         own = self.own
         if suspect.node == own.info.name and source is not None and not self.leaving:

@@ -1,4 +1,4 @@
-"""Outbox: what a membership puts out until its driver takes it: datagrams, exchanges to open, log lines."""
+"""Buffers a membership's output for the driver: datagrams, exchanges and log lines."""
 
 from __future__ import annotations
 
@@ -21,27 +21,24 @@ __all__ = ["Outbox", "Routine"]
 MAX_NOTICES = 64
 """Log lines kept between two drains; further ones are dropped and counted."""
 KEY_NOTICE_INTERVAL = 60.0
-"""Seconds between log lines about packets that no key of ours opens, and between those about keys in
-the clear; all of them are counted."""
+"""Seconds between notices about undecryptable packets, and separately about unencrypted key
+messages. Every occurrence is counted."""
 
 REFUSAL_NOTICE_INTERVAL = 600.0
-"""Seconds between log lines that refuse a member of gossip for the same reason, word for word; each join
-that is refused has its own."""
+"""Seconds between identical notices about a rejected gossiped member. Each rejected join gets its
+own notice."""
 MAX_REFUSALS = 64
-"""Such reasons that are remembered."""
+"""Most rejection reasons remembered."""
 
 
 class Routine(str):
-    """A notice of something that went as it should: worth a line in the log, and no warning."""
+    """A notice that is logged as information instead of as a warning."""
 
     __slots__ = ()
 
 
 class Outbox:
     """The side of a `gossip.swim.membership.Membership` that its driver drains.
-
-    Args:
-        packet_codec: layers of datagrams.
 
     Attributes:
         stats: counters of the whole membership.
@@ -58,17 +55,17 @@ class Outbox:
         self._next_clear_notice = 0.0
 
     def take_packets(self) -> list[tuple[bytes, Address]]:
-        """Datagrams to send, each given once."""
+        """Return and clear the datagrams to send."""
         packets, self._packets = self._packets, []
         return packets
 
     def take_notices(self) -> list[str]:
-        """Lines for the operator's log, each given once."""
+        """Return and clear the lines to log."""
         notices, self._notices = self._notices, []
         return notices
 
     def take_dials(self) -> list[Exchange]:
-        """Exchanges to open connections for, each given once."""
+        """Return and clear the exchanges to connect."""
         dials, self._dials = self._dials, []
         return dials
 
@@ -89,9 +86,9 @@ class Outbox:
             self.stats["notices_dropped"] += 1
 
     def notice_refusal(self, reason: str, now: float) -> None:
-        """Queue one about a member of gossip that is not admitted, unless the same was written lately.
+        """Queue a notice about a rejected member, unless it repeats a recent one.
 
-        A refused member that others have in their pool is news again with every round of gossip.
+        Peers that admitted the member keep gossiping about it.
         """
         if now < self._refusals.get(reason, now):
             return
@@ -102,9 +99,9 @@ class Outbox:
         self.notice(reason)
 
     def notice_undecryptable(self, error: WireError, source: Address, now: float) -> None:
-        """Queue one about a packet that no key opens, once in a while.
+        """Queue a rate-limited notice about an undecryptable packet.
 
-        A node that was away while keys changed, or has none, would find no other sign of it.
+        This is the only sign that a node has missed a key change or lacks a key.
         """
         if now < self._next_key_notice:
             return
@@ -114,9 +111,9 @@ class Outbox:
         self.notice(f"a packet from {host} cannot be decrypted: {error} (our keys: {keys})")
 
     def notice_in_clear(self, text: str, now: float) -> None:
-        """Queue one about a message that should have been encrypted, at most once per interval.
+        """Queue a notice about a message that should have been encrypted.
 
-        Strangers can send such messages as often as they like.
+        It is rate-limited, because any host can send such messages.
         """
         if now >= self._next_clear_notice:
             self._next_clear_notice = now + KEY_NOTICE_INTERVAL

@@ -1,16 +1,16 @@
-"""Places: which connections a listener keeps when more want in than it may hold.
+"""Connection limits for a listener. Each open connection occupies a *place*.
 
-    newcomer --its address has too many--> the oldest silent one of that address goes, or it is refused
-             --strangers have too many---> the oldest silent stranger goes, or it is refused
-             --all places are taken------> the oldest silent one goes, strangers first, or it is refused
+When a limit is reached, a new connection evicts the oldest silent one, or is refused if there is
+none. The per-address limit evicts from that address, the stranger limit evicts a stranger, and the
+total limit evicts any connection, strangers first.
 
-A stranger comes from an address that no member has. Strangers can get neither all places nor, from one
-address, most of them, so that members stay connected, and a node that wants to join finds a place too.
-An address with members is bounded by `Bounds.per_address` alone: many members may share one, behind NAT or on
-one machine.
+A *stranger* connects from an address that no member has. Strangers cannot take all places, and one
+such address cannot take most of them. This leaves room for members and joining nodes. An address
+with members is limited only by `Bounds.per_address`, because many members may share a NAT or a
+host.
 
-A connection is silent until its first bytes arrive. Whoever has something to say sends it at once, so that
-a silent connection keeps its place for `Bounds.grace` only when others need it.
+A connection is *silent* until its first bytes arrive. Real clients send immediately, so a silent
+connection can be evicted after `Bounds.grace`.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ __all__ = ["Bounds", "Places", "network_of"]
 T = TypeVar("T")
 MIN_PER_STRANGER = 4
 REPORT_INTERVAL = 60.0
-"""Seconds between two reports about connections that got or kept no place."""
+"""Seconds between reports of refused or evicted connections."""
 
 
 @dataclass(slots=True, frozen=True, kw_only=True)
@@ -35,19 +35,19 @@ class Bounds:
     """How many connections may be open."""
 
     total: int
-    """Of all addresses together."""
+    """Limit for all addresses together."""
     per_address: int = 0
-    """Of any address, with members or without; 0 sets no bound."""
+    """Limit for any one address; 0 for none."""
     reserved: int = 0
-    """Of `total`, for addresses with members only."""
+    """The part of `total` reserved for addresses with members."""
     per_stranger: int = 0
-    """Of an address without members; 0 sets no bound."""
+    """Limit for one address without members; 0 for none."""
     grace: float = 0.25
-    """Seconds for which a silent connection keeps its place when others need it."""
+    """Seconds before a silent connection can be evicted."""
 
     @classmethod
     def with_members(cls, total: int, *, per_address: int = 0) -> Bounds:
-        """Bounds of a port for members: strangers get three quarters, and one address half of all places."""
+        """Return bounds that give strangers 3/4 of the places, and one stranger address half."""
         return cls(
             total=total,
             per_address=per_address,
@@ -58,22 +58,22 @@ class Bounds:
 
 @dataclass(slots=True)
 class _Peer(Generic[T]):
-    """What one address holds. The silent ones are in order of age, with the time since when."""
+    """The connections of one address. `silent` holds their start times, oldest first."""
 
     count: int = 0
     silent: dict[T, float] = field(default_factory=dict)
 
 
 class Places(Generic[T]):
-    """The places of one listener.
+    """Tracks and limits the connections of one listener.
 
     Args:
         bounds: may be replaced at any time; connections that are open stay open.
-        displace: ends a connection whose place was given to another one.
+        displace: closes an evicted connection.
 
     Attributes:
-        refused: connections that got no place.
-        displaced: silent connections whose place was given to others.
+        refused: number of refused connections.
+        displaced: number of evicted connections.
     """
 
     def __init__(self, bounds: Bounds, displace: Callable[[T], None]) -> None:
@@ -92,11 +92,11 @@ class Places(Generic[T]):
         return len(self._holders)
 
     def take(self, holder: T, address: str, now: float, *, member: bool = True) -> bool:
-        """Give a new connection a place, and tell whether there was one.
+        """Admit a new connection if there is room. Return whether it was admitted.
 
         Args:
             holder: the connection.
-            address: that it is counted by, see `network_of`; empty where addresses mean nothing.
+            address: the result of `network_of`; empty to skip the per-address limits.
             now: local time.
             member: whether members live at the address.
         """
@@ -111,14 +111,14 @@ class Places(Generic[T]):
         return True
 
     def spoke(self, holder: T) -> None:
-        """Bytes came: the connection keeps its place until it ends."""
+        """Note that a connection sent data, which protects it from eviction."""
         if holder in self._holders:
             address, member = self._holders[holder]
             self._silent[member].pop(holder, None)
             self._peers[address].silent.pop(holder, None)
 
     def free(self, holder: T) -> None:
-        """The connection has ended; harmless when it has no place."""
+        """Release a connection's place, if it has one."""
         if holder not in self._holders:
             return
         self.spoke(holder)
@@ -130,7 +130,7 @@ class Places(Generic[T]):
             del self._peers[address]
 
     def counts(self) -> dict[str, int]:
-        """For statistics."""
+        """Return the connection statistics."""
         return {
             "open": len(self),
             "limit": self.bounds.total,
@@ -139,7 +139,7 @@ class Places(Generic[T]):
         }
 
     def report(self, now: float) -> str | None:
-        """What to tell the operator if connections were refused or displaced, at most once a minute."""
+        """Summarize newly refused or evicted connections, at most once a minute."""
         closed = self.refused + self.displaced
         if closed == self._reported or now < self._next_report:
             return None
@@ -152,7 +152,7 @@ class Places(Generic[T]):
         return text
 
     def _has_room(self, address: str, now: float, *, member: bool) -> bool:
-        """Whether there is a place, or one could be made."""
+        """Return whether there is room, evicting a silent connection if necessary."""
         bounds, peer = self.bounds, self._peers.get(address)
         if address and peer is not None:
             most = bounds.per_address
@@ -181,9 +181,9 @@ class Places(Generic[T]):
 
 
 def network_of(ip: str) -> str:
-    """What the connections of an address are counted by: IPv4 addresses one by one, IPv6 by /64 network.
+    """Return the key for per-address limits: the IPv4 address, or the IPv6 /64 network.
 
-    One host has as many IPv6 addresses of its network as it likes.
+    One host can use any number of addresses in its /64.
     """
     if ":" not in ip:
         return ip

@@ -8,10 +8,9 @@
                  v
             suspect, unless we were stalled meanwhile
 
-Members that were asked to ping and could not, send a nack: then the silence is not our own fault,
-and our awareness of ourselves stays as it is (Lifeguard). A machine that refuses the TCP connection
-says that the process is gone, and the wait for indirect answers is cut short. A probe in flight while this process was
-stalled ends without a verdict.
+A helper whose indirect ping fails sends a nack. This shows that our network works, so our health
+score is unchanged (Lifeguard). A refused TCP connection means that the process is gone, and
+shortens the wait for indirect acks. A probe in flight during a stall is abandoned.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ __all__ = ["MAX_RELAYED_PINGS", "Prober"]
 MAX_RELAYED_PINGS = 1024
 """Pings in flight on behalf of others; further requests are dropped and counted."""
 REFUSED_SHARE = 0.25
-"""After a refused TCP ping the probe goes on for this part of the probe timeout."""
+"""Fraction of the probe timeout still waited after a refused TCP ping."""
 SEQUENCE_MASK = 2**32 - 1
 
 
@@ -89,12 +88,12 @@ class Prober:
         self._tick = self._membership.timers.call_at(now + phase, self._on_tick)
 
     def stop(self) -> None:
-        """End probing; answers go on."""
+        """Stop probing. Incoming pings are still answered."""
         self._membership.timers.cancel(self._tick)
         self.abandon()
 
     def abandon(self) -> None:
-        """End the probe in flight without a verdict: we could not have heard the answer."""
+        """End the current probe without suspecting its target."""
         if self._probe is not None:
             self._finish(self._probe)
 
@@ -118,7 +117,7 @@ class Prober:
         probe = self._probe = _Probe(record, self._next_seq_no(), now, now + interval)
         ping = self._ping(probe.seq_no, record.info.name)
         if record.status is Status.SUSPECT:
-            # Tell it of the suspicion in the same packet, so that it can refute at once.
+            # Include the suspicion, so that the member can refute it immediately.
             news = Suspect(record.incarnation, record.info.name, self._config.name)
             membership.send_to(record, [ping, news.encode()])
         else:
@@ -154,7 +153,7 @@ class Prober:
         probe.timer = membership.timers.call_at(probe.deadline, self._on_deadline)
 
     def _on_tcp_done(self, exchange: Exchange, now: float) -> None:
-        """Nobody listens at the target: leave the indirect pings a moment, not the whole interval."""
+        """Shorten the wait for indirect acks if the target refused the connection."""
         probe = self._probe
         if probe is not None and probe.tcp is exchange and exchange.refused:
             sooner = now + self._config.probe_timeout * REFUSED_SHARE
@@ -182,7 +181,7 @@ class Prober:
 
     @staticmethod
     def _health_penalty(probe: _Probe) -> int:
-        """How much a failed probe says about ourselves."""
+        """Return the health score penalty for a failed probe."""
         if probe.tcp is not None and probe.tcp.refused:
             return 0  # the target's machine answered, so our network works
         return max(probe.expected_nacks - probe.nacks, 0) if probe.expected_nacks else 1
@@ -208,10 +207,10 @@ class Prober:
         own = self._membership.own.info
         return Ping(seq_no, name, own.addr, own.port, own.name).encode()
 
-    # What others send
+    # Incoming messages
 
     def handle_ack(self, ack: Ack, now: float) -> None:
-        """An ack: for our probe, or for a ping that we relay; the first one counts."""
+        """Handle the first ack for our probe or for a relayed ping."""
         probe = self._probe
         if probe is not None and ack.seq_no == probe.seq_no:
             name = probe.record.info.name
@@ -244,7 +243,7 @@ class Prober:
             return
         reply_to = _reply_address(ping.source_addr, ping.source_port, source)
         ack = Ack(ping.seq_no, membership.delegate.ack_payload()).encode()
-        # News is for members. Whoever merely claims to be one would use up its copies.
+        # Piggyback only for real members, or an impostor could use up the transmissions.
         piggyback = source == reply_to and membership.dissemination.pending
         member = membership.member_at(ping.source_node, source) if piggyback else None
         membership.send(ack, reply_to, now, member)
@@ -275,5 +274,5 @@ class Prober:
 
 
 def _reply_address(addr: bytes, port: int, source: Address) -> Address:
-    """Where an answer goes: the address in the message, or else where the packet came from."""
+    """Return the reply address from the message if usable, otherwise the packet's source."""
     return format_address(addr, port) if is_usable(addr, port) else source

@@ -1,7 +1,6 @@
-"""Push/pull: the full state exchange over TCP that joins clusters and mends what gossip missed.
+"""Push/pull: the full state exchange over TCP that joins pools and repairs missed gossip.
 
-Nothing a peer says about the death of others is believed at once: its dead and suspects become
-suspects here, and the suspicion timer gives them the chance to refute.
+Members that a peer reports as dead or suspect only become suspect here, so they can refute.
 """
 
 from __future__ import annotations
@@ -25,9 +24,9 @@ if TYPE_CHECKING:
 __all__ = ["StateExchange", "push_pull_scale", "verify_versions"]
 
 EXCHANGES_PER_JOIN = 8
-"""Exchanges that all nodes together begin because a member joined, on average."""
+"""Average number of extra exchanges in the whole pool when a member joins."""
 EXCHANGES_PER_RETURN = 8.0
-"""The same because one that was dead is back."""
+"""Average number of extra exchanges in the whole pool when a dead member returns."""
 SETTLE_TIME = (0.25, 0.5)
 """After a join or a long stall, states are exchanged once more within these bounds, seconds."""
 
@@ -46,21 +45,18 @@ class StateExchange:
             self._schedule(now + self._membership.rng.random() * interval)
 
     def settle(self, now: float) -> None:
-        """Exchange states with a random member in a moment.
+        """Schedule an exchange with a random member.
 
-        Where many join at once, each sees in its seed's answer only those who came before it, and
-        gossip misses a few pairs in a million; a second exchange with someone else finds them now
-        instead of at the next interval.
+        In a mass join, each node learns only of earlier arrivals from its seed, and gossip misses a
+        few pairs per million. A second exchange finds them before the next interval.
         """
         self._settle(self.exchange_with_anyone, now)
 
     def learned(self, now: float) -> None:
-        """A member was learned of: with a small chance, exchange states in a moment.
+        """Schedule an exchange, with a small probability, after learning of a member.
 
-        Where whole groups find each other, much is news at once, and who missed some of it would not
-        know before the next interval. All nodes together make some exchanges per member, however many
-        they are, so that a single join costs no more in a large cluster. In a very small one gossip
-        alone reaches everybody.
+        When groups merge, a node can miss some of the many announcements. The probability keeps the
+        pool's exchanges per join constant at any size. Very small pools need only gossip.
         """
         nodes = len(self._membership.table)
         if nodes > EXCHANGES_PER_JOIN and (
@@ -69,11 +65,11 @@ class StateExchange:
             self.settle(now)
 
     def returned(self, member: Record, now: float) -> None:
-        """A member that was dead is alive again: with some chance, exchange states with it in a moment.
+        """Schedule an exchange, with some probability, with a member that is no longer dead.
 
-        Where a partition heals, gossip tells each side who is alive on the other, but Lamport clocks
-        travel with events and states only: what is fired meanwhile by a clock that has stayed behind
-        is too old across. The more members return, the more certain an exchange is.
+        After a partition, alive messages restore membership but carry no Lamport clocks. Events
+        from the side that lags would be dropped as too old. The more members return, the likelier
+        an exchange is.
         """
         if self._membership.rng.random() * len(self._membership.table) < EXCHANGES_PER_RETURN:
             self._settle(lambda now: self._exchange_with(member, now), now)
@@ -100,7 +96,7 @@ class StateExchange:
         return exchange
 
     def own_state(self, *, join: bool) -> PushPull:
-        """Everybody we know, dead and left ones included, and the delegate's part."""
+        """Return all records, including dead and left ones, with the delegate's state."""
         nodes = [
             PushPullNode(
                 r.info.name, r.info.addr, r.info.port, r.info.meta, r.incarnation, r.status,
@@ -113,13 +109,13 @@ class StateExchange:
     def merge(
         self, state: PushPull, now: float, *, join: bool, ignore_old: bool, dialed: bool
     ) -> None:
-        """Take in the state of a peer, all of it or nothing.
+        """Validate and merge a peer's state.
 
-        Members that the delegate does not admit refuse a join, as with memberlist; from a periodic
-        exchange they are left out one by one.
+        As in memberlist, a member that the delegate rejects fails a whole join. A periodic exchange
+        skips only that member.
 
         Raises:
-            JoinError: it may not be merged; the text says why.
+            JoinError: the state was rejected and nothing was merged.
         """
         membership = self._membership
         if state.skipped:
@@ -153,7 +149,7 @@ class StateExchange:
             if node.name == own.name:
                 elsewhere = (node.addr, port) != (own.addr, own.port)
                 if our_name_must_be_free and elsewhere and node.state == Status.ALIVE:
-                    # Using it nevertheless could make the other one shut itself down.
+                    # Joining anyway could make the other node shut down.
                     where = join_host_port(*format_address(node.addr, port))
                     raise JoinError(f"the name {own.name!r} is in use by a member at {where}")
             elif not self._is_admitted(node, port):
@@ -205,14 +201,14 @@ class StateExchange:
 
 
 def push_pull_scale(nodes: int) -> int:
-    """How much rarer exchanges are in a cluster of so many nodes (memberlist's pushPullScale)."""
+    """Return the interval multiplier for a cluster of this size (memberlist's pushPullScale)."""
     return 1 if nodes <= 32 else ceil(log2(nodes) - 5) + 1
 
 
 def verify_versions(remote: Sequence[PushPullNode], local: Iterable[Record]) -> None:
-    """Check that everybody on both sides speaks what everybody alive understands.
+    """Check that every member speaks protocol versions that all alive members support.
 
-    As memberlist does: one record with odd versions, even of a dead node, refuses the merge.
+    As in memberlist, one incompatible record fails the merge, even that of a dead node.
 
     Raises:
         JoinError: naming the member and its versions.
@@ -220,13 +216,13 @@ def verify_versions(remote: Sequence[PushPullNode], local: Iterable[Record]) -> 
     alive = {node.vsn for node in remote if node.state == Status.ALIVE and len(node.vsn) >= 6}
     alive.update(record.info.vsn for record in local if record.status is Status.ALIVE)
     if not alive:
-        return  # only a leaving node, alone with the departed
+        return  # this node is leaving and all others are gone
     limits = (
         max(vsn[0] for vsn in alive), min(vsn[1] for vsn in alive),
         max(vsn[3] for vsn in alive), min(vsn[4] for vsn in alive),
     )  # fmt: skip
     lowest, highest, serf_lowest, serf_highest = limits
-    # The newcomers first: one of them is to blame, as our own fit together.
+    # Check remote members first so that the error names one. Ours are mutually compatible.
     spoken = [(node.vsn, node.name) for node in remote]
     spoken += [(record.info.vsn, record.info.name) for record in local]
     for vsn, name in spoken:

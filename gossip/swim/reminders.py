@@ -1,10 +1,9 @@
-"""Reminders: those who died lately are told so, and whoever is alive after all refutes it.
+"""Notifies recently dead members of their status, so that live ones can refute it.
 
-memberlist lets the dead overhear gossip for a while (`Config.gossip_to_the_dead_time`), which does nothing
-once there is no news: after a cut of some seconds both sides are quiet, and only the next reconnect, up to
-half a minute later, finds out that the other side is back. Here the pool sends each of its recently
-dead their death about `PER_INTERVAL` times per probe interval, all members together, so that a mended
-pool is one again within seconds.
+memberlist gossips to dead members for `Config.gossip_to_the_dead_time`, but only while broadcasts
+are queued. After a short partition both sides are idle, and recovery waits up to half a minute for
+a reconnect. Here the pool sends each such member about `PER_INTERVAL` dead messages per probe
+interval, so it recovers within seconds.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ MAX_AT_ONCE = 3
 
 
 class Reminders:
-    """The recently dead of one `Membership`, which says who died; who is alive again is left out."""
+    """Sends reminders to the recently dead members of one `Membership`."""
 
     def __init__(self, membership: Membership) -> None:
         self._membership = membership

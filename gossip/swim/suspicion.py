@@ -4,9 +4,9 @@
                  |                                                     |
                  +--------------------- refuted: end ------------------+
 
-A suspect can refute only what it hears. The accusations of a node that was cut off go nowhere, and it
-would bury the living when it is back; so whoever is about to declare a death tells the suspect itself
-first. memberlist leaves that to its next probe of the suspect, a round of the whole pool later.
+Accusations from a partitioned node are lost, so on reconnecting it would declare healthy members
+dead. A node therefore warns the suspect directly before the deadline. memberlist waits for its next
+probe of the suspect, a full round later.
 """
 
 from __future__ import annotations
@@ -24,11 +24,9 @@ __all__ = ["Suspicion", "Suspicions", "suspicion_bounds"]
 
 
 def suspicion_bounds(config: Config, members: int) -> tuple[int, float, float]:
-    """Confirmations wanted and the shortest and longest timeout, seconds, as memberlist computes them.
+    """Return memberlist's expected confirmations and minimum and maximum timeout in seconds.
 
-    Args:
-        config: gives the multipliers and the unscaled probe interval.
-        members: how many members the table holds, dead ones included.
+    `members` is the size of the table, including dead members.
     """
     wanted = config.suspicion_mult - 2
     if members - 2 < wanted:
@@ -77,12 +75,12 @@ class Suspicion:
         return True
 
     def postpone(self, until: float) -> None:
-        """Give the suspect at least until then: we were not listening."""
+        """Extend the deadline to at least `until` after a local stall."""
         self._wait(until)
         self.warned = False
 
     def warn(self, until: float) -> None:
-        """The suspect is told once more, and has at least until then to answer."""
+        """Mark the suspect as warned and give it until at least `until` to answer."""
         self._wait(until)
         self.warned = True
 
@@ -92,11 +90,11 @@ class Suspicion:
 
 
 class Suspicions:
-    """Everybody who is suspect now, each with the timer of its `Suspicion`.
+    """The current suspects and their timers.
 
     Args:
         config: gives the multipliers and intervals.
-        timers: where the timeouts are booked.
+        timers: schedules the timeouts.
         warn: called with the name and the time shortly before a suspect is declared dead.
         declare_dead: called with the name and the time when a suspect did not refute.
     """
@@ -122,11 +120,11 @@ class Suspicions:
         return len(self._held)
 
     def begin(self, name: str, accuser: str, members: int, now: float) -> None:
-        """Start the timeout of a new suspect in a table of so many members."""
+        """Start the timeout for a new suspect. `members` is the size of the table."""
         self._schedule(name, Suspicion(accuser, *suspicion_bounds(self._config, members), now), now)
 
     def confirm(self, name: str, accuser: str, now: float) -> bool:
-        """Count another accuser of a suspect; False when that is no news."""
+        """Count another accuser. Return False if it is a duplicate or not needed."""
         suspicion, timer = self._held[name]
         if not suspicion.confirm(accuser):
             return False
@@ -135,13 +133,13 @@ class Suspicions:
         return True
 
     def end(self, name: str) -> None:
-        """It refuted, or is dead."""
+        """Cancel the suspicion of a member that refuted it or is dead."""
         entry = self._held.pop(name, None)
         if entry is not None:
             self._timers.cancel(entry[1])
 
     def postpone(self, until: float, now: float) -> None:
-        """Declare nobody dead before then."""
+        """Extend all deadlines to at least `until`."""
         for name, (suspicion, timer) in list(self._held.items()):
             suspicion.postpone(until)
             self._timers.cancel(timer)
@@ -160,6 +158,5 @@ class Suspicions:
             at, callback = suspicion.deadline, time_out
         else:
             at, callback = suspicion.deadline - self._config.probe_timeout, warn
-        # A late confirmation can move it into the past; a timer booked there would look as if we
-        # had stalled.
+        # A late confirmation can move the deadline into the past, which would look like a stall.
         self._held[name] = (suspicion, self._timers.call_at(max(at, now), callback))

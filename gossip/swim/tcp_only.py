@@ -1,7 +1,7 @@
-"""Members that answer over TCP and not over UDP: alive, and yet somebody has to open a firewall.
+"""Tracks members that answer over TCP but not UDP, which suggests a firewall problem.
 
-memberlist says so at every probe, which is a line per second for as long as it lasts. Here each such
-member is told once, all that come within `NOTICE_INTERVAL` in one line, and who asks sees the list.
+memberlist logs this on every probe. We report each member once, in at most one line per
+`NOTICE_INTERVAL`, and list them in the statistics.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 __all__ = ["NOTICE_INTERVAL", "TcpOnly", "some_of"]
 
 NOTICE_INTERVAL = 60.0
-"""Seconds between lines about it, also when members go to and fro."""
+"""Minimum seconds between notices, even if members flap."""
 NAMES_IN_NOTICE = 8
-"""Names in such a line; the others are counted."""
+"""Most names listed in a notice. The rest are counted."""
 
 
 class TcpOnly:
@@ -33,7 +33,7 @@ class TcpOnly:
         self._quiet = False
 
     def names(self) -> list[str]:
-        """Those that are not known to be gone, in order."""
+        """Return the sorted names, excluding dead and departed members."""
         table = self._membership.table
         records = ((name, table.get(name)) for name in self._names)
         return sorted(name for name, r in records if r is not None and r.status <= Status.SUSPECT)
@@ -54,7 +54,7 @@ class TcpOnly:
         self._unreported.discard(name)
 
     def forget_unknown(self) -> None:
-        """Members were forgotten."""
+        """Drop the names of reaped members."""
         for name in [name for name in self._names if self._membership.table.get(name) is None]:
             self.discard(name)
 
@@ -73,6 +73,6 @@ class TcpOnly:
 
 
 def some_of(names: Sequence[str], most: int) -> str:
-    """The first names, for people, and how many more there are."""
+    """Format the first `most` names and a count of the rest."""
     more = len(names) - most
     return ", ".join(names[:most]) + (f" and {more} more" if more > 0 else "")

@@ -1,4 +1,4 @@
-"""Deadlines in one heap: what happens next costs O(log n), whatever the cluster's size."""
+"""A timer heap with O(log n) scheduling."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Timer:
 
 
 class Timers:
-    """Calls ordered by time, then by the order in which they were asked for."""
+    """Callbacks ordered by deadline, then by scheduling order."""
 
     def __init__(self) -> None:
         self._heap: list[tuple[float, int, Timer]] = []
@@ -40,14 +40,14 @@ class Timers:
         return len(self._heap) - self._cancelled
 
     def call_at(self, at: float, callback: Callable[[float], None]) -> Timer:
-        """Ask for ``callback(now)`` at the first `run_due` whose ``now`` is not before `at`."""
+        """Schedule ``callback(now)`` for the first `run_due` at or after `at`."""
         timer = Timer(at, callback)
         self._sequence += 1
         heappush(self._heap, (at, self._sequence, timer))
         return timer
 
     def cancel(self, timer: Timer | None) -> None:
-        """Take a call back; done, cancelled or None is fine too."""
+        """Cancel a timer. Does nothing for None or a timer that is no longer pending."""
         if timer is None or timer.callback is None:
             return
         timer.callback = None
@@ -69,7 +69,7 @@ class Timers:
         return None
 
     def run_due(self, now: float) -> None:
-        """Make every call that is due, those asked for meanwhile included."""
+        """Run all due callbacks, including those scheduled during this call."""
         heap = self._heap
         while heap and heap[0][0] <= now:
             timer = heappop(heap)[2]

@@ -1,6 +1,6 @@
-"""Credibility: news that cannot be true, or that would do harm if it were passed on, is not believed.
+"""Rejects membership messages that are implausible or harmful to forward.
 
-`gossip.swim.members.supersedes` tells which of two believable statements is the newer one.
+`gossip.swim.members.supersedes` decides which of two valid messages is newer.
 """
 
 from __future__ import annotations
@@ -17,18 +17,13 @@ if TYPE_CHECKING:
 __all__ = ["reject_accusation_reason", "reject_reason"]
 
 MAX_INCARNATION_JUMP = 2**24
-"""News further ahead of what we hold is refused: one absurd accusation could never be refuted."""
+"""Largest accepted increase. An accusation with a huge incarnation could never be refuted."""
 MAX_INCARNATION = 2**32 - 2
-"""Beyond it nobody could refute any more; such news is dropped and counted."""
+"""Highest incarnation that can still be refuted. Higher ones are dropped and counted."""
 
 
 def reject_reason(alive: Alive, record: Record | None) -> str:
-    """The counter of what is wrong with a claim to be alive; empty when it is credible.
-
-    Args:
-        alive: the claim.
-        record: what is held about that name, if anything.
-    """
+    """Return the name of the rejection counter for an alive message; empty if it is valid."""
     vsn = alive.vsn
     highest = MAX_INCARNATION if record is None else _highest_incarnation(record)
     if alive.incarnation > highest:
@@ -38,14 +33,14 @@ def reject_reason(alive: Alive, record: Record | None) -> str:
     if len(alive.meta) > META_MAX:
         return "metas_refused"
     if len(vsn) != 6 or vsn[0] == 0 or vsn[1] == 0 or vsn[0] > vsn[1]:
-        # One bad record, passed on, makes joins fail everywhere (consul issue 3217); more
-        # bytes than six could make it too large to be passed on, and block the queue.
+        # Forwarding one bad record makes joins fail everywhere (consul issue 3217). More than six
+        # bytes could make the message too large to send and block the queue.
         return "versions_refused"
     return ""
 
 
 def reject_accusation_reason(news: Suspect | Dead, record: Record) -> str:
-    """The counter of what is wrong with an accusation of this member; empty when it is credible."""
+    """Return the name of the rejection counter for an accusation; empty if it is valid."""
     if not news.sender or news.incarnation > _highest_incarnation(record):
         return "accusations_refused"
     if news.incarnation <= record.former and (
@@ -56,5 +51,5 @@ def reject_accusation_reason(news: Suspect | Dead, record: Record) -> str:
 
 
 def _highest_incarnation(record: Record) -> int:
-    """The highest incarnation of a member that is believed, from what is held about it."""
+    """Return the highest incarnation accepted for a member."""
     return min(record.incarnation + MAX_INCARNATION_JUMP, MAX_INCARNATION)

@@ -1,4 +1,4 @@
-"""Lifeguard's doubt about ourselves."""
+"""Lifeguard's local health score."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ def test_the_score_stays_between_zero_and_one_less_than_the_maximum() -> None:
 
 
 @pytest.mark.parametrize(("score", "stretched"), [(0, 1.5), (1, 3.0), (7, 12.0)])
-def test_an_interval_is_stretched_by_our_doubt(score: int, stretched: float) -> None:
+def test_interval_scales_with_the_health_score(score: int, stretched: float) -> None:
     awareness = Awareness(8)
     awareness.apply(score)
 
     assert awareness.scale(1.5) == stretched
 
 
-def test_a_maximum_of_one_switches_it_off() -> None:
+def test_maximum_of_one_disables_awareness() -> None:
     awareness = Awareness(1)
     awareness.apply(5)
 

@@ -21,7 +21,7 @@ CAT: Address = ("10.0.0.3", 7946)
 
 
 def queue_for(*audience: Address, limit: int = 4) -> TransmitQueue:
-    """A queue of a node that has these members to tell."""
+    """A queue with these members as gossip targets."""
     queue = TransmitQueue({}, lambda known: known.issuperset(audience))
     queue.limit = limit
     return queue
@@ -38,10 +38,10 @@ def only(queue: TransmitQueue) -> Broadcast:
     return broadcast
 
 
-# Who has it already
+# Members that already have a broadcast
 
 
-def test_what_came_from_a_member_is_not_sent_back_and_its_copies_go_to_others() -> None:
+def test_broadcast_is_not_sent_back_to_its_source() -> None:
     queue = queue_for(ANN, BOB, limit=2)
     queue.push(b"news", 0.0, source=ANN)
 
@@ -62,7 +62,7 @@ def test_a_broadcast_is_finished_once_everybody_has_it() -> None:
     assert len(queue) == 0
 
 
-def test_strangers_and_former_members_do_not_make_up_everybody() -> None:
+def test_copies_from_non_members_do_not_finish_a_broadcast() -> None:
     queue = queue_for(ANN, BOB)
     queue.push(b"news", 0.0, source=ANN)
 
@@ -107,7 +107,7 @@ def test_a_broadcast_is_sent_as_often_as_the_limit_says_and_then_finished() -> N
     assert len(queue) == 0
 
 
-def test_what_was_told_lately_is_remembered_until_newer_news_replaces_it() -> None:
+def test_finished_broadcast_is_remembered_until_replaced() -> None:
     queue = queue_for(ANN, limit=1)
     queue.push(b"alive 1", 0.0, subject="dan")
     take(queue)
@@ -120,7 +120,7 @@ def test_what_was_told_lately_is_remembered_until_newer_news_replaces_it() -> No
     assert (only(queue).message, only(queue).finished) == (b"dead 1", False)
 
 
-def test_of_what_was_told_the_oldest_is_forgotten_first() -> None:
+def test_oldest_finished_broadcast_is_forgotten_first() -> None:
     queue = queue_for(ANN, limit=1)
     for number in range(MAX_TOLD + 3):
         queue.push(b"%d" % number, 0.0, subject=f"node-{number % 7}" if number % 2 else None)
@@ -132,7 +132,7 @@ def test_of_what_was_told_the_oldest_is_forgotten_first() -> None:
     assert b"%d" % (MAX_TOLD + 2) in queue._index
 
 
-def test_a_copy_of_what_was_told_finishes_nothing_twice() -> None:
+def test_late_duplicate_does_not_finish_a_broadcast_twice() -> None:
     queue = queue_for(ANN)
     told: list[float] = []
     queue.push(b"news", 1.0, source=ANN, on_finished=told.append)
@@ -143,7 +143,7 @@ def test_a_copy_of_what_was_told_finishes_nothing_twice() -> None:
     assert len(queue) == 0
 
 
-def test_the_least_told_goes_first_and_among_equals_the_oldest() -> None:
+def test_least_transmitted_then_oldest_goes_first() -> None:
     queue = queue_for(ANN)
     for message in (b"old1", b"old2", b"old3"):
         queue.push(message, 0.0)
@@ -160,7 +160,7 @@ def test_a_message_is_in_a_packet_once() -> None:
     assert take(queue) == [b"news"]
 
 
-def test_copies_that_count_as_sent_are_not_sent_but_one_always_is() -> None:
+def test_initial_transmit_count_leaves_at_least_one_copy() -> None:
     queue = queue_for(ANN, limit=4)
     queue.push(b"most", 0.0, transmits=3)
     queue.push(b"more", 0.0, transmits=99)
@@ -206,7 +206,7 @@ def test_smaller_messages_fill_what_larger_ones_leave() -> None:
     assert take(queue, room=80) == [bytes(50), bytes(20), bytes(3)]
 
 
-def test_r54_a_tier_is_not_searched_without_end_for_what_fits() -> None:
+def test_r54_lookahead_past_oversized_messages_is_bounded() -> None:
     queue = queue_for(ANN)
     for number in range(LOOKAHEAD):
         queue.push(bytes(100) + b"%d" % number, 0.0)
@@ -215,7 +215,7 @@ def test_r54_a_tier_is_not_searched_without_end_for_what_fits() -> None:
     assert take(queue, room=50) == []
 
 
-def test_what_a_target_has_is_searched_no_further_than_that_either() -> None:
+def test_lookahead_past_known_messages_is_bounded() -> None:
     queue = queue_for(ANN, BOB)
     for number in range(LOOKAHEAD):
         queue.push(b"%d" % number, 0.0, source=ANN)
@@ -274,7 +274,7 @@ def test_the_bytes_still_to_be_sent_count_every_copy() -> None:
     assert (empty, full, queue.pending_bytes()) == (0, 400, 300)
 
 
-def test_the_fewest_transmits_are_those_of_the_least_told() -> None:
+def test_fewest_transmits_returns_the_lowest_count() -> None:
     queue = queue_for(ANN)
     counts = [queue.fewest_transmits()]
     queue.push(b"one", 0.0)
@@ -287,12 +287,12 @@ def test_the_fewest_transmits_are_those_of_the_least_told() -> None:
     assert counts == [None, 2, 0]
 
 
-def test_pruning_drops_the_most_told_first_and_finishes_them() -> None:
+def test_pruning_drops_the_most_sent_first_and_finishes_them() -> None:
     queue = queue_for(ANN)
     told: list[bytes] = []
     for message in (b"a", b"b", b"c", b"d"):
         queue.push(message, 0.0, on_finished=lambda _now, m=message: told.append(m))  # type: ignore[misc]  # bound
-    take(queue, room=6)  # a and b have been told once
+    take(queue, room=6)  # a and b have been sent once
 
     dropped = queue.prune(1, 0.0)
 

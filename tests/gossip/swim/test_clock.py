@@ -68,7 +68,7 @@ def test_time_lost_adds_up_over_stalls() -> None:
     assert local == pytest.approx(10.0)
 
 
-def test_the_drivers_time_never_going_back_is_not_relied_upon() -> None:
+def test_local_time_is_monotonic_even_if_driver_time_is_not() -> None:
     clock = LocalClock(100.0)
     clock.enter(105.0, due=None)
 
@@ -76,7 +76,7 @@ def test_the_drivers_time_never_going_back_is_not_relied_upon() -> None:
 
 
 @pytest.mark.parametrize("wait", [0.0, 0.5, 30.0])
-def test_a_deadline_is_reached_at_the_drivers_time_that_is_foretold(wait: float) -> None:
+def test_deadline_is_reached_at_the_predicted_driver_time(wait: float) -> None:
     clock = LocalClock(100.0)
     clock.enter(110.0, due=101.0)
     due = 101.0 + wait

@@ -36,7 +36,7 @@ def records(count: int) -> list[Record]:
 
 
 class Rig:
-    """A dissemination with so many members to tell, and every packet that it sent."""
+    """A dissemination with a given number of targets, which records its packets."""
 
     def __init__(self, members: int, *, seed: int = 1, **settings: Any) -> None:
         self.timers = Timers()
@@ -90,7 +90,7 @@ def test_three_quarters_of_the_copies_leave_at_once_and_the_rest_at_ticks(
     assert all(0.2 <= at <= 0.2 * (1 + TAIL_TICKS) for at in rig.times()[at_once:])
 
 
-def test_the_tail_does_not_wait_so_long_behind_a_backlog() -> None:
+def test_backlog_shortens_the_wait_for_the_last_copies() -> None:
     rig = Rig(50)
     for number in range(400):
         rig.push(b"%d" % number + bytes(200))
@@ -101,7 +101,7 @@ def test_the_tail_does_not_wait_so_long_behind_a_backlog() -> None:
     assert rig.d._tick.at <= rig.now + 0.2
 
 
-def test_every_copy_goes_to_somebody_else() -> None:
+def test_every_copy_goes_to_a_different_member() -> None:
     rig = Rig(20)
 
     rig.push(b"news")
@@ -123,7 +123,7 @@ def test_without_eagerness_all_copies_wait_for_ticks_of_three() -> None:
     assert sorted(counts) == pytest.approx([first, first + 0.2, first + 0.4])
 
 
-def test_no_timer_is_left_when_everything_is_told() -> None:
+def test_no_timer_is_left_when_everything_is_sent() -> None:
     rig = Rig(20)
     rig.push(b"news")
 
@@ -132,7 +132,7 @@ def test_no_timer_is_left_when_everything_is_told() -> None:
     assert rig.timers.next_at() is None
 
 
-def test_nothing_is_booked_without_anybody_to_tell_until_somebody_comes() -> None:
+def test_nothing_is_scheduled_until_there_is_a_target() -> None:
     rig = Rig(0)
     rig.push(b"news")
     booked = rig.timers.next_at()
@@ -146,7 +146,7 @@ def test_nothing_is_booked_without_anybody_to_tell_until_somebody_comes() -> Non
     assert [to for _, to, _ in rig.sent] == [record.info.address] * 4
 
 
-def test_news_that_comes_while_a_tick_is_booked_does_not_book_another() -> None:
+def test_new_broadcast_does_not_schedule_a_second_tick() -> None:
     rig = Rig(20, eager=False)
 
     for number in range(10):
@@ -319,7 +319,7 @@ def test_the_limits_follow_the_clusters_size(nodes: int, limit: int) -> None:
     assert rig.d.events.limit == rig.d.queries.limit == rig.d.intents.limit == 16
 
 
-# Whom
+# Targets
 
 
 def eligible(_record: Record) -> bool:
@@ -380,7 +380,7 @@ def test_a_member_is_in_the_ring_once() -> None:
     assert len(ring) == 1
 
 
-def test_who_is_no_target_any_more_leaves_the_ring_and_may_come_back() -> None:
+def test_ineligible_member_leaves_the_ring_and_can_return() -> None:
     ring = GossipRing(random.Random(3))
     first, second = records(2)
     ring.add(first)
@@ -426,7 +426,7 @@ def test_the_dead_hear_gossip_for_a_while_and_the_left_do_not(
     assert bool(rig.sent) is told
 
 
-def test_everybody_among_addresses_means_everybody_in_the_ring() -> None:
+def test_all_among_requires_every_ring_member() -> None:
     ring = GossipRing(random.Random(3))
     for record in records(3):
         ring.add(record)
@@ -440,7 +440,7 @@ def test_everybody_among_addresses_means_everybody_in_the_ring() -> None:
 # Together with the membership
 
 
-def test_news_is_not_sent_back_to_who_brought_it() -> None:
+def test_broadcast_is_not_sent_back_to_its_source() -> None:
     rig = SwimRig()
     rig.learn("ann", "bob", "cat")
 
@@ -451,7 +451,7 @@ def test_news_is_not_sent_back_to_who_brought_it() -> None:
     assert told == {address_of("bob"), address_of("cat"), address_of("dan")}
 
 
-def test_copies_that_come_back_spare_their_senders_ours() -> None:
+def test_senders_of_duplicates_get_no_copy() -> None:
     rig = SwimRig()
     rig.learn("ann", "bob", "cat")
     rig.hear(alive("dan"), source=address_of("ann"))
@@ -464,7 +464,7 @@ def test_copies_that_come_back_spare_their_senders_ours() -> None:
     assert rig.stats["messages_heard_again"] == 1
 
 
-def test_a_member_that_left_meanwhile_does_not_stand_for_those_still_to_tell() -> None:
+def test_departed_sender_does_not_count_for_remaining_targets() -> None:
     rig = SwimRig(eager=False)
     rig.learn("ann", "bob")
     rig.hear(alive("ann", 2), source=address_of("cat"))  # a stranger brought it

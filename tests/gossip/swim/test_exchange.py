@@ -1,4 +1,4 @@
-"""TCP conversations: both ends of push/pull, the fallback ping, user messages, and all that breaks them."""
+"""Both ends of TCP exchanges: push/pull, fallback ping, user messages and failures."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def accepted(rig: SwimRig) -> Exchange:
 
 
 def ended(exchange: Exchange) -> list[tuple[bool, str | None]]:
-    """Collects how the exchange ends, each time it says so."""
+    """Record each completion callback of the exchange."""
     ends: list[tuple[bool, str | None]] = []
     exchange.on_done(lambda done, _now: ends.append((done.done, done.error)))
     return ends
@@ -74,7 +74,7 @@ def test_our_state_goes_out_once_when_the_connection_is_open() -> None:
     assert exchange.data_to_send() == b""
 
 
-def test_the_answer_is_merged_and_ends_it() -> None:
+def test_answer_is_merged_and_ends_the_exchange() -> None:
     rig = SwimRig()
     exchange = dialed(rig, ignore_old=True)
     ends = ended(exchange)
@@ -132,7 +132,7 @@ def test_each_step_has_the_whole_timeout_for_itself() -> None:
     assert (to_connect, exchange.deadline) == (110.0, 117.0)
 
 
-def test_a_deadline_that_passes_ends_it() -> None:
+def test_timeout_ends_the_exchange() -> None:
     rig = SwimRig()
     exchange = dialed(rig)
     ends = ended(exchange)
@@ -143,7 +143,7 @@ def test_a_deadline_that_passes_ends_it() -> None:
 
 
 @pytest.mark.parametrize("received", [0, 1, 20])
-def test_a_peer_that_closes_early_ends_it(received: int) -> None:
+def test_early_close_ends_the_exchange(received: int) -> None:
     rig = SwimRig()
     exchange = dialed(rig)
     exchange.connected(rig.now)
@@ -169,7 +169,7 @@ def test_a_closed_connection_after_the_answer_is_no_error() -> None:
     assert exchange.error is None
 
 
-def test_it_ends_once_whatever_follows() -> None:
+def test_exchange_finishes_only_once() -> None:
     rig = SwimRig()
     exchange = dialed(rig)
     ends = ended(exchange)
@@ -226,9 +226,9 @@ def test_only_the_ack_of_this_ping_is_an_answer() -> None:
 @pytest.mark.parametrize(
     ("answer", "error"),
     [
-        (Ack(8), "the answer is no ack of our ping"),
+        (Ack(8), "the answer is not an ack of our ping"),
         (ErrorReply("busy"), "the peer refused: busy"),
-        (PushPull(False, [], b""), "the answer is no ack of our ping"),
+        (PushPull(False, [], b""), "the answer is not an ack of our ping"),
     ],
 )
 def test_other_answers_to_a_ping_are_errors(answer: Message, error: str) -> None:
@@ -327,9 +327,7 @@ def test_an_error_from_a_dialer_ends_it_unanswered() -> None:
         (b"\x0a\0\0\0\x20", "encrypt"),
     ],
 )
-def test_r27_what_does_not_parse_or_announces_too_much_is_refused_at_once(
-    data: bytes, layer: str
-) -> None:
+def test_r27_malformed_or_oversized_stream_is_rejected_immediately(data: bytes, layer: str) -> None:
     rig = SwimRig()
     exchange = accepted(rig)
 
@@ -367,7 +365,7 @@ def test_r52_connections_over_the_limit_are_closed_and_counted() -> None:
 
 
 @pytest.mark.parametrize("end", ["timeout", "eof", "answered", "garbage"])
-def test_r52_every_way_to_end_makes_room_again(end: str) -> None:
+def test_r52_every_ending_frees_the_connection_slot(end: str) -> None:
     rig = SwimRig(max_streams=1)
     exchange = accepted(rig)
 

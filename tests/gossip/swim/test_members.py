@@ -66,7 +66,7 @@ def test_at_the_same_incarnation_departure_beats_suspicion_beats_life(
         (LEFT, {ALIVE}),
     ],
 )
-def test_newer_news_is_believed_but_the_gone_only_come_back_alive(
+def test_newer_messages_apply_but_only_alive_revives_a_departed_member(
     held: Status, believed: set[Status]
 ) -> None:
     assert {news for news in Status if supersedes(news, 6, held, 5)} == believed
@@ -124,7 +124,7 @@ def test_everybody_else_is_probed_once_per_round() -> None:
 
 
 @pytest.mark.parametrize(("status", "probed"), [(ALIVE, 1), (SUSPECT, 1), (DEAD, 0), (LEFT, 0)])
-def test_the_suspect_are_probed_and_the_gone_are_not(status: Status, probed: int) -> None:
+def test_the_suspect_are_probed_and_departed_members_are_not(status: Status, probed: int) -> None:
     table, records = table_of(5)
     table.set_status(records[4], status, 0.0)
     for _ in range(4):
@@ -141,7 +141,7 @@ def test_alone_there_is_nobody_to_probe() -> None:
     assert [table.next_to_probe(never, own) for _ in range(3)] == [None, None, None]
 
 
-def test_with_only_the_gone_there_is_nobody_to_probe() -> None:
+def test_with_only_departed_members_there_is_nobody_to_probe() -> None:
     table, records = table_of(4)
     for record in records[1:]:
         table.set_status(record, DEAD, 0.0)
@@ -161,7 +161,7 @@ def test_newcomers_take_a_random_place_in_the_order() -> None:
     assert min(places.values()) > 100
 
 
-def test_r23_the_condemned_are_removed_at_the_end_of_a_round_and_not_before() -> None:
+def test_r23_members_are_reaped_only_at_the_end_of_a_round() -> None:
     table, records = table_of(4)
     table.set_status(records[2], LEFT, 0.0)
 

@@ -1,4 +1,4 @@
-"""What memberlist does with news about members: precedence, refutation, own life, conflicts, reaping."""
+"""Membership messages: precedence, refutation, leaving, conflicts and reaping."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from tests.support.rigs import PORT, STRANGER, VSN, SwimRig, address_of, alive, 
 if TYPE_CHECKING:
     from gossip.wire.address import Address
 
-# Another member than ourselves: alive
+# Other members: alive
 
 
-def test_alive_about_an_unknown_member_is_a_join_and_is_passed_on() -> None:
+def test_alive_about_an_unknown_member_is_a_join_and_is_forwarded() -> None:
     rig = SwimRig()
     rig.quiet()
 
@@ -32,9 +32,7 @@ def test_alive_about_an_unknown_member_is_a_join_and_is_passed_on() -> None:
 
 @pytest.mark.parametrize("held", [Status.ALIVE, Status.SUSPECT, Status.DEAD, Status.LEFT])
 @pytest.mark.parametrize(("incarnation", "accepted"), [(4, False), (5, False), (6, True)])
-def test_alive_has_to_be_newer_than_what_is_held(
-    held: Status, incarnation: int, *, accepted: bool
-) -> None:
+def test_alive_needs_a_newer_incarnation(held: Status, incarnation: int, *, accepted: bool) -> None:
     rig = with_member("ann", held, 5)
 
     rig.hear(alive("ann", incarnation, meta=b"new"))
@@ -93,11 +91,11 @@ def test_an_accepted_alive_ends_the_suspicion() -> None:
     assert "ann" not in rig.m._suspicions
 
 
-# Another member than ourselves: suspect
+# Other members: suspect
 
 
 @pytest.mark.parametrize("held", [None, Status.DEAD, Status.LEFT])
-def test_suspect_about_somebody_unknown_or_gone_is_ignored(held: Status | None) -> None:
+def test_suspect_about_an_unknown_or_departed_member_is_ignored(held: Status | None) -> None:
     rig = with_member("ann", held, 5)
 
     rig.hear(Suspect(9, "ann", "bob"))
@@ -107,7 +105,9 @@ def test_suspect_about_somebody_unknown_or_gone_is_ignored(held: Status | None) 
 
 
 @pytest.mark.parametrize(("incarnation", "believed"), [(4, False), (5, True), (7, True)])
-def test_suspect_needs_the_incarnation_that_is_held(incarnation: int, *, believed: bool) -> None:
+def test_suspect_needs_at_least_the_current_incarnation(
+    incarnation: int, *, believed: bool
+) -> None:
     rig = with_member("ann", Status.ALIVE, 5)
 
     rig.hear(Suspect(incarnation, "ann", "bob"))
@@ -131,7 +131,7 @@ def test_a_suspect_who_does_not_refute_is_declared_dead_by_us() -> None:
     assert Dead(5, "ann", "me") in rig.news()
 
 
-def test_another_accuser_of_a_suspect_is_passed_on_once() -> None:
+def test_another_accuser_of_a_suspect_is_forwarded_once() -> None:
     rig = with_member("ann", Status.ALIVE, 5, others=("bob", "cat", "dan", "eve"))
     rig.hear(Suspect(5, "ann", "bob"))
     rig.quiet()
@@ -154,7 +154,7 @@ def test_a_stale_accuser_does_not_confirm_a_suspicion() -> None:
     assert rig.news() == []
 
 
-def test_confirmations_beyond_those_wanted_are_not_passed_on() -> None:
+def test_confirmations_beyond_those_wanted_are_not_forwarded() -> None:
     rig = with_member("ann", Status.ALIVE, 5, others=("bob", "cat", "dan", "eve", "fay"))
     rig.hear(Suspect(5, "ann", "bob"))
     for accuser in ("cat", "dan"):
@@ -166,7 +166,7 @@ def test_confirmations_beyond_those_wanted_are_not_passed_on() -> None:
     assert rig.news() == []
 
 
-def test_r02_a_suspect_is_told_itself_before_we_declare_it_dead() -> None:
+def test_r02_suspect_is_warned_before_being_declared_dead() -> None:
     rig = with_member("ann", Status.SUSPECT, 5)  # by bob, four seconds
     rig.m.prober.stop()
 
@@ -193,7 +193,7 @@ def test_a_late_confirmation_declares_dead_soon_and_is_no_stall() -> None:
     assert rig.status("ann") is Status.DEAD
 
 
-def test_r06_nobody_suspects_itself_and_nobody_without_a_name_accuses() -> None:
+def test_r06_self_accusations_and_anonymous_accusations_are_rejected() -> None:
     rig = with_member("ann", Status.ALIVE, 5)
 
     rig.hear(Suspect(5, "ann", "ann"), Suspect(5, "ann", ""), Dead(5, "ann", ""))
@@ -202,12 +202,14 @@ def test_r06_nobody_suspects_itself_and_nobody_without_a_name_accuses() -> None:
     assert rig.stats["accusations_refused"] == 3
 
 
-# Another member than ourselves: dead and left
+# Other members: dead and left
 
 
 @pytest.mark.parametrize("held", [None, Status.DEAD, Status.LEFT])
 @pytest.mark.parametrize("sender", ["ann", "bob"])
-def test_dead_about_somebody_unknown_or_gone_is_ignored(held: Status | None, sender: str) -> None:
+def test_dead_about_an_unknown_or_departed_member_is_ignored(
+    held: Status | None, sender: str
+) -> None:
     rig = with_member("ann", held, 5)
 
     rig.hear(Dead(9, "ann", sender))
@@ -220,7 +222,7 @@ def test_dead_about_somebody_unknown_or_gone_is_ignored(held: Status | None, sen
 @pytest.mark.parametrize("held", [Status.ALIVE, Status.SUSPECT])
 @pytest.mark.parametrize(("sender", "status"), [("bob", Status.DEAD), ("ann", Status.LEFT)])
 @pytest.mark.parametrize(("incarnation", "believed"), [(4, False), (5, True), (8, True)])
-def test_dead_is_left_when_it_says_so_itself(
+def test_dead_message_from_its_own_subject_means_left(
     held: Status, sender: str, status: Status, incarnation: int, *, believed: bool
 ) -> None:
     rig = with_member("ann", held, 5)
@@ -253,7 +255,7 @@ def test_death_ends_the_suspicion() -> None:
 @pytest.mark.parametrize(
     "place", [{"addr": ip_of("elsewhere")}, {"port": 7947}, {"addr": bytes(10) + b"\xff\xff\x0a\1\1\1"}]
 )  # fmt: skip
-def test_r11_who_may_take_a_name_over_from_another_address(
+def test_r11_rules_for_taking_over_a_name_from_another_address(
     held: Status, place: dict[str, bytes | int], reclaim: float, *, long_ago: bool
 ) -> None:
     rig = with_member("ann", held, 5, dead_node_reclaim_time=reclaim)
@@ -294,7 +296,7 @@ def test_r11_the_same_ip_in_its_two_spellings_is_another_address_to_genuine_memb
         (Suspect(6, "ann", "bob"), True),
     ],
 )
-def test_r13_news_of_a_former_life_elsewhere_is_not_believed(
+def test_r13_messages_about_a_previous_owner_of_the_name_are_rejected(
     news: Suspect | Dead, *, believed: bool
 ) -> None:
     rig = with_member("ann", Status.LEFT, 5)
@@ -306,7 +308,7 @@ def test_r13_news_of_a_former_life_elsewhere_is_not_believed(
     assert rig.stats["accusations_of_a_former_life"] == (not believed)
 
 
-def test_r13_when_the_new_life_has_refuted_the_usual_rules_hold() -> None:
+def test_r13_normal_rules_apply_after_the_new_owner_refutes() -> None:
     rig = with_member("ann", Status.LEFT, 5)
     rig.hear(alive("ann", 1, addr=ip_of("elsewhere")), alive("ann", 6, addr=ip_of("elsewhere")))
 
@@ -372,7 +374,7 @@ def test_an_accusation_of_ourselves_is_refuted(
 
 
 @pytest.mark.parametrize("status", ["alive", "dead"])
-def test_r02_an_accuser_hears_our_refutation_from_ourselves_also_when_it_is_dead_to_all(
+def test_r02_accuser_gets_a_direct_refutation_even_if_considered_dead(
     status: str,
 ) -> None:
     rig = SwimRig()
@@ -409,7 +411,7 @@ def test_r05_an_accuser_that_missed_our_refutation_gets_it_again() -> None:
         (Suspect(1, "bob", "ann"), address_of("ann")),
     ],
 )
-def test_s14_only_a_member_that_accuses_us_itself_gets_it(
+def test_s14_only_the_accuser_itself_gets_a_direct_refutation(
     accusation: Suspect | Dead, source: Address
 ) -> None:
     rig = SwimRig()
@@ -423,7 +425,7 @@ def test_s14_only_a_member_that_accuses_us_itself_gets_it(
     assert rig.sent() == []
 
 
-def test_a_refutation_says_what_we_are_now() -> None:
+def test_refutation_carries_our_current_state() -> None:
     rig = SwimRig()
     rig.m.update_meta(b"tags", rig.now)  # incarnation 2
     rig.quiet()
@@ -442,7 +444,7 @@ def test_our_start_is_a_join_at_incarnation_one() -> None:
     assert rig.news() == [alive("me", 1)]
 
 
-def test_new_meta_is_told_with_the_next_incarnation() -> None:
+def test_new_meta_is_sent_with_the_next_incarnation() -> None:
     rig = SwimRig()
     rig.quiet()
 
@@ -463,7 +465,7 @@ def test_somebody_else_with_our_name_is_a_conflict_and_ours_is_kept() -> None:
     assert rig.delegate.conflicts == [(info_of("me"), info_of("me", addr=ip_of("elsewhere")))]
 
 
-def test_a_farewell_is_dead_from_ourselves_told_to_everybody_at_once() -> None:
+def test_farewell_is_a_dead_message_sent_directly_to_all() -> None:
     rig = SwimRig()
     rig.learn("ann", "bob")
 
@@ -476,7 +478,7 @@ def test_a_farewell_is_dead_from_ourselves_told_to_everybody_at_once() -> None:
     assert rig.status("me") is Status.LEFT
 
 
-def test_alive_and_accusations_about_ourselves_are_nothing_to_a_leaving_node() -> None:
+def test_leaving_node_ignores_messages_about_itself() -> None:
     rig = SwimRig()
     rig.learn("ann")
     rig.m.leave(rig.now)
@@ -510,7 +512,7 @@ def test_a_leaving_node_neither_probes_nor_exchanges_states() -> None:
     assert rig.dials() == []
 
 
-# What is not believed at all
+# Invalid messages
 
 
 @pytest.mark.parametrize(
@@ -531,7 +533,7 @@ def test_a_leaving_node_neither_probes_nor_exchanges_states() -> None:
         ({"vsn": VSN + bytes(1300)}, "versions_refused"),
     ],
 )
-def test_h1_r32_an_alive_that_would_do_harm_is_dropped_and_counted(
+def test_h1_r32_invalid_alive_is_dropped_and_counted(
     bad: dict[str, bytes | int], counter: str
 ) -> None:
     rig = SwimRig()
@@ -649,7 +651,7 @@ def test_refusals_that_are_remembered_have_a_bound() -> None:
     assert len(rig.m._refusals) == 64
 
 
-def test_lines_for_the_operator_are_bounded_between_two_looks() -> None:
+def test_pending_notices_are_bounded() -> None:
     rig = SwimRig()
     for number in range(100):
         rig.delegate.refused[f"node-{number}"] = f"node-{number} is not ours"
@@ -689,7 +691,7 @@ def test_reaping_shrinks_the_retransmit_limit() -> None:
 
 
 @pytest.mark.parametrize("incarnation", [1, 7], ids=["older", "what was told before"])
-def test_somebody_reaped_may_be_learned_again_as_new(incarnation: int) -> None:
+def test_a_member_reaped_may_be_learned_again_as_new(incarnation: int) -> None:
     rig = with_member("ann", Status.DEAD, 7, gossip_to_the_dead_time=1.0)
     rig.advance(4)
     rig.quiet()
@@ -703,7 +705,7 @@ def test_somebody_reaped_may_be_learned_again_as_new(incarnation: int) -> None:
 def with_member(
     name: str, status: Status | None, incarnation: int, *, others: tuple[str, ...] = (), **settings: Any
 ) -> SwimRig:  # fmt: skip
-    """A rig that holds a member in some status, and has nothing left to tell."""
+    """A rig with one member in the given status and no queued broadcasts."""
     rig = SwimRig(**settings)
     rig.learn(*others)
     if status is not None:
@@ -719,7 +721,7 @@ def with_member(
     return rig
 
 
-def test_an_alive_is_passed_on_with_its_address_as_it_came() -> None:
+def test_an_alive_is_forwarded_with_its_address_as_it_came() -> None:
     rig = SwimRig()
     rig.quiet()
     mapped = bytes(10) + b"\xff\xff" + ip_of("ann")

@@ -1,4 +1,4 @@
-"""Who gets a place when more connections want in than a listener may hold."""
+"""Connection limits and eviction."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def test_a_stranger_finds_a_place_when_others_have_been_silent_for_a_moment() ->
     assert listener.ended == [first]
 
 
-def test_too_many_of_one_address_displace_each_other_only() -> None:
+def test_address_over_its_limit_evicts_only_its_own_connections() -> None:
     listener = Listener(Bounds.with_members(16))
     other = listener.connect("10.0.0.1")
     mine = listener.connect("10.0.0.2", count=8)
@@ -77,7 +77,7 @@ def test_silent_strangers_go_before_silent_members() -> None:
     assert listener.ended == [*strangers, member]
 
 
-def test_who_has_spoken_is_not_displaced() -> None:
+def test_connection_that_sent_data_is_not_evicted() -> None:
     listener = Listener(Bounds(total=2))
     first, second = listener.connect("10.0.0.1", count=2)
     listener.places.spoke(first)
@@ -89,12 +89,12 @@ def test_who_has_spoken_is_not_displaced() -> None:
     assert listener.connect("10.0.0.3") == []
 
 
-def test_connections_without_an_address_count_in_all_only() -> None:
+def test_connections_without_an_address_count_only_towards_the_total() -> None:
     listener = Listener(Bounds(total=5, per_address=1))
     assert len(listener.connect("", count=6, member=True)) == 5
 
 
-def test_reports_come_once_a_minute_and_name_who_holds_most() -> None:
+def test_reports_name_the_busiest_address_once_a_minute() -> None:
     listener = Listener(Bounds.with_members(8))
     listener.connect("10.0.0.1")
     assert listener.places.report(listener.now) is None

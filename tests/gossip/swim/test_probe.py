@@ -85,7 +85,7 @@ def test_every_probe_has_a_number_of_its_own() -> None:
     assert numbers == [1, 2, 3, 4, 5]
 
 
-def test_numbers_go_on_at_zero_after_the_last() -> None:
+def test_sequence_numbers_wrap_to_zero() -> None:
     rig = rig_with("ann")
     rig.m.prober._seq_no = 2**32 - 1
 
@@ -109,7 +109,7 @@ def test_nacks_that_nobody_waits_for_are_counted() -> None:
     assert rig.stats["nacks_unexpected"] == 1
 
 
-def test_news_rides_along_with_a_ping() -> None:
+def test_broadcasts_piggyback_on_pings() -> None:
     rig = rig_with("ann", eager=False)
     rig.advance_until(lambda: rig.m.prober._probe)  # its packet is still to be looked at
     rig.m.prober.abandon()
@@ -126,7 +126,7 @@ def test_news_rides_along_with_a_ping() -> None:
     assert others[target] in messages[1:]
 
 
-# The way round
+# Indirect and TCP pings
 
 
 def test_without_an_ack_others_are_asked_and_tcp_is_tried() -> None:
@@ -212,7 +212,7 @@ def test_r04_an_answer_over_tcp_keeps_a_member_alive_and_is_reported_once() -> N
     assert rig.m.prober.tcp_only.names() == ["ann"]
 
 
-def test_r04_an_ack_over_udp_ends_that_and_a_relapse_is_reported_again() -> None:
+def test_r04_udp_ack_clears_tcp_only_status_and_a_relapse_is_reported() -> None:
     rig = rig_with("ann")
     rig.m.prober.tcp_only.add("ann", rig.now)
 
@@ -227,7 +227,7 @@ def test_r04_an_ack_over_udp_ends_that_and_a_relapse_is_reported_again() -> None
     assert rig.stats["udp_unreachable"] == 2
 
 
-def test_r04_who_answers_neither_way_is_a_suspect_and_not_unreachable_over_udp() -> None:
+def test_r04_member_silent_on_udp_and_tcp_is_suspect_not_tcp_only() -> None:
     rig = rig_with("ann")
     rig.m.prober.tcp_only.add("ann", rig.now)
 
@@ -276,7 +276,7 @@ def test_the_accusation_is_of_the_incarnation_at_the_start_of_the_probe() -> Non
     assert rig.stats["probes_failed"] == 1
 
 
-def test_doubt_about_ourselves_stretches_the_interval_but_not_the_wait_for_the_ack() -> None:
+def test_health_score_scales_the_interval_but_not_the_ack_timeout() -> None:
     rig = rig_with("ann", "bob", "cat")
     rig.m.awareness.apply(2)
     target = next_ping(rig).node
@@ -293,7 +293,7 @@ def test_doubt_about_ourselves_stretches_the_interval_but_not_the_wait_for_the_a
 
 
 @pytest.mark.parametrize(("nacks", "score"), [(0, 3), (1, 2), (2, 1), (3, 0), (5, 0)])
-def test_nacks_vouch_for_our_health(nacks: int, score: int) -> None:
+def test_nacks_prevent_a_health_penalty(nacks: int, score: int) -> None:
     rig = rig_with("ann", "bob", "cat", "dan")
     ping = next_ping(rig)
     rig.advance(0.5)
@@ -344,7 +344,7 @@ def test_a_failed_tcp_ping_does_not_save_a_member() -> None:
     assert rig.status("ann") is Status.SUSPECT
 
 
-def test_a_refused_tcp_ping_cuts_the_wait_and_says_nothing_about_ourselves() -> None:
+def test_refused_tcp_ping_shortens_the_wait_without_a_health_penalty() -> None:
     rig = rig_with("ann", "bob", "cat")
     target = next_ping(rig).node
     started = rig.now
@@ -372,7 +372,7 @@ def test_an_indirect_ack_after_a_refused_tcp_ping_still_saves_the_member() -> No
     assert rig.status(ping.node) is Status.ALIVE
 
 
-def test_a_suspect_is_told_of_the_suspicion_in_the_packet_that_pings_it() -> None:
+def test_ping_to_a_suspect_includes_the_suspicion() -> None:
     rig = rig_with("ann")
     rig.hear(Suspect(1, "ann", "bob"))
     rig.quiet()
@@ -384,9 +384,7 @@ def test_a_suspect_is_told_of_the_suspicion_in_the_packet_that_pings_it() -> Non
 
 
 @pytest.mark.parametrize(("vsn", "first_byte"), [(VSN, 12), (OLD_MEMBER, 7)])
-def test_that_packet_has_a_checksum_if_the_receiver_understands_it(
-    vsn: bytes, first_byte: int
-) -> None:
+def test_ping_to_a_suspect_has_a_checksum_if_supported(vsn: bytes, first_byte: int) -> None:
     rig = SwimRig()
     rig.learn("ann", vsn=vsn)
     rig.hear(Suspect(1, "ann", "bob"))
@@ -487,7 +485,7 @@ def test_a_ping_for_another_name_is_counted_and_not_answered() -> None:
         (b"abc", PORT, STRANGER),
     ],
 )
-def test_h1_an_ack_goes_where_the_ping_says_unless_that_would_do_harm(
+def test_h1_ack_goes_to_the_stated_source_if_usable(
     addr: bytes, port: int, goes_to: tuple[str, int]
 ) -> None:
     rig = SwimRig()
@@ -507,7 +505,7 @@ def test_h1_an_ack_goes_where_the_ping_says_unless_that_would_do_harm(
         ("ann", "elsewhere", "elsewhere", 1),
     ],
 )
-def test_s14_news_rides_on_an_ack_to_a_member_only(
+def test_s14_broadcasts_piggyback_only_on_acks_to_members(
     name: str, claimed: str, source: str, parts: int
 ) -> None:
     rig = rig_with("ann", eager=False)
@@ -531,7 +529,7 @@ def request(**changes: Any) -> IndirectPing:
     return IndirectPing(**(fields | changes))
 
 
-def test_we_ping_for_another_as_ourselves_and_pass_the_ack_on_under_its_number() -> None:
+def test_indirect_ping_is_relayed_and_acked_with_the_original_sequence_number() -> None:
     rig = SwimRig()
 
     rig.hear(request())
@@ -558,7 +556,7 @@ def test_a_nack_tells_that_the_target_did_not_answer_us_either() -> None:
     assert rig.sent() == [(Nack(77), address_of("ann"))]
 
 
-def test_an_ack_after_the_nack_is_not_passed_on() -> None:
+def test_an_ack_after_the_nack_is_not_forwarded() -> None:
     rig = SwimRig()
     rig.hear(request())
     rig.advance(0.6)
@@ -570,7 +568,7 @@ def test_an_ack_after_the_nack_is_not_passed_on() -> None:
     assert rig.stats["acks_unexpected"] == 1
 
 
-def test_who_does_not_want_a_nack_gets_none() -> None:
+def test_nack_is_sent_only_on_request() -> None:
     rig = SwimRig()
     rig.hear(request(nack=False))
     rig.sent()
@@ -602,7 +600,7 @@ def test_port_zero_means_our_own_port() -> None:
 @pytest.mark.parametrize(
     "target", [b"", b"\x0a", bytes(4), b"\xff\xff\xff\xff", b"\xff" + bytes(15)]
 )
-def test_h1_a_target_that_would_do_harm_is_counted_and_not_pinged(target: bytes) -> None:
+def test_h1_unusable_target_is_counted_and_not_pinged(target: bytes) -> None:
     rig = SwimRig()
 
     rig.hear(request(target=target))

@@ -1,4 +1,4 @@
-"""Push/pull: what we tell, what we believe, what refuses a whole state, and when exchanges happen."""
+"""Push/pull: sending, merging, rejecting and scheduling."""
 
 from __future__ import annotations
 
@@ -40,10 +40,10 @@ def rig_at(status: Status | None, incarnation: int = 5, **settings: Any) -> Swim
     return rig
 
 
-# What we tell
+# Local state
 
 
-def test_our_state_names_everybody_the_gone_included() -> None:
+def test_own_state_includes_departed_members() -> None:
     rig = rig_at(Status.LEFT)
     rig.hear(alive("cat", 2, meta=b"tags"), Dead(2, "cat", "bob"))
     rig.delegate.state = b"clocks"
@@ -62,7 +62,7 @@ def test_our_state_names_everybody_the_gone_included() -> None:
     )
 
 
-# What we believe, record by record
+# Merging records
 
 
 def test_an_alive_record_is_an_alive_message() -> None:
@@ -85,7 +85,7 @@ def test_port_zero_means_our_own_port() -> None:
 
 
 @pytest.mark.parametrize("state", [Status.SUSPECT, Status.DEAD])
-def test_the_death_of_others_is_no_more_than_a_suspicion_of_ours(state: Status) -> None:
+def test_remote_dead_record_only_causes_suspicion(state: Status) -> None:
     rig = rig_at(Status.ALIVE)
 
     merge(rig, row("ann", state, 5))
@@ -107,7 +107,7 @@ def test_a_left_record_is_a_farewell() -> None:
 
 
 @pytest.mark.parametrize("state", [Status.SUSPECT, Status.DEAD, Status.LEFT])
-def test_nobody_is_learned_who_is_not_alive(state: Status) -> None:
+def test_only_alive_records_add_members(state: Status) -> None:
     rig = SwimRig()
     rig.quiet()
 
@@ -140,7 +140,7 @@ def test_older_records_change_nothing(held: Status, state: Status) -> None:
         (Status.LEFT, 9, b"", 10),
     ],
 )
-def test_r25_what_peers_remember_of_us_from_before_a_restart_is_answered(
+def test_r25_record_of_our_previous_run_is_refuted(
     state: Status, incarnation: int, meta: bytes, refuted_with: int | None
 ) -> None:
     rig = rig_at(None)
@@ -185,7 +185,7 @@ def test_the_layer_above_gets_its_part_after_the_members_are_known() -> None:
     assert rig.delegate.merged == [(b"clocks", True, True)]
 
 
-def test_an_empty_part_is_not_handed_on() -> None:
+def test_empty_user_state_is_not_passed_to_the_delegate() -> None:
     rig = SwimRig()
 
     merge(rig, row("ann"))
@@ -193,7 +193,7 @@ def test_an_empty_part_is_not_handed_on() -> None:
     assert rig.delegate.merged == []
 
 
-# What refuses a state as a whole
+# Rejecting a whole state
 
 
 def refused(rig: SwimRig, *rows: PushPullNode, **options: Any) -> str:
@@ -229,13 +229,15 @@ def test_r32_one_member_with_versions_that_do_not_fit_refuses_the_state(vsn: byt
 
 
 @pytest.mark.parametrize("state", [Status.SUSPECT, Status.DEAD, Status.LEFT])
-def test_r32_even_if_it_is_gone(state: Status) -> None:
+def test_r32_incompatible_versions_reject_the_state_even_for_a_departed_member(
+    state: Status,
+) -> None:
     rig = rig_at(None)
 
     assert "'ann' speaks memberlist 0" in refused(rig, row("ann", state, vsn=bytes(6)), row("cat"))
 
 
-def test_r32_ranges_are_those_of_the_alive_only() -> None:
+def test_r32_version_ranges_come_from_alive_members_only() -> None:
     rig = rig_at(None)
 
     merge(rig, row("ann", Status.DEAD, vsn=bytes((2, 2, 2, 5, 5, 5))))
@@ -259,7 +261,7 @@ def test_a_leaving_node_alone_with_the_departed_can_still_merge() -> None:
     merge(rig, row("ann", Status.LEFT))
 
 
-def test_r24_one_member_that_the_application_refuses_refuses_the_state() -> None:
+def test_r24_one_rejected_member_fails_the_join() -> None:
     rig = rig_at(None)
     rig.delegate.refused["ann"] = "ann is of the pool west, this is east"
 
@@ -269,7 +271,7 @@ def test_r24_one_member_that_the_application_refuses_refuses_the_state() -> None
     assert rig.m.take_notices() == [reason]
 
 
-def test_the_application_is_asked_once_about_all_newcomers_of_a_join_and_what_they_are() -> None:
+def test_admit_is_called_once_with_all_newcomers_and_their_states() -> None:
     rig = rig_at(Status.ALIVE)
     rig.delegate.asked.clear()
     rig.delegate.refused["dan"] = "dan may not be here"
@@ -310,7 +312,7 @@ def test_r14_a_join_finds_our_name_in_use_at_another_address() -> None:
 
 
 @pytest.mark.parametrize("options", [{"join": False}, {"join": True, "dialed": False}])
-def test_otherwise_our_name_elsewhere_is_a_conflict(options: dict[str, Any]) -> None:
+def test_our_name_elsewhere_is_a_conflict_outside_our_own_join(options: dict[str, Any]) -> None:
     rig = SwimRig()
 
     merge(rig, row("me", addr=ip_of("other")), row("cat"), **options)
@@ -357,7 +359,7 @@ def test_states_are_exchanged_with_an_alive_member_on_the_interval() -> None:
     assert first < 130.1
 
 
-def test_an_exchange_tells_our_state_and_is_no_join() -> None:
+def test_periodic_exchange_sends_our_state_without_the_join_flag() -> None:
     rig = SwimRig(push_pull_interval=1.0)
     rig.learn("ann")
     rig.m.prober.stop()
@@ -417,7 +419,7 @@ def test_r09_after_a_long_stall_the_others_are_asked_how_they_saw_us(
     assert len(dials_at(rig, 5)) == asks
 
 
-def test_a_member_learned_of_in_a_larger_pool_makes_some_exchange_soon() -> None:
+def test_new_member_triggers_some_exchanges_in_a_larger_pool() -> None:
     exchanging = 0
     for seed in range(60):
         rig = SwimRig(seed=seed, push_pull_interval=0.0)
@@ -433,7 +435,7 @@ def test_a_member_learned_of_in_a_larger_pool_makes_some_exchange_soon() -> None
     assert 5 <= exchanging <= 27  # 60 / 4 is 15
 
 
-def test_in_a_very_small_pool_gossip_alone_tells_of_a_newcomer() -> None:
+def test_new_member_triggers_no_exchange_in_a_small_pool() -> None:
     rig = SwimRig(push_pull_interval=0.0)
 
     rig.learn(*(f"n{number}" for number in range(7)))
@@ -442,7 +444,7 @@ def test_in_a_very_small_pool_gossip_alone_tells_of_a_newcomer() -> None:
     assert [d for d in rig.m.take_dials() if isinstance(d, PushPullExchange)] == []
 
 
-def test_l4_a_member_that_was_dead_and_is_back_tells_its_clocks_in_an_exchange_with_it() -> None:
+def test_l4_returning_member_triggers_an_exchange() -> None:
     rig = SwimRig(push_pull_interval=0.0)
     rig.learn("ann", "bob")
     rig.hear(Dead(1, "ann", "bob"))
@@ -454,7 +456,7 @@ def test_l4_a_member_that_was_dead_and_is_back_tells_its_clocks_in_an_exchange_w
     assert [dial.address for dial in dials] == [address_of("ann")]
 
 
-def test_there_is_no_such_exchange_with_one_that_is_gone_again() -> None:
+def test_no_exchange_with_a_member_that_failed_again() -> None:
     rig = SwimRig(push_pull_interval=0.0)
     rig.learn("ann", "bob")
     rig.hear(Dead(1, "ann", "bob"))
@@ -466,7 +468,7 @@ def test_there_is_no_such_exchange_with_one_that_is_gone_again() -> None:
     assert [d for d in rig.m.take_dials() if isinstance(d, PushPullExchange)] == []
 
 
-def test_in_a_large_pool_eight_nodes_or_so_exchange_states_with_whoever_is_back() -> None:
+def test_about_eight_nodes_exchange_state_with_a_returning_member() -> None:
     exchanging = 0
     for seed in range(60):
         rig = SwimRig(seed=seed, push_pull_interval=0.0)

@@ -1,4 +1,4 @@
-"""Reminders: the recently dead hear of their death, as often as the pool is told to, and no longer."""
+"""Rate and duration of reminders to recently dead members."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def rig() -> SwimRig:
 
 
 def reminders(rig: SwimRig) -> list[Dead]:
-    """What was told to the very member that it is about."""
+    """Return the dead messages that were sent to their own subject."""
     return [
         message
         for message, address in rig.sent()
@@ -28,7 +28,7 @@ def reminders(rig: SwimRig) -> list[Dead]:
     ]
 
 
-def test_the_dead_are_told_at_the_incarnation_at_which_they_died(rig: SwimRig) -> None:
+def test_reminder_carries_the_incarnation_at_death(rig: SwimRig) -> None:
     rig.hear(Dead(1, "ann", "m1"))
     rig.quiet()
     rig.advance(20)
@@ -36,7 +36,7 @@ def test_the_dead_are_told_at_the_incarnation_at_which_they_died(rig: SwimRig) -
     assert set(map(repr, reminders(rig))) == {repr(Dead(1, "ann", "me"))}
 
 
-def test_the_whole_pool_together_tells_one_of_them_about_twice_per_probe_interval() -> None:
+def test_pool_sends_about_two_reminders_per_probe_interval() -> None:
     counts = []
     for seed in range(60):
         rig = SwimRig(seed=seed, start=False, probe_interval=1.0)
@@ -51,7 +51,7 @@ def test_the_whole_pool_together_tells_one_of_them_about_twice_per_probe_interva
     assert sum(counts) / len(counts) * alive / 20 == pytest.approx(PER_INTERVAL, rel=0.25)
 
 
-def test_it_ends_when_the_memory_of_gossip_does(rig: SwimRig) -> None:
+def test_reminders_end_after_gossip_to_the_dead_time(rig: SwimRig) -> None:
     rig.hear(Dead(1, "ann", "m1"))
     rig.advance(31)
     rig.sent()
@@ -60,7 +60,7 @@ def test_it_ends_when_the_memory_of_gossip_does(rig: SwimRig) -> None:
     assert reminders(rig) == []
 
 
-def test_who_is_alive_again_is_told_no_more(rig: SwimRig) -> None:
+def test_revived_member_gets_no_reminders(rig: SwimRig) -> None:
     rig.hear(Dead(1, "ann", "m1"))
     rig.learn("ann", incarnation=2)
     rig.quiet()
@@ -69,7 +69,7 @@ def test_who_is_alive_again_is_told_no_more(rig: SwimRig) -> None:
     assert reminders(rig) == []
 
 
-def test_who_left_is_not_called_back(rig: SwimRig) -> None:
+def test_left_member_gets_no_reminders(rig: SwimRig) -> None:
     rig.hear(Dead(1, "ann", "ann"))
     rig.quiet()
     rig.advance(20)
@@ -88,7 +88,7 @@ def test_a_node_that_lost_all_others_sends_a_few_at_a_time(rig: SwimRig) -> None
     assert {message.node for message in told} == {"ann", *MEMBERS}
 
 
-def test_who_leaves_reminds_nobody(rig: SwimRig) -> None:
+def test_leaving_node_sends_no_reminders(rig: SwimRig) -> None:
     rig.hear(Dead(1, "ann", "m1"))
     rig.m.leave(rig.now)
     rig.quiet()

@@ -109,7 +109,7 @@ def test_no_more_confirmations_count_than_are_wanted() -> None:
     assert suspicion.deadline == 104.0
 
 
-def test_a_postponed_deadline_is_not_shortened_below_by_a_confirmation() -> None:
+def test_confirmation_does_not_undo_a_postponement() -> None:
     suspicion = Suspicion("ann", 1, 4.0, 24.0, 100.0)
     suspicion.postpone(110.0)
 
@@ -209,7 +209,7 @@ def test_a_confirmation_after_the_warning_does_not_shorten_the_time_to_answer_it
     assert rig.dead == [("ann", 124.0)]
 
 
-def test_h8_nobody_is_declared_dead_before_the_time_that_a_stall_gives() -> None:
+def test_h8_stall_postpones_all_deadlines() -> None:
     rig = Rig()
     rig.suspicions.begin("ann", "bob", 3, 100.0)
     rig.suspicions.begin("cat", "bob", 3, 103.0)

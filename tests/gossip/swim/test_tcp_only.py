@@ -1,4 +1,4 @@
-"""Members that answer over TCP only: told once, listed as long as they are there."""
+"""Members that answer only over TCP are logged once and listed while alive."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def lines(rig: SwimRig) -> list[str]:
     return [notice for notice in rig.m.take_notices() if "TCP" in notice]
 
 
-def test_the_first_is_told_at_once_and_those_soon_after_it_in_one_line(rig: SwimRig) -> None:
+def test_first_member_is_logged_immediately_and_later_ones_are_batched(rig: SwimRig) -> None:
     tcp_only = rig.m.prober.tcp_only
     for name in ("ann", "cid", "bob", "bob"):
         tcp_only.add(name, rig.now)
@@ -36,7 +36,7 @@ def test_the_first_is_told_at_once_and_those_soon_after_it_in_one_line(rig: Swim
     assert rig.stats["udp_unreachable"] == 3
 
 
-def test_going_to_and_fro_is_a_line_per_interval_at_most(rig: SwimRig) -> None:
+def test_flapping_logs_at_most_one_line_per_interval(rig: SwimRig) -> None:
     tcp_only = rig.m.prober.tcp_only
     for _ in range(300):
         tcp_only.add("ann", rig.now)
@@ -48,7 +48,7 @@ def test_going_to_and_fro_is_a_line_per_interval_at_most(rig: SwimRig) -> None:
     assert rig.stats["udp_unreachable"] == 300
 
 
-def test_who_recovers_before_being_told_is_not_told(rig: SwimRig) -> None:
+def test_member_that_recovers_before_the_notice_is_not_logged(rig: SwimRig) -> None:
     tcp_only = rig.m.prober.tcp_only
     tcp_only.add("ann", rig.now)
     tcp_only.add("bob", rig.now)
@@ -58,7 +58,7 @@ def test_who_recovers_before_being_told_is_not_told(rig: SwimRig) -> None:
     assert lines(rig) == ["ann answers over TCP but not over UDP"]
 
 
-def test_after_a_quiet_interval_the_next_is_told_at_once(rig: SwimRig) -> None:
+def test_notice_is_immediate_after_a_quiet_interval(rig: SwimRig) -> None:
     tcp_only = rig.m.prober.tcp_only
     tcp_only.add("ann", rig.now)
     rig.advance(NOTICE_INTERVAL)
@@ -82,7 +82,7 @@ def test_many_names_are_counted(rig: SwimRig) -> None:
     assert line.endswith("n07 and 5 more answer over TCP but not over UDP")
 
 
-def test_who_is_dead_or_forgotten_is_not_listed(rig: SwimRig) -> None:
+def test_dead_and_reaped_members_are_not_listed(rig: SwimRig) -> None:
     tcp_only = rig.m.prober.tcp_only
     for name in ("ann", "bob", "stranger"):
         tcp_only.add(name, rig.now)

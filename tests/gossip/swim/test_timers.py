@@ -27,7 +27,7 @@ def test_calls_come_in_the_order_of_their_times() -> None:
     assert timers.next_at() == 3.0
 
 
-def test_calls_at_the_same_time_come_in_the_order_in_which_they_were_asked_for() -> None:
+def test_equal_deadlines_run_in_scheduling_order() -> None:
     timers, called = Timers(), list[int]()
     for number in range(20):
         timers.call_at(1.0, noting(called, number))
@@ -46,7 +46,7 @@ def test_a_call_gets_the_time_at_which_it_is_made() -> None:
     assert called == [7.5]
 
 
-def test_calls_asked_for_meanwhile_are_made_too_when_they_are_due() -> None:
+def test_due_timers_scheduled_by_callbacks_also_run() -> None:
     timers, called = Timers(), list[float]()
 
     def again(now: float) -> None:

@@ -1,8 +1,8 @@
 """Coalescing: merge bursts before the application sees them, as Serf's agent does.
 
-Member changes keep the last per member, and say nothing when that is what was said last; user events
-that allow it keep, per name, those of the highest Lamport time. Everything is delivered when nothing
-came for the quiescent period, and at the latest after the coalesce period.
+Only the last change per member is kept, and it is dropped if it repeats the last status delivered.
+Coalescable user events keep only the highest Lamport time per name. Events are delivered after the
+quiescent period passes without input, or after the coalesce period at the latest.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ if TYPE_CHECKING:
 __all__ = ["MAX_USER_EVENTS", "Coalescer"]
 
 MAX_USER_EVENTS = 1024
-"""User events held back; with so many, everything is delivered at once."""
+"""Number of buffered user events that forces immediate delivery."""
 
 
 class Coalescer:
-    """Holds events back until they are quiet.
+    """Buffers events until a burst ends.
 
     Args:
         period: the longest delay, seconds.
         quiescent: the quiet time after which events are delivered, seconds.
-        timers: where both are booked.
-        deliver: receives what remains.
+        timers: schedules both delays.
+        deliver: receives the merged events.
     """
 
     def __init__(
@@ -55,7 +55,7 @@ class Coalescer:
         self._latest: Timer | None = None
 
     def offer(self, event: Event, now: float) -> None:
-        """Take an event in, or pass it on when it may not be merged."""
+        """Buffer an event, or deliver it now if it cannot be merged."""
         match event:
             case UserEvent(coalesce=True):
                 self._buffer(event)

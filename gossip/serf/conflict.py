@@ -1,16 +1,14 @@
-"""Name conflicts: two nodes use one name, and the pool decides whose it is.
+"""Resolves name conflicts by a vote of the pool.
 
-Every other member tells whom it holds for the owner. Serf's rule: whoever is not backed by more than
-half of the answers shuts down, without a farewell, which would be about the other node as well. Some
-cases are judged otherwise here, because Serf's rule would end both nodes, or one that nobody complains
-about:
+Each other member reports the address that it has for the name. In Serf, a node without a majority
+shuts down. It sends no leave message, which would also apply to the other node. We differ where
+Serf's rule would stop both nodes, or stop one needlessly:
 
-* no answer at all (Serf: lost). There is nobody else, or nobody can be heard; either way nothing is won
-  by going away.
-* exactly half (Serf: lost, for either side). The lower address stays, and both sides see it so.
-* an owner elsewhere that is failed or left (Serf: a vote for it) owns nothing any more: no vote.
+* With no answers, the node stays. It is alone or cut off, so stopping gains nothing.
+* In a tie, the lower address stays. Both nodes reach the same result.
+* An answer that names another owner who has failed or left is not counted.
 
-Serf counts any answer; here only known members vote, once each, so that nobody votes for made-up ones.
+Serf counts every answer. We count one per known member, so invented names cannot vote.
 """
 
 from __future__ import annotations
@@ -33,13 +31,13 @@ if TYPE_CHECKING:
 __all__ = ["NameConflict"]
 
 VOTE_INTERVAL = 5.0
-"""Seconds between votes: the other node's news may come with every packet, and while two pools are
-merging the first vote hears only some of the voters."""
+"""Seconds between votes. Any packet may repeat the conflict, and while two pools merge the first
+vote reaches only some members."""
 GONE = {MemberStatus.FAILED, MemberStatus.LEFT}
 
 
 class NameConflict:
-    """The votes of a `Node`: its own about its name, and its answers to those of others."""
+    """Holds votes on a `Node`'s name and answers the votes of other nodes."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -51,9 +49,9 @@ class NameConflict:
         self._voters = 0
 
     def answer(self, query: Query, now: float) -> None:
-        """Tell who we think has the name; the member concerned itself has no vote.
+        """Answer with our record of the disputed name, unless it is our own name.
 
-        Without any answer a genuine agent concludes that it lost, and shuts down.
+        A Serf agent that gets no answers concludes that it lost, and shuts down.
         """
         name = query.payload.decode("utf-8", "surrogateescape")
         if name == self._node.config.name:
@@ -63,7 +61,7 @@ class NameConflict:
         self._node.queries.answer(query, ConflictResponse(described).encode(), now)
 
     def begin(self, other: NodeInfo, now: float) -> None:
-        """Another node claims our name: have the pool vote, later if it just did."""
+        """Start a vote on our name, or schedule one if the last vote was recent."""
         node = self._node
         if node.lifecycle is not Lifecycle.ALIVE or self._scheduled:
             return
@@ -93,7 +91,7 @@ class NameConflict:
         try:
             response = decode_serf(reply.payload)
             if not isinstance(response, ConflictResponse):
-                raise WireError("a vote is no conflict response")
+                raise WireError("the vote is not a conflict response")
             member = response.member
             backed = member is not None and (
                 format_address(member.addr, member.port) == node.membership.own.info.address
@@ -115,7 +113,7 @@ class NameConflict:
         if closed_early or node.lifecycle is not Lifecycle.ALIVE:
             return
         votes, voters = self._votes, self._voters
-        share = f"name conflict: {votes} of {voters} members hold us for {node.config.name!r}"
+        share = f"name conflict: {votes} of {voters} members confirm us as {node.config.name!r}"
         if self._stays():
             node.membership.notice(f"{share}: we stay")
             return

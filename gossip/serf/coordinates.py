@@ -1,13 +1,13 @@
-"""Network coordinates: the round trip between any two members, estimated from the probes of each.
+"""Network coordinates, which estimate the round trip between any two members.
 
-Every node keeps a point in a space of eight dimensions, and moves it a little with each probe, away
-from the probed member when the answer took longer than the points say, else towards it. Vivaldi (Dabek
-et al., 2004) has the idea; the height is the way from a node to the network, the adjustment term is
-that of Lee et al., 2010, the latency filter and gravity, which holds the whole in place, those of
-Ledlie et al., 2007. The numbers are Serf's, so that our points fit into the space of genuine agents.
+Each node keeps a point in eight dimensions. A probe that takes longer than predicted moves the
+point away from the probed member, and a faster one moves it closer (Vivaldi; Dabek et al., 2004).
+The height models the node's access link. The adjustment term is from Lee et al., 2010. The latency
+filter and gravity, which prevents drift, are from Ledlie et al., 2007. The constants are Serf's,
+for compatibility.
 
-Unlike Serf, a coordinate that no working node can have is refused: one absurd answer would throw us far
-off, and whoever measures against us after that.
+Unlike Serf, we reject implausible coordinates. A single one would displace this node, and then
+every node that probes it.
 """
 
 from __future__ import annotations
@@ -24,10 +24,9 @@ __all__ = ["ORIGIN", "RTT_MAX", "Coordinate", "CoordinateClient", "distance", "i
 
 DIMENSIONS: Final = 8
 RTT_MAX: Final = 10.0
-"""Longest round trip that is believed, seconds."""
+"""Longest round trip accepted, in seconds."""
 FAR: Final = 100.0
-"""How far from the origin, how high and how much adjusted a coordinate is believed to be, seconds: ten
-times the longest round trip."""
+"""Largest accepted distance from the origin, height and adjustment: ten times `RTT_MAX`."""
 RECENT: Final = 3
 """Round trips kept per member; their median counts."""
 
@@ -37,10 +36,10 @@ _ZERO: Final = 1e-6
 _CE: Final = 0.25  # how much one answer changes the error
 _CC: Final = 0.25  # how much one answer moves us
 _WINDOW: Final = 20  # answers that the adjustment is taken from
-_RHO: Final = 150.0  # the weaker gravity, the larger
+_RHO: Final = 150.0  # larger values weaken gravity
 
 ORIGIN: Final = Coordinate((0.0,) * DIMENSIONS, _ERROR_MAX, 0.0, _HEIGHT_MIN)
-"""Where everybody begins."""
+"""The initial coordinate."""
 
 
 def distance(a: Coordinate, b: Coordinate) -> float:
@@ -60,7 +59,7 @@ def _round_trip(apart: float, a: Coordinate, b: Coordinate) -> float:
 
 
 def is_usable(coordinate: Coordinate) -> bool:
-    """Whether a working node can have this coordinate; what is not finite fails the comparisons."""
+    """Whether a coordinate is plausible. NaN and infinity fail the comparisons."""
     return (
         len(coordinate.vec) == DIMENSIONS
         and dist(coordinate.vec, ORIGIN.vec) <= FAR
@@ -74,11 +73,11 @@ class CoordinateClient:
     """Keeps our own coordinate, fed by the answers to our probes.
 
     Args:
-        rng: gives the direction in which two nodes at the same point part.
+        rng: picks the direction that separates two nodes at the same point.
 
     Attributes:
         own: our coordinate; always usable.
-        resets: how often it had become unusable and we began anew.
+        resets: how often the coordinate became unusable and was reset.
     """
 
     def __init__(self, rng: Random) -> None:
@@ -89,7 +88,7 @@ class CoordinateClient:
         self.resets = 0
 
     def update(self, other: Coordinate, rtt: float, recent: list[float]) -> bool:
-        """A member answered a probe.
+        """Update our coordinate from a member's answer to a probe.
 
         Args:
             other: its coordinate.
@@ -97,7 +96,7 @@ class CoordinateClient:
             recent: its latest round trips, at first empty; kept by the caller, changed here.
 
         Returns:
-            False when coordinate or round trip cannot be true; then nothing was changed.
+            False, with nothing changed, if the coordinate or round trip is implausible.
         """
         if not (0 <= rtt <= RTT_MAX and is_usable(other)):
             return False
@@ -117,7 +116,7 @@ class CoordinateClient:
         return True
 
     def _moved(self, other: Coordinate, rtt: float) -> Coordinate:
-        """Vivaldi itself: the less we trust ourselves beside the other, the further we move."""
+        """Apply one Vivaldi step. The larger our share of the error, the further we move."""
         own = self.own
         apart = dist(own.vec, other.vec)
         expected, taken = _round_trip(apart, own, other), max(rtt, _ZERO)
@@ -126,7 +125,7 @@ class CoordinateClient:
         error = min(_CE * weight * wrong + own.error * (1 - _CE * weight), _ERROR_MAX)
         force = _CC * weight * (taken - expected)
         vec, height = self._pushed(own, other, apart, force)
-        # What points still fail to explain, half of it for each side, on average over the window.
+        # The adjustment is our half of the residual, averaged over the window.
         self._samples[self._next_sample] = rtt - (dist(vec, other.vec) + height + other.height)
         self._next_sample = (self._next_sample + 1) % _WINDOW
         return Coordinate(vec, error, sum(self._samples) / (2 * _WINDOW), height)

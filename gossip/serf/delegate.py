@@ -1,9 +1,9 @@
-"""What Serf makes of what the membership below it reports and asks (serf's delegates in one).
+"""Connects the membership layer to Serf (all of Serf's delegates in one class).
 
-admit           the application's word on newcomers
-notify_...      members, name conflicts and Serf messages, each handed to the part that it is for
-local_state     clocks, status times and recent events of a push/pull; merge_remote_state, a peer's
-ack_payload     our network coordinate
+* ``admit`` asks the application about new members.
+* ``notify_*`` dispatch member changes, name conflicts and Serf messages.
+* ``local_state`` and ``merge_remote_state`` exchange clocks, status times and recent events.
+* ``ack_payload`` supplies our network coordinate.
 """
 
 from __future__ import annotations
@@ -40,16 +40,11 @@ _CLAIMED: Mapping[int, MemberStatus] = {
     Status.DEAD: MemberStatus.FAILED,
     Status.LEFT: MemberStatus.LEFT,
 }
-"""What an application is told about the state that a newcomer is said to be in; others are alive."""
+"""The status passed to `admit` for a newcomer's claimed state. Other states map to ALIVE."""
 
 
 class SerfDelegate:
-    """The `gossip.swim.delegate.Delegate` of a node.
-
-    Args:
-        node: has the parts; nothing is called before all of them are there.
-        admit: the application's rule, if it has one.
-    """
+    """The `gossip.swim.delegate.Delegate` of a node, called only once its components exist."""
 
     def __init__(self, node: Node, admit: Admit | None) -> None:
         self._node = node
@@ -93,7 +88,7 @@ class SerfDelegate:
     def notify_message(
         self, data: bytes, source: Address | None, now: float, *, sealed: bool
     ) -> None:
-        """A Serf message; what is new is passed on byte for byte."""
+        """Dispatch a Serf message. New broadcasts are forwarded unchanged."""
         node = self._node
         try:
             message = decode_serf(data)
@@ -132,7 +127,7 @@ class SerfDelegate:
         ).encode()
 
     def merge_remote_state(self, data: bytes, now: float, *, join: bool, ignore_old: bool) -> None:
-        """A peer's clocks, status times and recent events; none of it is passed on."""
+        """Merge a peer's clocks, status times and recent events without rebroadcasting them."""
         node = self._node
         try:
             state = decode_serf(data)
@@ -157,6 +152,6 @@ class SerfDelegate:
         return coordinates.ack_payload() if coordinates else b""
 
     def notify_ping_complete(self, record: Record, rtt: float, payload: bytes) -> None:
-        """The round trip and the member's coordinate move ours."""
+        """Update our coordinate from the round trip and the member's coordinate."""
         if coordinates := self._node.coordinates:
             coordinates.learn(record.info.name, rtt, payload)

@@ -1,8 +1,8 @@
-"""Queries that arrive: which are new, which are for us, who answers them, and how answers travel.
+"""Deduplicates, filters and answers incoming queries.
 
-A query is passed on once, whether or not it is meant for us. Names that begin with ``_serf_`` are
-questions of the protocol itself and never reach the application; everything else is told to it, and it
-may answer once, before the deadline. Queries of our own come here too: see `gossip.serf.outgoing_queries`.
+Each query is rebroadcast once, even if its filters exclude this node. Queries named ``_serf_*`` are
+handled internally. The rest go to the application, which may answer once before the deadline. Our
+own queries arrive here too; see `gossip.serf.outgoing_queries`.
 """
 
 from __future__ import annotations
@@ -37,10 +37,11 @@ __all__ = ["INTERNAL_PREFIX", "IN_THE_CLEAR", "Queries", "deadline_of"]
 
 INTERNAL_PREFIX = "_serf_"
 IN_THE_CLEAR = (
-    "key queries have to be encrypted, and this one was not: repeat it on a member that encrypts with "
+    "key queries have to be encrypted, and this one was not: "
+    "repeat it on a member that encrypts with "
     "the pool's key"
 )
-"""The answer to a key query in plain text."""
+"""The answer to an unencrypted key query."""
 
 RELAY = bytes((SerfType.RELAY,))
 MAX_RELAYS = 5
@@ -54,9 +55,7 @@ MAX_UNANSWERED = 1024
 class Queries:
     """The receiving side of queries for a `Node`.
 
-    Args:
-        node: whose.
-        internal: who answers the protocol's own questions, by what follows ``_serf_`` in their names.
+    `internal` maps the names of internal queries, without ``_serf_``, to their handlers.
     """
 
     def __init__(self, node: Node, internal: Mapping[str, Callable[[Query, float], None]]) -> None:
@@ -68,13 +67,10 @@ class Queries:
         self.min_time = 0
 
     def receive(self, query: Query, now: float, *, source: Address | None, sealed: bool) -> bool:
-        """Take in a query whose time has been witnessed; tells whether to pass it on.
+        """Handle a query whose time has been witnessed. Return whether to rebroadcast it.
 
-        Args:
-            query: of a member, or our own.
-            now: local time.
-            source: who sent the packet, if one brought it.
-            sealed: whether it came encrypted, or is our own.
+        `source` is the packet's sender, if any. `sealed` means that the query was encrypted or is
+        our own.
         """
         if not self._is_new(query):
             return False
@@ -92,11 +88,11 @@ class Queries:
         return not query.flags & QueryFlag.NO_BROADCAST
 
     def respond(self, query: QueryReceived, payload: bytes, now: float) -> None:
-        """The application answers.
+        """Send the application's answer.
 
         Raises:
             LimitError: the answer is too large; a smaller one may be tried.
-            QueryError: it comes too late, or is the second one.
+            QueryError: the query has expired or was already answered.
         """
         key = query.ltime, query.id
         asked, deadline = self._unanswered.get(key, (None, 0.0))
@@ -110,14 +106,10 @@ class Queries:
     def answer(
         self, query: Query, payload: bytes, now: float, *, flags: int = 0, refused: bool = False
     ) -> None:
-        """Send a reply of the protocol's own; one that is too large is counted and dropped.
+        """Send an ack or internal answer. An oversized one is counted and dropped.
 
-        Args:
-            query: what is answered.
-            payload: the answer.
-            now: local time.
-            flags: of the reply.
-            refused: the answer holds no key, and its receiver may have none to decrypt it with.
+        `refused` marks a rejection, which is not secret: it contains no key, and its receiver may
+        be unable to decrypt.
         """
         try:
             secret = not refused and self._node.query_manager.is_secret(query.name)
@@ -126,7 +118,7 @@ class Queries:
             self._node.stats["query_responses_too_large"] += 1
 
     def response(self, query: Query, payload: bytes, flags: int = 0) -> bytes | None:
-        """Our reply as it travels, or None when it exceeds the limit."""
+        """Return our encoded reply, or None if it exceeds the size limit."""
         config = self._node.config
         response = QueryResponse(query.ltime, query.id, config.name, flags, payload).encode()
         return response if len(response) <= config.query_response_size_limit else None
@@ -134,8 +126,9 @@ class Queries:
     def forward(self, relay: Relay, *, sealed: bool) -> None:
         """Pass a relayed response on to its destination, encrypted if it came encrypted.
 
-        A clear one is dropped where we encrypt what we send: its receiver could not tell it from a
-        member's, and a stranger's key query would be obeyed. The response itself also travels directly.
+        An unencrypted relay is dropped if we encrypt outgoing traffic. Forwarding would
+        authenticate it, and an outsider's key query would be obeyed. Responses are also sent
+        directly.
         """
         # No member sends a relay within a relay: each layer would be one more hop.
         nested = relay.payload[:1] == RELAY
@@ -187,7 +180,7 @@ class Queries:
         import re2  # noqa: PLC0415
 
         options = re2.Options()
-        options.log_errors = False  # or it writes to stderr whatever anybody sends
+        options.log_errors = False  # otherwise peers could write to our stderr
         pattern, text = (part.encode("utf-8", "surrogateescape") for part in (expression, value))
         try:
             return re2.search(pattern, text, options) is not None
@@ -203,7 +196,7 @@ class Queries:
             answer(query, now)
 
     def _deliver(self, query: Query, now: float) -> None:
-        """Tell the application, and keep what an answer needs."""
+        """Notify the application and remember the query until it is answered."""
         deadline = deadline_of(query, now)
         if len(self._unanswered) >= MAX_UNANSWERED:
             del self._unanswered[next(iter(self._unanswered))]
@@ -226,12 +219,13 @@ class Queries:
         node.stats["key_queries_in_clear"] += 1
         where = f" at {join_host_port(*source)}" if source else ""
         node.membership.notice_in_clear(
-            f"refused a key query that was not encrypted ({query.name}, from {query.source_node!r}{where}): "
+            f"refused a key query that was not encrypted ({query.name}, "
+            f"from {query.source_node!r}{where}): "
             "if it was yours, repeat it on a member that encrypts with the pool's key",
             now,
         )
         refusal = KeyResponse(result=False, message=IN_THE_CLEAR, keys=[], primary_key="")
-        # Without relays: a stranger chooses the receiver, and one packet must not cause several.
+        # Do not relay: the sender chooses the destination and could amplify traffic.
         self.answer(replace(query, relay_factor=0), refusal.encode(), now, refused=True)
 
     def _send(self, query: Query, flags: int, payload: bytes, now: float, *, secret: bool) -> None:
@@ -271,11 +265,11 @@ class Queries:
 
 
 def _packed(message: bytes, *, secret: bool) -> bytes:
-    """A Serf message as it stands in a packet, one that is encrypted if it is secret."""
+    """Wrap a Serf message for a packet, marking it for encryption if it is secret."""
     packed = UserMessage(message).encode()
     return Secret(packed) if secret else packed
 
 
 def deadline_of(query: Query, now: float) -> float:
-    """Local time after which a query that has just come takes no answers."""
+    """Return the local time at which a newly received query expires."""
     return now + min(max(query.timeout_ns, 0) / 1e9, MAX_QUERY_TIMEOUT)

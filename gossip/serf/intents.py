@@ -1,11 +1,10 @@
-"""Intents: which members mean to be here, and which mean to go or were told to.
+"""Join and leave intents, which distinguish a deliberate departure from a failure.
 
-    intent --witnessed--> member known ----newer than its status--> applied, passed on
-                              |
-                              no --newer than the one held--> kept until the member is known, passed on
+An intent that is newer than its member's status is applied and rebroadcast. For an unknown member,
+the newest intent is rebroadcast and stored until the member appears.
 
-A leave intent about us while we stay is answered with a newer join intent. A push/pull carries the
-times of all members as if each were an intent; nothing of it is passed on.
+A running node refutes a leave intent about itself with a newer join intent. The status times in a
+push/pull are applied as intents, but not rebroadcast.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ __all__ = ["Intent", "Intents", "RecentIntents"]
 Intent: TypeAlias = JoinIntent | LeaveIntent
 
 MAX_RECENT_INTENTS = 16384
-"""Intents kept about unknown members; beyond, the oldest goes (Serf's is bounded by time only)."""
+"""Most intents kept for unknown members. The oldest is evicted (Serf has only a time limit)."""
 
 
 class RecentIntents:
@@ -45,7 +44,7 @@ class RecentIntents:
         return len(self._stored)
 
     def offer(self, intent: Intent, now: float) -> bool:
-        """Keep an intent if it is newer than the one held; tells whether it was."""
+        """Store an intent if it is newer than the stored one. Return whether it was."""
         stored = self._stored.pop(intent.node, None)
         if stored is not None and intent.ltime <= stored[0].ltime:
             self._stored[intent.node] = stored
@@ -56,25 +55,21 @@ class RecentIntents:
         return True
 
     def get(self, node: str) -> Intent | None:
-        """The intent held about a node."""
+        """Return the stored intent for a node, or None."""
         stored = self._stored.get(node)
         return stored[0] if stored is not None else None
 
     def expire(self, now: float) -> None:
-        """Forget what is older than the timeout."""
+        """Drop the intents older than the timeout."""
         for node in [n for n, (_, at) in self._stored.items() if now - at > self._timeout]:
             del self._stored[node]
 
 
 class Intents:
-    """The intents of a `Node`: its own, and what becomes of those that it hears of.
-
-    Args:
-        node: owns the members and the clock of intents.
-        requests: asks members for what is missing.
+    """Sends and applies the intents of a `Node`.
 
     Attributes:
-        early: those that arrived before the member they are about.
+        early: intents that arrived before their member was known.
     """
 
     def __init__(self, node: Node, requests: Requests) -> None:
@@ -86,12 +81,12 @@ class Intents:
         )
 
     def receive(self, intent: Intent, data: bytes, source: Address | None, now: float) -> None:
-        """An intent came by gossip, as these bytes; what is new is passed on."""
+        """Apply a gossiped intent, and rebroadcast its encoding `data` if it is new."""
         if self._accept(intent, now):
             self._node.broadcast(self._queue, data, source, now)
 
     def merge(self, state: StateSync, now: float) -> None:
-        """A peer's view of who is here and who left; none of it is passed on."""
+        """Apply a peer's status times as intents, without rebroadcasting them."""
         left = set(state.left_members)
         for name in state.left_members:
             ltime = state.status_ltimes.get(name, 0) + 1
@@ -101,7 +96,7 @@ class Intents:
                 self._accept(JoinIntent(ltime, name), now)
 
     def apply(self, intent: Intent, now: float) -> bool:
-        """Apply an intent whose time has been witnessed; tells whether it was news."""
+        """Apply an intent whose time has been witnessed. Return whether it was new."""
         node = self._node
         member = node.members.get(intent.node)
         if member is None:
@@ -125,7 +120,7 @@ class Intents:
         return True
 
     def announce_join(self, now: float) -> None:
-        """Tell everybody that we are here, later than whatever they heard before."""
+        """Broadcast a join intent that supersedes earlier intents about this node."""
         node = self._node
         intent = JoinIntent(node.member_clock.increment(), node.config.name)
         self.apply(intent, now)
@@ -157,8 +152,8 @@ class Intents:
             return
 
         def erase_unless_back(now: float) -> None:
-            # Serf erases it whatever happened meanwhile. One that refuted stays, and so does one that
-            # still answers: nothing would tell us of it again.
+            # Serf erases unconditionally. We keep a member that refuted or still answers, because
+            # no later message would add it again.
             record = self._node.membership.table.get(member.info.name)
             if members.get(member.info.name) is member and (
                 member.status in {MemberStatus.LEAVING, MemberStatus.LEFT}
@@ -170,6 +165,6 @@ class Intents:
         self._node.membership.timers.call_at(now + delay, erase_unless_back)
 
     def _is_missing(self, name: str) -> bool:
-        """Whether a name's join intent is here and the member is not."""
+        """Whether we have a join intent for an unknown member."""
         unknown = self._node.members.get(name) is None
         return unknown and isinstance(self.early.get(name), JoinIntent)

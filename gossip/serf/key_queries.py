@@ -1,4 +1,4 @@
-"""Key queries: a member asks everybody to change the keyring, or to tell what is in it.
+"""Answers the queries that list or change the keyring.
 
     waiting --its turn--> judged --changes the ring--> being saved --saved--> applied, answered
                             |                              |
@@ -6,9 +6,8 @@
                             v                              v
                           answered                 answered, ring as before
 
-Changes are made one after the other. Where the ring is kept in a file, it changes and the answer goes
-out only when the file has been written: whoever says yes still has the key after a restart. Texts are
-Serf's.
+Changes are applied one at a time. With a keyring file, a change is applied and confirmed only after
+it is saved, so a confirmed key survives a restart. The messages are Serf's.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ __all__ = ["KeyChange", "KeyQueries"]
 MAX_WAITING = 64
 """Changes that wait while one is being saved; further ones are refused."""
 MAX_KEYS = 64
-"""Keys of a ring: each of them is tried on a packet that none opens."""
+"""Most keys in a ring. An undecryptable packet costs one attempt per key."""
 
 NOT_ENCRYPTED = "No keyring to modify (encryption not enabled)"
 NOTHING_TO_LIST = "Keyring is empty (encryption not enabled)"
@@ -48,12 +47,11 @@ _CHANGES: dict[str, Callable[[Keyring, bytes], None]] = {
 
 @dataclass(slots=True, frozen=True)
 class KeyChange:
-    """A change that is to be saved before it counts.
+    """A keyring change that must be saved before it takes effect.
 
     Attributes:
         keys: the whole ring afterwards, primary first.
-        saved: to be called once with None, or with the reason why it could not be saved, and the
-            driver's time.
+        saved: call once with the error message, or None on success, and the driver's time.
     """
 
     keys: tuple[bytes, ...] = field(repr=False)
@@ -71,9 +69,7 @@ class _Request:
 class KeyQueries:
     """Answers the key queries for a `Node`.
 
-    Args:
-        node: whose keyring it is.
-        save: keeps a ring over a restart; None where it lives in memory only.
+    `save` persists a change. It is None for a keyring kept only in memory.
     """
 
     def __init__(self, node: Node, save: Callable[[KeyChange], None] | None) -> None:
@@ -83,7 +79,7 @@ class KeyQueries:
         self._saving = False
 
     def handlers(self) -> dict[str, Callable[[Query, float], None]]:
-        """Who answers which query."""
+        """Return the handlers by query name."""
         changes = {name: partial(self._handle_change, name) for name in _CHANGES}
         return {**changes, "list-keys": self._handle_list}
 
@@ -125,7 +121,7 @@ class KeyQueries:
 
     def _begin(self, request: _Request, now: float) -> None:
         ring = self._node.keyring
-        assert ring  # noqa: S101 - it was when the request came, and the primary key always stays
+        assert ring  # noqa: S101 - checked on receipt, and a ring never becomes empty
         changed = Keyring(ring.keys)
         try:
             _CHANGES[request.operation](changed, request.key)

@@ -1,7 +1,7 @@
 """Lamport clocks: the order of intents, events and queries without a common clock.
 
-A time far ahead would push every clock in the pool to where it wraps, and make all normal messages
-look ancient. Serf believes any value; here a jump has a bound.
+A time far in the future would push all clocks towards overflow and make normal messages look too
+old. Serf accepts any value; we limit the size of a jump.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ class LamportClock:
         self.time = 1
 
     def resume(self, seen: int, gap: int) -> bool:
-        """Go on from a time that an earlier run wrote down; False, and nothing moves, if it is absurd.
+        """Resume from a saved time. Return False, with no change, if it is implausible.
 
         Args:
-            seen: that time; 0 when none was written.
-            gap: how many times that run may have used after it. We use none of them until `settle`,
-                though others may.
+            seen: the saved time, or 0.
+            gap: how many later values the previous run may have used. This node skips them until
+                `settle`; other nodes may use them.
         """
         if not self.witness(seen):
             return False
@@ -37,22 +37,22 @@ class LamportClock:
         return True
 
     def settle(self) -> None:
-        """The pool has told us which times were used, the last run's included."""
+        """Stop skipping ahead, now that the pool has reported the times in use."""
         self._floor = 0
 
     @property
     def upcoming(self) -> int:
-        """The time that `increment` will take: `time`, unless the run before may have used it."""
+        """The next result of `increment`: `time`, unless the previous run may have used it."""
         return max(self.time, self._floor)
 
     def increment(self) -> int:
-        """Take the upcoming time for a message of ours and move on; returns the time taken."""
+        """Return the time for a new local message and advance the clock."""
         taken = self.upcoming
         self.time = taken + 1
         return taken
 
     def witness(self, seen: int) -> bool:
-        """Move past a time that somebody else used; False, and nothing moves, if it is absurd."""
+        """Advance past a received time. Return False, with no change, if it is implausible."""
         if seen - self.time > self._max_jump or seen > HIGHEST_TIME:
             return False
         self.time = max(self.time, seen + 1)

@@ -1,11 +1,11 @@
-"""The graceful leave: the intent first, the farewell second, and answers until both are believed.
+"""Graceful leave: send the intent, then the farewell, and keep answering while both spread.
 
-    ALIVE --leave--> telling the intent --> saying farewell, propagating --> LEFT
+    ALIVE --leave--> sending the intent --> sending farewell, propagating --> LEFT
 
-The order matters to genuine agents: one that hears the farewell without the intent announces a
-failure. They pass an intent on at their ticks, so while one of them is in the pool the intent gets the
-time of all its copies, as Serf does it. Our own nodes pass it on at once and take the farewell's word
-in any case, so among them the farewell follows after a moment.
+The farewell is a dead message about ourselves. A Serf agent that receives it before the intent
+reports a failure. Serf forwards intents only on gossip ticks, so with a Serf agent in the pool we
+wait for all copies of the intent to be sent. Nodes of this library forward immediately and accept a
+farewell alone, so a short delay is enough.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ if TYPE_CHECKING:
 __all__ = ["Departure", "Lifecycle"]
 
 INTENT_LEAD = 0.02
-"""How far the intent goes ahead of the farewell among nodes of our kind, seconds."""
+"""Seconds between intent and farewell when all members run this library."""
 
 
 class Lifecycle(Enum):
-    """Where a node stands between its start and its end."""
+    """The lifecycle state of a node."""
 
     ALIVE = "alive"
     LEAVING = "leaving"
@@ -48,7 +48,7 @@ class Departure:
         self._timer: Timer | None = None
 
     def begin(self, now: float) -> None:
-        """Tell everybody that we are about to leave."""
+        """Broadcast the leave intent."""
         node, membership = self._node, self._node.membership
         membership.prober.stop()
         intent = LeaveIntent(node.member_clock.increment(), node.config.name, prune=False)
@@ -78,7 +78,7 @@ class Departure:
         self._node.membership.timers.call_at(now, self._say_farewell)
 
     def _say_farewell(self, now: float) -> None:
-        """Say that we are gone, but go on answering, so that nobody who missed it sees a failure."""
+        """Send the farewell, but keep answering so that members who miss it see no failure."""
         membership = self._node.membership
         if membership.leaving:
             return  # both the last copy of the intent and the timeout lead here

@@ -1,4 +1,4 @@
-r"""Serf's view of the members: membership's news and intents joined into one status.
+r"""Serf's member list, which combines membership changes and intents into one status.
 
     (none) --join--> ALIVE --leave intent--> LEAVING --dead, left--> LEFT --reaped--> (none)
                       ^ |  \--left----------------------------------> ^
@@ -6,9 +6,8 @@ r"""Serf's view of the members: membership's news and intents joined into one st
                       | v                                             |
                      FAILED -----------------------------------------/   --reaped--> (none)
 
-One deliberate difference to Serf: a member that tells the pool itself that it leaves (membership's
-LEFT) is LEFT here even when its leave intent is still on the way; Serf would announce a failure first
-and correct it later.
+A member that announces its own departure (membership's LEFT) becomes LEFT even if its leave intent
+has not arrived. Serf would report a failure first and correct it later.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ if TYPE_CHECKING:
 __all__ = ["MemberRegistry", "SerfMember", "describe_member"]
 
 LEAVING_TIMEOUT = 60.0
-"""A leave is over after some seconds, and a process that ended in it is found by then."""
+"""Seconds after which a leave has either finished or been detected as a failure."""
 
 
 def describe_member(info: NodeInfo, status: MemberStatus) -> Member:
@@ -50,10 +49,10 @@ def describe_member(info: NodeInfo, status: MemberStatus) -> Member:
 
 
 class SerfMember:
-    """What Serf holds about a member besides membership's record.
+    """Serf's state for one member.
 
     Attributes:
-        gone_at: since when it is leaving, left or failed, local time.
+        gone_at: local time at which it began leaving, left or failed.
     """
 
     __slots__ = ("coordinate", "gone_at", "info", "status", "status_ltime", "view")
@@ -71,7 +70,7 @@ class MemberRegistry:
     """All members by name, and the events of their changes.
 
     Args:
-        config: how long the gone are kept.
+        config: supplies the reconnect and tombstone timeouts.
         intents: intents that came before their member.
         emit: receives every event, in order.
 
@@ -89,7 +88,7 @@ class MemberRegistry:
         self._members: dict[str, SerfMember] = {}
         self.counts = dict.fromkeys(MemberStatus, 0)
         self.version = 1
-        """Grows with every change that a list of the members would show."""
+        """Increases with every visible change to the member list."""
 
     def __len__(self) -> int:
         return len(self._members)
@@ -98,7 +97,7 @@ class MemberRegistry:
         return iter(self._members.values())
 
     def get(self, name: str) -> SerfMember | None:
-        """What is held about a name."""
+        """Return the member with this name, or None."""
         return self._members.get(name)
 
     def view(self, member: SerfMember) -> Member:
@@ -108,16 +107,16 @@ class MemberRegistry:
         return member.view
 
     def views(self) -> list[Member]:
-        """Everybody, in the order in which they were first seen."""
+        """Return all members in the order in which they were first seen."""
         return [self.view(member) for member in self._members.values()]
 
     def with_status(self, status: MemberStatus) -> list[SerfMember]:
-        """All members of one status; free when there are none."""
+        """Return the members with a status, without a scan if there are none."""
         if not self.counts[status]:
             return []
         return [member for member in self._members.values() if member.status is status]
 
-    # What membership reports
+    # Membership changes
 
     def joined(self, record: Record, now: float) -> None:
         """A record became alive."""
@@ -156,16 +155,16 @@ class MemberRegistry:
             self._set(member, MemberStatus.FAILED)
             self._emit(MemberFailed(self.view(member)), now)
 
-    # What intents say; about members known here and newer than what is held
+    # Intents. The caller has checked that they are newer than the member's status.
 
     def apply_join(self, member: SerfMember, intent: JoinIntent) -> None:
-        """It joined after whatever leave was heard of before."""
+        """Apply a join intent, which cancels a pending leave."""
         member.status_ltime = intent.ltime
         if member.status is MemberStatus.LEAVING:
             self._set(member, MemberStatus.ALIVE)
 
     def apply_leave(self, member: SerfMember, intent: LeaveIntent, now: float) -> None:
-        """It is leaving, or was forced to."""
+        """Apply a voluntary or forced leave intent."""
         member.status_ltime = intent.ltime
         if member.status is MemberStatus.ALIVE:
             member.gone_at = now
@@ -173,10 +172,10 @@ class MemberRegistry:
         elif member.status is MemberStatus.FAILED:
             self._leave(member, now)
 
-    # Forgetting
+    # Reaping
 
     def reap(self, now: float) -> None:
-        """Forget who has been gone for longer than the timeouts."""
+        """Remove failed and left members whose timeout has expired."""
         timeouts = {
             MemberStatus.FAILED: self.reconnect_timeout,
             MemberStatus.LEFT: self._tombstone_timeout,
@@ -187,10 +186,10 @@ class MemberRegistry:
                     self.erase(member, now)
 
     def end_stuck_leaves(self, now: float, is_alive: Callable[[str], bool]) -> None:
-        """Show members as alive again that were to leave long ago and still answer.
+        """Restore members to ALIVE that are stuck in LEAVING but still answer.
 
-        A leave that a push/pull carries may tie with the join intent that refutes it, and nothing would
-        ever undo it (serf issue 18 is of the kind).
+        A leave from a push/pull can have the same time as the join intent that refutes it. Nothing
+        else would undo it (compare serf issue 18).
         """
         for member in self.with_status(MemberStatus.LEAVING):
             if now - member.gone_at > LEAVING_TIMEOUT and is_alive(member.info.name):

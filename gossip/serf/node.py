@@ -3,7 +3,7 @@
     inputs                           outputs
     receive_packet, accept           take_packets  datagrams to send
     handle_timeout                   take_dials    exchanges to open TCP connections for
-    join, leave, force_leave,        take_events   what the application is told
+    join, leave, force_leave,        take_events   events for the application
     user_event, query, respond,      take_notices  lines for the operator's log
     set_tags                         next_timeout  when to call handle_timeout
 
@@ -62,17 +62,17 @@ class Node:
 
     Args:
         config: the pool's settings.
-        addr: the address that others are told, 4 or 16 bytes.
-        port: the port that others are told.
+        addr: the advertised address, 4 or 16 bytes.
+        port: the advertised port.
         rng: every random choice of this node.
         new_nonce: 12 fresh random bytes per call.
         now: the driver's time.
         keyring: encrypts and decrypts; None for plain text.
-        admit: tells why members may not be in the pool, or None when they may.
-        snapshot: what an earlier run left: the clocks go on where they were, and its pool is joined
-            again. What happens is taken down in it. None remembers nothing.
-        save_keys: called with each change of the keyring that is to be kept over a restart, which
-            counts once the change is told that it is saved; None for a ring in memory only.
+        admit: returns a reason to reject members, or None.
+        snapshot: the previous run's state. The node resumes its clocks, rejoins its pool and
+            records changes in it. None disables this.
+        save_keys: persists each keyring change, which takes effect on `KeyChange.saved`. None keeps
+            keys in memory only.
 
     Raises:
         ConfigError: the tags do not fit.
@@ -145,7 +145,7 @@ class Node:
         self.queries = Queries(
             self,
             {
-                "ping": lambda _query, _now: None,  # it asks for an ack, and has it
+                "ping": lambda _query, _now: None,  # needs only the ack, which is already sent
                 "conflict": self.name_conflict.answer,
                 **KeyQueries(self, save_keys).handlers(),
             },
@@ -163,22 +163,22 @@ class Node:
     # Inputs
 
     def enter(self, now: float) -> float:
-        """Local time at the driver's `now`; every input comes through here."""
+        """Convert the driver's time to local time. Every input calls this."""
         local, late = self._local_clock.enter(now, self.membership.timers.next_at())
         if late:
             self.membership.stalled(late, local)
         return local
 
     def receive_packet(self, data: bytes, addr: Address, now: float) -> None:
-        """A datagram came."""
+        """Process a datagram."""
         self.membership.receive_packet(data, addr, self.enter(now))
 
     def handle_timeout(self, now: float) -> None:
-        """Do whatever is due at `now`."""
+        """Run the timers that are due."""
         self.membership.handle_timeout(self.enter(now))
 
     def accept(self, addr: Address, now: float) -> Exchange | None:
-        """A machine for an inbound TCP connection, or None to close it at once."""
+        """Return the exchange for an inbound connection, or None if over the connection limit."""
         return self.membership.accept(addr, self.enter(now))
 
     def join(
@@ -204,7 +204,7 @@ class Node:
 
         def joined(exchange: Exchange, now: float) -> None:
             nonlocal announced
-            staying = self.lifecycle is Lifecycle.ALIVE  # else it would outdo our leave intent
+            staying = self.lifecycle is Lifecycle.ALIVE  # a join would supersede our leave intent
             if exchange.error is None and staying and not announced:
                 announced = True
                 self.intents.announce_join(now)
@@ -239,15 +239,15 @@ class Node:
             name: the member.
             now: the driver's time.
             prune: forget it altogether.
-            on_sent: called with local time when the broadcast has been told.
+            on_sent: called with the local time once the broadcast has been sent.
 
         Returns:
-            False when nobody has that name: then nothing happens.
+            False, with nothing done, if the member is unknown.
         """
         return self.intents.force_leave(name, self.enter(now), prune=prune, on_sent=on_sent)
 
     def event_pause(self, now: float) -> float:
-        """Seconds to wait before the next `user_event`, so that no node finds it too old; mostly 0."""
+        """Return the seconds to wait before firing, so that no node drops an event as too old."""
         return self.user_events.pause(self.enter(now))
 
     def user_event(self, name: str, payload: bytes, now: float, *, coalesce: bool = True) -> int:
@@ -266,7 +266,7 @@ class Node:
         on_reply: Callable[[QueryReply, float], None],
         on_closed: Callable[[float], None],
     ) -> OpenQuery:
-        """Ask the members; what comes back goes to the callbacks, see `QueryManager.ask`.
+        """Send a query and pass its replies to the callbacks; see `QueryManager.ask`.
 
         Raises:
             LimitError: it is too large, or too many are open; nothing was sent.
@@ -276,19 +276,19 @@ class Node:
         )
 
     def close_query(self, open_query: OpenQuery, now: float) -> None:
-        """Take no more replies to a query of ours."""
+        """Stop accepting replies to an outgoing query."""
         self.query_manager.close(open_query, self.enter(now))
 
     def close_queries(self, now: float) -> None:
-        """Close all queries of ours: the driver stops."""
+        """Close all outgoing queries at shutdown."""
         self.query_manager.close_all(self.enter(now))
 
     def respond(self, query: QueryReceived, payload: bytes, now: float) -> None:
-        """Answer a query that the application was told of.
+        """Answer a query that was delivered to the application.
 
         Raises:
             LimitError: the answer is too large.
-            QueryError: it comes too late, or is the second one.
+            QueryError: the query has expired or was already answered.
         """
         self.queries.respond(query, payload, self.enter(now))
 
@@ -301,9 +301,9 @@ class Node:
         self.membership.update_meta(encode_own_tags(tags), self.enter(now))
 
     def move(self, addr: bytes, now: float) -> bool:
-        """Announce another address from now on; False when that is too late, as others know the old one.
+        """Change the advertised address. Return False if other members know the old one.
 
-        Members refuse an alive one that changes its address: two nodes could have the same name.
+        They would treat the change as a name conflict.
         """
         if len(self.members) - self.members.counts[MemberStatus.LEFT] > 1:
             return False
@@ -312,7 +312,7 @@ class Node:
 
     @property
     def rejoining(self) -> bool:
-        """Nobody else is alive, and the snapshot knows of members that should be."""
+        """Whether this node is alone and its snapshot lists peers to rejoin."""
         return self._rejoin is not None and self._rejoin.seeking
 
     # Outputs
@@ -335,17 +335,17 @@ class Node:
         return self.membership.take_notices()
 
     def take_events(self) -> list[Event]:
-        """What happened, in order."""
+        """Return and clear the pending events, oldest first."""
         if not self._events:
             return []
         events = self._events.copy()
         self._events.clear()  # the list itself is shared with the coalescer
         return events
 
-    # Shared by the parts
+    # Used by the node's components
 
     def patience(self) -> float:
-        """Seconds that gossip has to bring what is missing before a member is asked."""
+        """Return the seconds to wait for gossip before requesting missing state."""
         return PATIENCE if self.only_our_kind() else PATIENCE_TICKS * self.config.gossip_interval
 
     def driver_time(self, local: float) -> float:
@@ -353,7 +353,7 @@ class Node:
         return self._local_clock.driver_time(local)
 
     def only_our_kind(self) -> bool:
-        """Whether no genuine agent, which passes news on at its ticks, is in the pool."""
+        """Whether all live members run this library. Serf agents forward only on gossip ticks."""
         return all(
             is_our_kind(record.info.meta)
             for record in self.membership.table
@@ -361,7 +361,7 @@ class Node:
         )
 
     def witness(self, clock: LamportClock, seen: int) -> bool:
-        """Move a clock past a time that was seen; False when it is too far ahead to be true."""
+        """Advance a clock past a received time. Return False if it is too far ahead."""
         if clock.witness(seen):
             return True
         self.stats["ltimes_refused"] += 1
@@ -380,15 +380,15 @@ class Node:
         *,
         secret: bool = False,
     ) -> None:
-        """Queue a Serf message for everybody.
+        """Queue a Serf message for broadcast.
 
         Args:
-            queue: one of the dissemination's.
+            queue: the transmit queue for this kind of message.
             message: its bytes, with the Serf type byte.
-            source: who sent it and so has it; None for our own.
+            source: the sender, which needs no copy; None for our own message.
             now: local time.
             on_sent: called when all its copies are sent.
-            secret: it leaves in encrypted packets only.
+            secret: send it only in encrypted packets.
         """
         packet = Secret(USER + message) if secret else USER + message
         if not self.membership.broadcast_fits(packet):
@@ -405,7 +405,7 @@ class Node:
         self._events.append(event)
 
     def _resume(self, snapshot: Snapshot) -> None:
-        """Go on where an earlier run ended, before anything is sent or received."""
+        """Restore the previous run's clocks before any traffic."""
         clocks = self.member_clock, self.event_clock, self.query_clock
         self.stats["snapshot_clocks_refused"] += snapshot.resume(*clocks)
         self.stats["snapshot_lines_skipped"] += snapshot.skipped
@@ -415,7 +415,7 @@ class Node:
     def _recording(
         self, emit: Callable[[Event, float], None], snapshot: Snapshot
     ) -> Callable[[Event, float], None]:
-        """Have events taken down before they are merged with others or delivered."""
+        """Wrap `emit` to record events in the snapshot before coalescing or delivery."""
 
         def record_and_emit(event: Event, now: float) -> None:
             if not snapshot.record(event):

@@ -1,13 +1,13 @@
-"""QueryManager: queries of our own, and the replies that members send to them.
+"""Sends queries and collects their replies.
 
     ask --> open --deadline, closed early--> closed
              | ^
              v | acks and answers, one of each per member
 
-A query spreads as a broadcast; whoever it is meant for sends an ack (if asked) and an answer straight to
-us. We answer too when the query is meant for us; such replies do not touch the network.
+A query is broadcast. Each matching member sends its answer, and an ack if requested, directly to
+us. Our own replies bypass the network.
 
-Queries about keys travel encrypted or without any key in them, and so do the replies: see `KEY_QUERIES`.
+Keys are never sent unencrypted in queries or replies; see `KEY_QUERIES`.
 """
 
 from __future__ import annotations
@@ -36,15 +36,15 @@ __all__ = ["KEY_QUERIES", "MAX_QUERY_TIMEOUT", "OpenQuery", "QueryManager", "Que
 KEY_QUERIES = frozenset(
     {"_serf_install-key", "_serf_list-keys", "_serf_remove-key", "_serf_use-key"}
 )
-"""Queries that carry keys, or whose answers do. A member that has keys sends, passes on and answers them
-encrypted, also while `verify_outgoing` is off, and refuses what comes in the clear."""
+"""Queries that carry keys or whose answers do. A member with keys always encrypts them, even with
+`verify_outgoing` off, and rejects unencrypted ones."""
 
 MAX_OPEN_QUERIES = 256
-"""Queries of ours that are open at a time; a further one is refused."""
+"""Most outgoing queries open at once."""
 REPLIES_PER_MEMBER = 2
-"""A query takes so many replies of a kind per member known at its start ..."""
+"""Acks, and separately answers, accepted per known member. This bounds forged replies."""
 SPARE_REPLIES = 64
-"""... and so many more, for members that join meanwhile. Whoever forges names gets no further."""
+"""Extra replies accepted, for members that join while the query is open."""
 MAX_QUERY_TIMEOUT = 3600.0
 """The longest time that a query may stay open, seconds."""
 MAX_RELAY_FACTOR = 255
@@ -52,15 +52,16 @@ MAX_RELAY_FACTOR = 255
 
 @dataclass(slots=True, frozen=True)
 class Question:
-    """What is asked of whom.
+    """The parameters of an outgoing query.
 
     Attributes:
-        name: tells the members which handler is meant.
-        payload: for that handler.
+        name: selects the handler.
+        payload: passed to the handler.
         nodes: names of the members that are asked; empty for all.
-        tags: expressions (RE2, searched unanchored) that the tags of those asked have to match.
-        request_ack: everybody asked says at once that the query has arrived.
-        relay_factor: each reply comes through so many other members too, 0 to 255 (most send 5 at most).
+        tags: unanchored RE2 patterns that a member's tags must match.
+        request_ack: have each matching member acknowledge receipt.
+        relay_factor: number of other members that also relay each reply, 0 to 255. Most responders
+            use at most 5.
         timeout: seconds that replies are waited for; None for Serf's default.
     """
 
@@ -74,13 +75,13 @@ class Question:
 
 
 class OpenQuery:
-    """One query of ours and who has replied.
+    """An outgoing query and the members that have replied.
 
     Attributes:
         ltime: Lamport time of the query.
-        id: its number among those of that time.
+        id: distinguishes queries with the same Lamport time.
         deadline: local time at which it closes.
-        secret: replies in the clear do not count: anybody could have sent them.
+        secret: ignore unencrypted replies, which could be forged.
     """
 
     def __init__(
@@ -106,7 +107,7 @@ class OpenQuery:
         self.timer: Timer | None = None
 
     def receive(self, response: QueryResponse, now: float) -> str:
-        """Take a reply in; returns the name of the counter it belongs to."""
+        """Handle a reply and return the name of the counter to increment."""
         is_ack = bool(response.flags & QueryFlag.ACK)
         kind = "acks" if is_ack else "responses"
         if (is_ack and not self._takes_acks) or not response.sender:
@@ -123,7 +124,7 @@ class OpenQuery:
 
 
 class QueryManager:
-    """The asking side of queries for a `Node`."""
+    """The outgoing queries of a `Node`."""
 
     def __init__(self, node: Node, rng: Random) -> None:
         self._node = node
@@ -138,13 +139,10 @@ class QueryManager:
         on_reply: Callable[[QueryReply, float], None],
         on_closed: Callable[[float], None],
     ) -> OpenQuery:
-        """Send a query to everybody, ourselves included.
+        """Send a query to all members, including this one.
 
-        Args:
-            question: what is asked.
-            now: local time.
-            on_reply: called with each ack and answer; our own may come before this returns.
-            on_closed: called once, when no more will come.
+        `on_reply` gets each ack and answer, possibly our own before this returns. `on_closed` is
+        called once at the end.
 
         Raises:
             LimitError: it is too large, or a number is out of range, or too many are open already;
@@ -153,8 +151,8 @@ class QueryManager:
         node = self._node
         secret = self.is_secret(question.name)
         if question.name in KEY_QUERIES and not secret:
-            # Without keys the query cannot be encrypted, and every member refuses it. Leave out the key: the
-            # operator may be about to encrypt the pool with it.
+            # Without keys the query cannot be encrypted, and every member refuses it. Leave out the
+            # key: the operator may be about to encrypt the pool with it.
             question = replace(question, payload=KeyRequest(b"").encode())
         query = self._query(question)
         encoded = self._checked(query)
@@ -172,19 +170,16 @@ class QueryManager:
         return open_query
 
     def is_secret(self, name: str) -> bool:
-        """Whether a query of this name and its replies are sent encrypted only, as we have keys."""
+        """Whether this query and its replies must be encrypted."""
         return name in KEY_QUERIES and bool(self._node.keyring)
 
     def receive(
         self, response: QueryResponse, now: float, *, source: Address | None, sealed: bool
     ) -> None:
-        """A member replies; a reply to nothing that is open is counted and dropped.
+        """Pass a reply to its open query, or count and drop it.
 
-        Args:
-            response: the reply.
-            now: local time.
-            source: who sent the packet, if one brought it.
-            sealed: whether it came encrypted, or is our own.
+        `source` is the packet's sender, if any. `sealed` means that the reply was encrypted or is
+        our own.
         """
         node = self._node
         open_query = self._open.get((response.ltime, response.id))
@@ -193,7 +188,8 @@ class QueryManager:
             counter = "key_answers_in_clear"
             where = f" at {join_host_port(*source)}" if source else ""
             node.membership.notice_in_clear(
-                f"ignored an answer to a key query that was not encrypted (from {response.sender!r}{where}): "
+                "ignored an answer to a key query that was not encrypted (from "
+                f"{response.sender!r}{where}): "
                 "turn on verify_outgoing there",
                 now,
             )
@@ -206,18 +202,18 @@ class QueryManager:
         return (query.ltime, query.id) in self._open
 
     def close(self, open_query: OpenQuery, now: float) -> None:
-        """Take no more replies; closing again does nothing."""
+        """Stop accepting replies. Idempotent."""
         if self._open.pop((open_query.ltime, open_query.id), None) is not None:
             self._node.membership.timers.cancel(open_query.timer)
             open_query.on_closed(now)
 
     def close_all(self, now: float) -> None:
-        """Close everything that is open: the node stops."""
+        """Close all outgoing queries at shutdown."""
         for open_query in list(self._open.values()):
             self.close(open_query, now)
 
     def default_timeout(self) -> float:
-        """Serf's time for answers, seconds: longer in a larger pool."""
+        """Return Serf's default query timeout in seconds, which grows with the pool."""
         config = self._node.config
         alive = self._node.members.counts[MemberStatus.ALIVE]
         return config.gossip_interval * config.query_timeout_mult * max(ceil(log10(alive + 1)), 1)

@@ -1,8 +1,8 @@
-"""Pacing: user events are fired no faster than the pool's ring of recent events can take.
+"""Limits the rate of user events to what the pool's event ring can hold.
 
-Every Serf node drops an event that is a ring's length (512) older than the newest it has seen. Fired
-all at once, a thousand events overtake one another on their way and half are dropped so. All nodes
-see the same event clock, so each can tell how fast the whole pool fires, and wait for its turn.
+A Serf node drops events that are a ring length (512) older than the newest it has seen. In a burst
+of a thousand, reordering loses half of them. All nodes share the event clock, so each can measure
+the pool's rate and wait.
 """
 
 from __future__ import annotations
@@ -15,18 +15,13 @@ if TYPE_CHECKING:
 __all__ = ["EventPacer"]
 
 WINDOW = 0.125
-"""Seconds; some windows' time is what an event may need to reach everybody under load."""
+"""Length of a pacing window in seconds. Under load, an event needs a few windows to spread."""
 RING_SHARE = 5
-"""One window may use one of so many parts of the ring."""
+"""One window may use 1/RING_SHARE of the ring."""
 
 
 class EventPacer:
-    """Tells when the next event may be fired.
-
-    Args:
-        clock: the event clock, moved by everybody's events.
-        ring_size: slots of the ring.
-    """
+    """Computes when the next event may be fired, from the pool's event clock."""
 
     def __init__(self, clock: LamportClock, ring_size: int) -> None:
         self._clock = clock

@@ -1,10 +1,10 @@
-"""The coordinates of a pool as one node knows them: its own, and those that came with acks.
+"""This node's coordinate and those received from other members.
 
-    ping -->          ack: our coordinate rides on it, encoded once per change
-    <-- ack           its coordinate and the round trip move ours, and it is kept for the member
+Our acks carry our coordinate, which is encoded once per change. Each received ack updates it, using
+the sender's coordinate and the round trip.
 
-What is kept hangs on the member and goes with it. A member that has coordinates off, or that we have not
-probed yet, has none.
+A member's coordinate is stored on the member and removed with it. It is missing until the first
+probe, or if the member has coordinates off.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ __all__ = ["MemberCoordinate", "PoolCoordinates"]
 
 
 class MemberCoordinate:
-    """What is held of one member: its latest coordinate, and the latest round trips to it."""
+    """A member's latest coordinate and recent round-trip times."""
 
     __slots__ = ("coordinate", "recent")
 
@@ -36,14 +36,7 @@ class MemberCoordinate:
 
 
 class PoolCoordinates:
-    """The coordinates that a `Node` knows.
-
-    Args:
-        name: our own name.
-        members: whom coordinates are kept for.
-        stats: counts what is refused.
-        rng: every random choice.
-    """
+    """The coordinates known to the node called `name`."""
 
     def __init__(
         self, name: str, members: MemberRegistry, stats: Counter[str], rng: Random
@@ -62,20 +55,20 @@ class PoolCoordinates:
 
     @property
     def version(self) -> int:
-        """Grows with every change of `all`, and of the members that it belongs to."""
+        """A number that increases when a coordinate or a member changes."""
         return self._changes + self._members.version
 
     @property
     def resets(self) -> int:
-        """How often our coordinate had become unusable and began anew."""
+        """How often our coordinate became unusable and was reset."""
         return self._client.resets
 
     def ack_payload(self) -> bytes:
-        """Our coordinate as it rides on our acks."""
+        """Return our encoded coordinate."""
         return self._payload
 
     def learn(self, name: str, rtt: float, payload: bytes) -> None:
-        """A member answered our direct ping, `rtt` seconds later, with this payload."""
+        """Update the coordinates from the ack to a direct ping that took `rtt` seconds."""
         member = self._members.get(name)
         if member is None or not payload:
             return
@@ -103,7 +96,7 @@ class PoolCoordinates:
         return member.coordinate.coordinate if member and member.coordinate else None
 
     def all(self) -> dict[str, Coordinate]:
-        """Every coordinate that is known, by the member's name; our own is there."""
+        """Return all known coordinates by member name, including our own."""
         found = {
             member.info.name: member.coordinate.coordinate
             for member in self._members

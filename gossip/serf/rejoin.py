@@ -1,4 +1,4 @@
-"""Rejoin: finding the pool of an earlier run again, through the peers that a snapshot remembers.
+"""Rejoins the previous run's pool through the peers in the snapshot.
 
                      .--nobody answered, a pause that doubles--.
                      v                                         |
@@ -7,13 +7,13 @@
       everybody lost |     v
                      in company --a few rounds for peers still missing--> settled
 
-A round tries peers in random order, those that were alive first: one, then two at a time, four, eight,
-until one answers. Serf makes one round over the alive ones, and so an outage of everybody leaves it in
-islands (R-15): each node gives up before the others are back. Here a node that is alone goes on as
-long as it runs. Peers missing after somebody answered may be another island, so they are tried too.
+A round tries peers in random order, previously alive ones first, in groups of 1, 2, 4 and 8 until
+one answers. Serf makes a single round, so after a full outage nodes give up before the others are
+back (R-15). We retry for as long as the node is alone. Peers still missing after a join may have
+formed a separate pool, so they are tried too.
 
-Events from before a rejoin are delivered as far as they are newer than what the last run had, which the
-ring's minimal time sees to. Serf does the same.
+As in Serf, events from before the rejoin are delivered if they are newer than the previous run's
+last event. The ring's `min_time` enforces this.
 """
 
 from __future__ import annotations
@@ -34,33 +34,25 @@ if TYPE_CHECKING:
 __all__ = ["Rejoin"]
 
 LOOK_INTERVAL = 5.0
-"""Seconds between looks whether everybody is lost."""
+"""Seconds between checks whether this node is alone."""
 FIRST_PAUSE = 1.0
-"""Seconds after a round in which nobody answered; doubled by every further one."""
+"""Seconds to wait after a failed round. Doubles with each further round."""
 MAX_PAUSE = 20.0
-"""Longest pause between rounds, seconds: after an outage of everybody the last one waits so long."""
+"""Longest pause between rounds, in seconds. It bounds recovery from a full outage."""
 MAX_TOGETHER = 8
 """Peers tried at the same time."""
 MAX_PER_ROUND = 128
 """Peers tried in one round; the next one may try others."""
 SETTLE_TIME = 2.0
-"""Seconds from a start after which a pool knows the last times that the run before used: until then
-they may still be on their way."""
+"""Seconds after startup by which the previous run's last messages have reached the pool."""
 MISSING_ROUNDS = 8
-"""Rounds in company for peers still missing, about two minutes."""
+"""Rounds spent on missing peers after a successful join: about two minutes."""
 MISSING_TOGETHER = 3
-"""Missing peers tried in each of those."""
+"""Missing peers tried per round."""
 
 
 class Rejoin:
-    """The search of a `Node`; it begins by itself and ends with the node's leave.
-
-    Args:
-        node: who is looking for its pool.
-        snapshot: knows the peers, and follows what becomes of them.
-        rng: orders them.
-        now: local time.
-    """
+    """Searches for a `Node`'s former peers, from construction until the node leaves."""
 
     def __init__(self, node: Node, snapshot: Snapshot, rng: Random, now: float) -> None:
         self._node = node
@@ -71,13 +63,13 @@ class Rejoin:
         self._together = 1
         self._missing_rounds = MISSING_ROUNDS
         self._settle_at = now + SETTLE_TIME
-        # Who was in the last run and has not been seen in this one.
+        # Peers of the previous run not yet seen in this one.
         self._unseen = {*snapshot.alive, *snapshot.failed} - {node.config.name}
         node.membership.timers.call_at(now, self._look)
 
     @property
     def seeking(self) -> bool:
-        """Nobody else is alive, and somebody should be."""
+        """Whether this node is alone and its snapshot lists peers to rejoin."""
         return self._alone() and self._has_peers()
 
     def _look(self, now: float) -> None:
@@ -118,7 +110,7 @@ class Rejoin:
         self._next_group(now)
 
     def _shuffled(self, peers: dict[str, Address]) -> list[Address]:
-        """Where others may be, ourselves excluded, in random order."""
+        """Return the addresses of the other peers in random order."""
         own = self._node.membership.own.info
         others = [at for name, at in peers.items() if name != own.name and at != own.address]
         self._rng.shuffle(others)
@@ -147,16 +139,16 @@ class Rejoin:
         for exchange in self._node.join_pool(group, now, ignore_old=False):
             exchange.on_done(tried)
 
-    # In company
+    # After a successful join
 
     def _try_missing(self, now: float) -> None:
         """Try peers that were in the last run's pool and are not in this one's.
 
-        Those that failed in this run are not ours: Serf's reconnect tries them.
+        Peers that failed during this run are left to the reconnect timer.
         """
         known = self._snapshot
         self._unseen = {name for name in self._unseen if self._node.members.get(name) is None}
-        # In the order of the snapshot: a set's changes with the hash seed.
+        # Use the snapshot's order, because set order depends on the hash seed.
         missing = {
             name: address
             for peers in (known.alive, known.failed)

@@ -1,9 +1,9 @@
-"""Repair: what gossip missed shows, and is asked for.
+"""Detects events and members that gossip missed, and requests them.
 
-Lamport times of events are handed out without gaps: whoever fires takes the clock's value and moves it
-on by one. So a time that stays empty in our ring, while later ones are filled, is an event that gossip
-failed to bring here (a few copies in a million do). Serf finds it at the next push/pull, half a minute
-later; we ask a member soon, a few times, and then take it that there was none.
+Event times are consecutive. An empty ring slot before a filled one is therefore a missed event,
+which happens a few times per million deliveries. Serf recovers it at the next push/pull, half a
+minute later. We request a push/pull early, retry a few times and then assume that there was no such
+event.
 """
 
 from __future__ import annotations
@@ -20,24 +20,20 @@ if TYPE_CHECKING:
 __all__ = ["EventRepair", "MemberRepair", "Requests"]
 
 PATIENCE = 0.25
-"""Gossip among our own nodes has so long to fill a hole before somebody is asked, seconds."""
+"""Seconds to wait for gossip to fill a gap when all members run this library."""
 PATIENCE_TICKS = 5
-"""Among genuine agents, which pass events on at their ticks, it has so many of those: a hole is then
-mostly an event on its way, and each request costs both sides their whole rings."""
+"""Gossip intervals to wait in a pool with Serf agents. They forward only on ticks, so the event is
+usually still in transit, and each request transfers both rings."""
 REQUESTS_PER_MINUTE = 12
-"""So often a node asks, whatever holes somebody's odd clock makes."""
+"""Limit on requests, since a faulty clock can create any number of gaps."""
 MAX_REQUESTS = 3
-"""So many members are asked about one hole."""
+"""Most requests for one gap."""
 MAX_MISSING = 256
-"""Names of missing members that are remembered; one is enough to ask."""
+"""Most missing members tracked. One is enough to trigger a request."""
 
 
 class Requests:
-    """Asks random members for their state, but not as often as somebody may provoke.
-
-    Args:
-        exchange: begins a state exchange with a random member.
-    """
+    """Rate-limits `exchange`, which starts a push/pull with a random member."""
 
     def __init__(self, exchange: Callable[[float], None]) -> None:
         self._exchange = exchange
@@ -45,7 +41,7 @@ class Requests:
         self._asked = 0
 
     def ask(self, now: float) -> bool:
-        """Ask somebody, unless this minute's requests are used up; tells whether it did."""
+        """Start a push/pull if the rate limit allows. Return whether it did."""
         if now >= self._minute_ends:
             self._minute_ends = now + 60.0
             self._asked = 0
@@ -57,14 +53,9 @@ class Requests:
 
 
 class EventRepair:
-    """Watches the ring for holes.
+    """Watches the event ring for gaps.
 
-    Args:
-        ring: recent events.
-        clock: the event clock.
-        timers: where looks are booked.
-        requests: asks somebody.
-        patience: seconds until somebody is asked, and between two requests.
+    `patience` returns the seconds to wait before each request.
     """
 
     def __init__(
@@ -81,17 +72,17 @@ class EventRepair:
         self._requests = requests
         self._patience = patience
         self._newest = clock.time - 1
-        self._settled = self._newest  # no hole up to here, or none that anybody could fill
+        self._settled = self._newest  # gaps up to here are filled or abandoned
         self._watching = False
 
     def received(self, ltime: int, now: float) -> None:
-        """An event of this time is in the ring."""
+        """Note that an event with this time was stored."""
         if ltime > self._newest + 1 and not self._watching:
             self._watch(now, asked=0, upto=ltime)
         self._newest = max(self._newest, ltime)
 
     def forget_before(self, ltime: int) -> None:
-        """Events before this time are not wanted."""
+        """Ignore events before this time."""
         self._settled = max(self._settled, ltime - 1)
         self._newest = max(self._newest, ltime - 1)
 
@@ -116,16 +107,10 @@ class EventRepair:
 
 
 class MemberRepair:
-    """Asks for members of whom only the join intent arrived.
+    """Requests members whose join intent arrived without their alive message.
 
-    An intent travels apart from the news that its member is alive. Where one has come and the other
-    has not, gossip missed it, as it does for a pair in some ten thousand when many join.
-
-    Args:
-        unknown: tells whether a name's join intent is here and the member is not.
-        timers: where looks are booked.
-        requests: asks somebody.
-        patience: seconds until somebody is asked.
+    In a mass join this affects about one pair of members in ten thousand. `unknown` checks whether
+    a member is still missing. `patience` returns the seconds to wait before a request.
     """
 
     def __init__(

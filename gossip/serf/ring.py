@@ -1,8 +1,8 @@
-"""The ring of user events: what was seen lately, so that each event is delivered once.
+"""The ring of recent user events, which ensures that each is delivered once.
 
-Slots are chosen by Lamport time modulo the ring's size, as on every Serf node; the whole ring travels
-in push/pulls, so that an event missed by gossip arrives later. Two events may share a time; the same
-name and payload at the same time is one event, even from two nodes.
+As in Serf, the slot is the Lamport time modulo the ring size. Push/pulls carry the whole ring,
+which recovers events that gossip missed. Several events may share a time. Events with equal time,
+name and payload are duplicates, even from different nodes.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ MAX_BUFFERED_EVENTS = 16384
 
 
 class Verdict(Enum):
-    """What becomes of an event that was received."""
+    """The outcome of offering an event to the ring."""
 
     NEW = "new"
     DUPLICATE = "duplicate"
@@ -37,10 +37,10 @@ class EventRing:
         self._slots: list[tuple[int, dict[tuple[str, bytes], None]] | None] = [None] * size
         self._count = 0
         self.min_time = 0
-        """Events before it are not ours to see: they were fired before we joined or restarted."""
+        """Earlier events are not delivered, because they predate our join or restart."""
 
     def offer(self, event: UserEvent, clock: int) -> Verdict:
-        """Judge an event at clock time `clock`, after witnessing it, and keep it if it is new."""
+        """Classify an event and store it if new. `clock` must already have witnessed it."""
         if event.ltime < self.min_time:
             return Verdict.BEFORE_START
         if clock > self._size and event.ltime < clock - self._size:
@@ -60,7 +60,7 @@ class EventRing:
         return Verdict.NEW
 
     def first_hole(self, start: int, end: int, clock: int) -> int | None:
-        """The first time from `start` to `end` that has no event, of those that the ring can hold."""
+        """Return the first time from `start` to `end` that is in ring range but has no event."""
         for ltime in range(max(start, self.min_time, clock - self._size), end + 1):
             slot = self._slots[ltime % self._size]
             if slot is None or slot[0] < ltime:

@@ -1,22 +1,22 @@
-r"""Snapshot: what a node has to remember across a restart, as the lines of a file.
+r"""The state that a node keeps across restarts, and its file format.
 
-The file is Serf's: text, appended to, the last word wins, rewritten when it has grown.
+The format is Serf's: an append-only text file in which later lines override earlier ones. It is
+compacted when it grows.
 
     alive: NAME HOST:PORT      not-alive: NAME      leave
     clock: N                   event-clock: N       query-clock: N
 
-Serf skips comments, and in them stands what it has no lines for:
+Our extensions are comments, which Serf skips:
 
-    #failed: NAME HOST:PORT    a member that failed and did not leave. Serf forgets those, and after an
-                               outage of everybody the few that were alive at the end are all it tries.
-    #reserved: N               event times up to this one may have been used, though none is written.
-    #closed                    as a last line: nothing happened that is not written. Used again, the file
-                               gets another one until it is rewritten.
-    #crc32: HEX                checksum of all bytes since the one before. Where it does not match, the
-                               lines between count for nothing: a broken disk makes no addresses up.
+* ``#failed: NAME HOST:PORT``: a failed member. Serf forgets these, so after a full outage it tries
+  only the last survivors.
+* ``#reserved: N``: event times up to N may have been used without being recorded.
+* ``#closed``: as the last line, marks a clean shutdown. Reopening appends ``#opened``.
+* ``#crc32: HEX``: checksum of the bytes since the previous checksum. A block that fails it is
+  ignored, so corruption cannot invent addresses.
 
-Lines behind the last checksum count as they are, because a genuine agent that goes on with our file
-appends some; a last line without its end does not. Whatever the bytes are, replaying them gives a state.
+Lines after the last checksum are accepted, because a Serf agent may have appended them. An
+unterminated last line is ignored. Replay never fails.
 """
 
 from __future__ import annotations
@@ -46,38 +46,38 @@ if TYPE_CHECKING:
 __all__ = ["OPENED", "Snapshot"]
 
 OPENED = b"#opened\n"
-"""Appended when a file is used again, so that its end no longer says that all is written."""
+"""Appended on reopening, so that the file no longer ends in ``#closed``."""
 MIN_COMPACT_SIZE = 128 * 1024
-"""A file below is not rewritten, bytes (Serf's value)."""
+"""Smallest file that is compacted, in bytes (Serf's value)."""
 BYTES_PER_MEMBER = 128
-"""A file twice this times the alive members is rewritten (Serf's value)."""
+"""A file is compacted when it exceeds twice this size per alive member (Serf's value)."""
 BLOCK_LINES = 16
-"""Lines under one checksum when the file is rewritten: so many are lost to one broken byte."""
+"""Lines per checksum in a rewritten file. One corrupt byte loses this many."""
 MAX_PENDING = 4096
-"""Lines kept for a disk that does not follow; beyond, the file is rewritten from what holds then."""
+"""Most lines buffered for a slow disk. An overflow forces a rewrite."""
 MAX_ALIVE = 65536
 """Alive peers taken from a file; further ones are skipped."""
 MAX_FAILED = 256
-"""Failed peers kept, the newest: enough to find somebody after an outage."""
+"""Most failed peers kept. The newest are enough to find the pool after an outage."""
 MAX_RESERVED = 4 * 256
-"""A reservation further ahead of the event clock is not believed."""
+"""Reservations further ahead of the event clock are ignored."""
 CLOCK_GAP = 256
-"""How far a clock goes on ahead of the time that was written last. Events are paced to 410 in half a
-second, and what is written lags behind by less; a whole ring (512) would make other events too old."""
+"""How far a clock skips ahead after a crash. Events are paced to 410 per half second, and writes
+lag by less. Skipping a whole ring (512) would make other events too old."""
 
 
 class Snapshot:
     """Peers and clocks of a node, and their changes as lines not yet written.
 
-    Driven by the `Node` that owns it (`resume`, `record`, `leave`) and by whoever writes the file
-    (`unsaved`, `take`, `image`). What an earlier run left is read with `replay`.
+    The owning `Node` calls `resume`, `record` and `leave`. The file writer uses `unsaved`, `take`
+    and `image`. `replay` loads an existing file.
 
     Attributes:
-        alive: addresses of the peers that are alive or were when they were last heard of, by name.
-        failed: the same of those that failed and did not leave, oldest first.
-        left: we said farewell; the peers count only for a node that rejoins after a leave.
-        closed: the last run ended in order, and all of it was written.
-        skipped: lines without a meaning that `replay` found, those of damaged blocks included.
+        alive: addresses of the peers last known to be alive, by name.
+        failed: addresses of failed peers, oldest first.
+        left: this node left gracefully. Its peers are used only with `rejoin_after_leave`.
+        closed: the last run shut down cleanly and saved everything.
+        skipped: number of invalid lines and lines in damaged blocks.
     """
 
     def __init__(self) -> None:
@@ -99,7 +99,7 @@ class Snapshot:
 
     @classmethod
     def replay(cls, data: bytes, *, rejoin_after_leave: bool = False) -> Snapshot:
-        """The state that a file describes, whatever its bytes are.
+        """Load a snapshot from a file's contents, skipping invalid lines.
 
         Args:
             data: the file.
@@ -109,7 +109,7 @@ class Snapshot:
         snapshot.closed = not data
         block: list[bytes] = []
         checksum = 0
-        for line in data.split(b"\n")[:-1]:  # what follows the last line break was torn off
+        for line in data.split(b"\n")[:-1]:  # drop an unterminated last line
             if line.startswith(_CRC) and len(line) == len(_CRC) + 8:
                 if line[len(_CRC) :] == b"%08x" % checksum:
                     snapshot._replay_lines(block, keep=rejoin_after_leave)
@@ -138,7 +138,7 @@ class Snapshot:
                 self.skipped += 1
 
     def _replay_line(self, key: bytes, value: bytes) -> bool:
-        """Apply one line; tells whether it had a meaning."""
+        """Apply one line and return whether it was valid."""
         match key:
             case b"alive":
                 return self._replay_peer(value, alive=True)
@@ -171,15 +171,15 @@ class Snapshot:
             self._remember_failed(name, address)
         return True
 
-    # What a node does with it
+    # Called by the node
 
     def resume(
         self, member_clock: LamportClock, event_clock: LamportClock, query_clock: LamportClock
     ) -> int:
-        """Set a new node's clocks to where the last run left them, and follow them from now on.
+        """Restore a new node's clocks and track them from now on.
 
         Returns:
-            How many were too far ahead to be true, and are not followed up.
+            The number of saved times rejected as implausible.
         """
         gap = 0 if self.closed else CLOCK_GAP
         event_gap = gap
@@ -198,16 +198,16 @@ class Snapshot:
         return refused
 
     def settle(self) -> None:
-        """The pool has been found again, and has told us its clocks."""
+        """Stop skipping ahead, now that the pool's clocks are known."""
         for clock in self._clocks:
             clock.settle()
 
     def reserve(self) -> bool:
-        """Take down that the next event leaps over what the last run may have used, if it does.
+        """Reserve the next event's Lamport time, if it skips ahead after a restart.
 
         Returns:
-            True when that is to be written before the event is fired. If this run ended before it
-            was, the next one would leap to the same time.
+            True if the reservation must be written before the event is fired. Otherwise the next
+            run could skip to the same time after another crash.
         """
         if not self._clocks or self._clocks[1].upcoming == self._clocks[1].time:
             return False
@@ -219,7 +219,7 @@ class Snapshot:
         return True
 
     def record(self, event: Event) -> bool:
-        """Take down what happened; False when a member's name or address cannot be written."""
+        """Record an event. Return False if a member's name or address cannot be written."""
         self.closed = False
         match event:
             case UserEvent(ltime=ltime):
@@ -234,9 +234,9 @@ class Snapshot:
         return True
 
     def leave(self) -> None:
-        """We leave: no line about a member follows, only clocks.
+        """Record our leave. Only clocks are recorded afterwards.
 
-        They are all written again behind it, because Serf takes a farewell to end them.
+        All clocks are written again, because Serf resets them at a ``leave`` line.
         """
         if not self.left:
             self.left = True
@@ -244,14 +244,14 @@ class Snapshot:
             self._written = (0, 0, 0)
 
     def give_up(self, names: Iterable[str]) -> None:
-        """Peers of an earlier run that are not to be found count as failed."""
+        """Mark unreachable peers of the previous run as failed."""
         for name in names:
             if (address := self.alive.get(name)) is not None:
                 self._add(b"not-alive: " + _encode(name))
                 self._add_failed(name, address)
 
     def close(self) -> None:
-        """The node has ended, and nothing happens any more: what is taken next says so."""
+        """Mark a clean shutdown in the next write."""
         self.closed = self.closed or bool(self._clocks)
 
     # Writing
@@ -264,23 +264,21 @@ class Snapshot:
     def must_be_rewritten(self, size: int, image_size: int) -> bool:
         """Whether a whole new file should replace one of `size` bytes.
 
-        Args:
-            size: of the file.
-            image_size: what it had when it was last rewritten; with long names that may be much.
+        `image_size` is the size after the last rewrite, which long names can make large.
         """
         least = max(MIN_COMPACT_SIZE, 2 * BYTES_PER_MEMBER * len(self.alive), 2 * image_size)
         return self._overflowed or size > least
 
     def take(self) -> bytes:
-        """The lines to append, each given once; empty when there are none."""
+        """Return and clear the lines to append."""
         lines = [*self._pending, *self._clock_lines(self._written), *self._last_line()]
         self._saved()
         return b"".join(_block(lines)) if lines else b""
 
     def image(self) -> bytes:
-        """A whole file that describes what holds now; nothing is left to append then.
+        """Return a complete file for the current state, and clear the pending lines.
 
-        The clocks stand at both ends, so that no single broken block takes them.
+        The clocks are written at both ends, so that they survive one corrupt block.
         """
         clocks = self._clock_lines((0, 0, 0))
         lines = [*clocks]
@@ -380,7 +378,7 @@ def _encode(name: str) -> bytes:
 
 
 def _fits_a_line(name: str) -> bool:
-    """Whether a name cannot break its line and forge another one."""
+    """Whether a name is nonempty and has no control characters that could inject a line."""
     return bool(name) and not any(char < " " or char == "\x7f" for char in name)
 
 

@@ -1,9 +1,9 @@
-"""Tags of our own, and how our nodes know one another.
+"""Encodes our tags so that nodes of this library recognize each other.
 
-Tags travel as a msgpack map in the member's meta. A genuine agent writes the shortest map header; we
-write the longest (``map 32``), which every decoder reads alike and nobody passes on changed. So a member
-of our kind is known without a tag that users would see. It matters where genuine agents have to be
-waited for: see `gossip.serf.leave`.
+Tags are a msgpack map in the member's meta. Serf writes the shortest map header and we write the
+longest (``map 32``). Every decoder accepts it and peers forward it unchanged, so it identifies this
+library without a visible tag. `gossip.serf.leave` uses it to decide whether to wait for Serf
+agents.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ FIXMAP_LIMIT = 16
 
 
 def encode_own_tags(tags: Mapping[str, str]) -> bytes:
-    """Our meta.
+    """Encode our tags as member meta.
 
     Raises:
         ConfigError: it exceeds 512 bytes.
@@ -38,7 +38,7 @@ def encode_own_tags(tags: Mapping[str, str]) -> bytes:
 
 
 def tags_of(meta: bytes) -> dict[str, str]:
-    """A member's tags; none when they do not parse, which must not keep the member out."""
+    """Decode a member's tags. Malformed tags read as empty, so the member can still join."""
     try:
         return decode_tags(meta)
     except WireError:

@@ -1,4 +1,4 @@
-"""Upkeep: what a node does every now and then: forgetting those long gone, and trying the failed again."""
+"""Periodic tasks: reaping departed members and reconnecting to failed ones."""
 
 from __future__ import annotations
 
@@ -18,19 +18,13 @@ __all__ = ["Upkeep"]
 
 
 class Upkeep:
-    """The schedules of a `Node`; they run for as long as it does.
-
-    Args:
-        node: whose members are looked after.
-        rng: chooses whom to try again, and when.
-        now: local time.
-    """
+    """Runs the periodic tasks for the lifetime of a `Node`."""
 
     def __init__(self, node: Node, rng: Random, now: float) -> None:
         self._node = node
         self._rng = rng
         self._schedule(now, node.config.reap_interval, self._reap)
-        # Nodes that were started together would all wait together for the next attempt.
+        # A random phase keeps nodes that started together from reconnecting in step.
         interval = node.config.reconnect_interval
         self._schedule(now, interval, self._reconnect, first=interval * rng.random())
 

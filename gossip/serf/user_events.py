@@ -1,7 +1,7 @@
-"""User events of a node: fired here, received by gossip, and caught up with in push/pulls.
+"""Fires user events and receives them by gossip and push/pull.
 
-Each is delivered once and passed on once; `gossip.serf.ring` tells which are new, `pacing` how fast
-they may be fired, and `repair` asks for those that gossip missed.
+Each event is delivered and rebroadcast once. `gossip.serf.ring` detects duplicates, `pacing` limits
+the rate and `repair` requests missed events.
 """
 
 from __future__ import annotations
@@ -25,12 +25,7 @@ __all__ = ["UserEvents"]
 
 
 class UserEvents:
-    """The user events of a `Node`.
-
-    Args:
-        node: owns the ring and the event clock.
-        requests: asks members for what is missing.
-    """
+    """The user events of a `Node`."""
 
     def __init__(self, node: Node, requests: Requests) -> None:
         self._node = node
@@ -42,9 +37,9 @@ class UserEvents:
         )
 
     def pause(self, now: float) -> float:
-        """Seconds to wait before the next `fire`, so that no node finds it too old; mostly 0."""
+        """Return the seconds to wait before firing, so that no node drops an event as too old."""
         if len(self._node.members) == 1:
-            return 0.0  # nobody to find it so
+            return 0.0
         return self._pacer.pause(now)
 
     def fire(self, name: str, payload: bytes, now: float, *, coalesce: bool) -> int:
@@ -70,17 +65,14 @@ class UserEvents:
         return event.ltime
 
     def receive(self, event: UserEvent, data: bytes, source: Address | None, now: float) -> None:
-        """An event came by gossip, as these bytes; a new one is passed on."""
+        """Deliver a gossiped event and rebroadcast its encoding `data`, if it is new."""
         if self._node.witness(self._node.event_clock, event.ltime) and self._accept(event, now):
             self._node.broadcast(self._queue, data, source, now)
 
     def merge(self, state: StateSync, now: float, *, ignore_old: bool) -> None:
-        """A peer's recent events; none is passed on.
+        """Merge a peer's recent events without rebroadcasting them.
 
-        Args:
-            state: what the peer sent.
-            now: local time.
-            ignore_old: those from before this exchange are not wanted.
+        `ignore_old` skips the events fired before this exchange.
         """
         node = self._node
         if ignore_old:
@@ -91,7 +83,7 @@ class UserEvents:
                     self._accept(UserEvent(ltime, name, payload, coalesce=False), now)
 
     def forget_before(self, ltime: int) -> None:
-        """Events before this time are not ours to deliver."""
+        """Ignore events before this time."""
         ring = self._node.ring
         ring.min_time = max(ring.min_time, ltime)
         self._repair.forget_before(ltime)
@@ -106,7 +98,7 @@ class UserEvents:
         return False
 
     def _count(self, event: UserEvent, verdict: Verdict) -> None:
-        """Count an event that is not delivered, once: members repeat it with every exchange of states."""
+        """Count an undelivered event only once, although every push/pull repeats it."""
         key = (event.ltime, event.name, crc32(event.payload), verdict)  # payloads are long
         if key not in self._counted:
             self._node.stats[f"events_{verdict.value}"] += 1

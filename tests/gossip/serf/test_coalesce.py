@@ -71,7 +71,7 @@ def test_events_are_delivered_when_it_has_been_quiet() -> None:
     assert rig.delivered == [(1.9, MemberJoined(ANN)), (1.9, MemberJoined(BOB))]
 
 
-def test_and_at_the_latest_at_the_end_of_the_period() -> None:
+def test_events_are_delivered_by_the_end_of_the_coalesce_period() -> None:
     rig = Rig()
     for step in range(10):
         rig.run(step * 0.5)
@@ -104,7 +104,7 @@ def test_no_timer_is_left_afterwards() -> None:
 # Members
 
 
-def test_only_the_last_change_of_a_member_is_told() -> None:
+def test_only_the_last_change_of_a_member_is_delivered() -> None:
     rig = Rig()
 
     rig.offer(MemberJoined(ANN), MemberFailed(ANN), MemberJoined(BOB), MemberLeft(ANN))
@@ -114,7 +114,7 @@ def test_only_the_last_change_of_a_member_is_told() -> None:
 
 
 @pytest.mark.parametrize("kind", [MemberJoined, MemberLeft, MemberFailed])
-def test_what_was_told_last_is_not_told_again(kind: type[MemberEvent]) -> None:
+def test_repeated_status_is_not_delivered_again(kind: type[MemberEvent]) -> None:
     rig = Rig()
     rig.offer(kind(ANN))
     rig.run(10.0)
@@ -126,7 +126,7 @@ def test_what_was_told_last_is_not_told_again(kind: type[MemberEvent]) -> None:
     assert rig.events() == []
 
 
-def test_updates_are_always_told() -> None:
+def test_updates_are_always_delivered() -> None:
     rig = Rig()
     for turn in range(1, 3):
         rig.offer(MemberUpdated(ANN))
@@ -135,7 +135,7 @@ def test_updates_are_always_told() -> None:
     assert rig.events() == [MemberUpdated(ANN)] * 2
 
 
-def test_somebody_reaped_is_forgotten_here_too_and_its_return_told() -> None:
+def test_return_of_a_reaped_member_is_delivered() -> None:
     rig = Rig()
     changes: list[Event] = [MemberJoined(ANN), MemberReaped(ANN), MemberJoined(ANN)]
     for change in changes:

@@ -1,4 +1,4 @@
-"""Name conflicts: whose the name is, by the votes of the others."""
+"""Name conflicts are decided by the votes of other members."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ assert LOWER < OURS < HIGHER
 
 
 class Vote:
-    """A node whose name somebody at `other` claims too, and the members that judge it."""
+    """A node whose name is also claimed at `other`, and the voters."""
 
     def __init__(self, *voters: str, other: bytes = HIGHER, **settings: Any) -> None:
         self.rig = NodeRig(**settings)
@@ -62,7 +62,7 @@ def test_r14_a_conflict_about_our_name_asks_everybody() -> None:
     assert query.timeout_ns == 3_200_000_000
 
 
-def test_r14_a_conflict_about_another_name_is_not_ours_to_judge() -> None:
+def test_r14_conflict_about_another_name_starts_no_vote() -> None:
     vote = Vote("ann")
     vote.rig.quiet()
 
@@ -71,7 +71,7 @@ def test_r14_a_conflict_about_another_name_is_not_ours_to_judge() -> None:
     assert vote.queries() == []
 
 
-def test_r14_no_vote_where_the_pool_does_not_want_any() -> None:
+def test_r14_no_vote_when_conflict_resolution_is_disabled() -> None:
     vote = Vote("ann", resolve_name_conflicts=False)
 
     assert vote.queries() == []
@@ -87,7 +87,7 @@ def test_r14_no_vote_where_the_pool_does_not_want_any() -> None:
         (2, 1, 0, True),
         (1, 2, 0, False),
         (2, 0, 1, True),
-        (1, 0, 2, False),  # as Serf: who does not know us does not hold us
+        (1, 0, 2, False),  # as in Serf, "unknown" is a vote against us
         (0, 0, 3, False),
     ],
 )
@@ -108,7 +108,7 @@ def test_r14_without_any_answer_nobody_shuts_down() -> None:
     vote = Vote("ann")
 
     assert vote.end() is Lifecycle.ALIVE
-    assert "0 of 0 members hold us" in vote.rig.node.take_notices()[-1]
+    assert "0 of 0 members confirm us" in vote.rig.node.take_notices()[-1]
 
 
 @pytest.mark.parametrize(("other", "stays"), [(HIGHER, True), (LOWER, False)])
@@ -130,7 +130,7 @@ def test_r14_an_address_counts_in_either_form() -> None:
 
 
 @pytest.mark.parametrize("status", [MemberStatus.LEFT, MemberStatus.FAILED])
-def test_r14_an_owner_that_is_gone_owns_nothing(status: MemberStatus) -> None:
+def test_r14_vote_for_a_departed_owner_is_ignored(status: MemberStatus) -> None:
     vote = Vote("ann", "bob", "cat")
 
     vote.say("ann", OURS)
@@ -154,7 +154,7 @@ def test_r14_only_living_members_vote_and_once_each() -> None:
 @pytest.mark.parametrize(
     "payload", [b"", b"\x06", b"\x06\xc1", b"\x05\x80", b"\xff", b"\x06\x81\xa4Addr\xa1x"]
 )
-def test_s20_a_vote_that_makes_no_sense_is_no_vote(payload: bytes) -> None:
+def test_s20_malformed_vote_is_ignored(payload: bytes) -> None:
     vote = Vote("ann")
 
     vote.say("ann", None, payload=payload)
@@ -191,7 +191,7 @@ def test_r14_without_further_claims_there_is_no_further_vote() -> None:
     assert vote.queries() == []
 
 
-def test_r14_who_leaves_anyway_does_not_vote() -> None:
+def test_r14_leaving_node_starts_no_vote() -> None:
     rig = NodeRig()
     rig.learn("ann")
     rig.node.leave(rig.now)
@@ -201,7 +201,7 @@ def test_r14_who_leaves_anyway_does_not_vote() -> None:
     assert rig.queued("queries") == []
 
 
-def test_r14_a_leave_during_the_vote_is_a_leave() -> None:
+def test_r14_leave_during_a_vote_completes_normally() -> None:
     vote = Vote("ann")
     vote.say("ann", vote.other)
     vote.rig.node.leave(vote.rig.now)

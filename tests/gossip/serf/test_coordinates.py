@@ -62,7 +62,7 @@ def test_thirty_updates_of_serfs_library_are_reproduced() -> None:
 # Distance
 
 
-def test_the_distance_is_between_the_points_and_up_both_heights() -> None:
+def test_distance_includes_both_heights() -> None:
     a, b = at(0.003, height=0.001), at(0.0, 0.004, height=0.002)
 
     assert distance(a, b) == distance(b, a) == 0.008
@@ -88,12 +88,12 @@ def test_coordinates_of_different_dimensions_have_no_distance() -> None:
         distance(ORIGIN, ORIGIN._replace(vec=(0.0,) * 7))
 
 
-def test_r33_a_distance_that_is_no_number_is_infinite() -> None:
+def test_r33_nan_distance_becomes_infinity() -> None:
     assert distance(at(1e308), at(-1e308, 1e308)) == inf
     assert distance(at(nan), at()) == inf
 
 
-# What moves us
+# Updates
 
 
 def test_nodes_at_one_point_part_in_a_random_direction_and_keep_their_height() -> None:
@@ -141,7 +141,7 @@ def test_the_error_falls_while_answers_take_as_long_as_expected() -> None:
     assert ours.own.error < 0.1
 
 
-def test_the_error_never_exceeds_what_a_newcomer_has() -> None:
+def test_error_never_exceeds_its_initial_value() -> None:
     ours = client()
 
     ours.update(at(5.0), 1e-6, [])
@@ -157,10 +157,10 @@ def test_gravity_pulls_back_to_the_origin() -> None:
     assert 4.8 < ours.own.vec[0] < 4.99
 
 
-# what cannot be true
+# implausible input
 
 
-def test_r33_round_trips_up_to_ten_seconds_are_believed() -> None:
+def test_r33_round_trips_up_to_ten_seconds_are_accepted() -> None:
     ours = client()
 
     assert ours.update(at(0.01), 0.0, [])
@@ -168,7 +168,7 @@ def test_r33_round_trips_up_to_ten_seconds_are_believed() -> None:
 
 
 @pytest.mark.parametrize("rtt", [-1e-9, -inf, nan, RTT_MAX + 0.001, 1e308, inf])
-def test_r33_another_round_trip_changes_nothing(rtt: float) -> None:
+def test_r33_out_of_range_round_trip_is_ignored(rtt: float) -> None:
     ours, recent = client(at(0.02)), [0.01]
 
     assert not ours.update(at(0.01), rtt, recent)
@@ -189,7 +189,7 @@ def test_r33_another_round_trip_changes_nothing(rtt: float) -> None:
     ],
     ids=str,
 )
-def test_r33_a_coordinate_that_no_node_has_changes_nothing(other: Coordinate) -> None:
+def test_r33_implausible_coordinate_is_ignored(other: Coordinate) -> None:
     ours, recent = client(at(0.02)), [0.01]
 
     assert not is_usable(other)
@@ -198,8 +198,9 @@ def test_r33_a_coordinate_that_no_node_has_changes_nothing(other: Coordinate) ->
     assert (ours.own, recent, ours.resets) == (at(0.02), [0.01], 0)
 
 
-def test_r33_what_still_throws_us_off_makes_us_begin_anew_and_is_counted() -> None:
-    # Nearly the same point and a long way: the height grows by both heights times force by distance.
+def test_r33_unusable_own_coordinate_is_reset_and_counted() -> None:
+    # Nearly the same point and a long way: the height grows by both heights times force by
+    # distance.
     ours = client(at(height=1.0, error=1.5))
 
     assert ours.update(at(2e-6, height=1.0, error=0.0), 10.0, [])

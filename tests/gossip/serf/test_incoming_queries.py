@@ -54,10 +54,10 @@ def answers(rig: NodeRig) -> list[tuple[QueryResponse, Address]]:
     return [(m, to) for m, to in rig.sent_serf() if isinstance(m, QueryResponse)]
 
 
-# New or not
+# Deduplication
 
 
-def test_a_query_is_acked_to_its_address_and_passed_on_once() -> None:
+def test_a_query_is_acked_to_its_address_and_forwarded_once() -> None:
     rig = rig_with("ann", "bob")
 
     rig.hear_serf(query())
@@ -72,7 +72,7 @@ def test_a_query_is_acked_to_its_address_and_passed_on_once() -> None:
     assert rig.node.query_clock.time == 6
 
 
-def test_queries_of_the_same_time_are_told_apart_by_their_ids() -> None:
+def test_queries_with_equal_time_are_distinguished_by_id() -> None:
     rig = rig_with("ann")
 
     rig.hear_serf(query(id=1), query(id=2), query(id=1), query(id=1, ltime=6))
@@ -89,7 +89,7 @@ def test_an_ack_is_sent_only_when_it_is_asked_for() -> None:
     assert rig.queued("queries") == [query(flags=0)]
 
 
-def test_a_query_may_ask_not_to_be_passed_on() -> None:
+def test_a_query_may_ask_not_to_be_forwarded() -> None:
     rig = rig_with("ann")
 
     rig.hear_serf(query(flags=QueryFlag.ACK | QueryFlag.NO_BROADCAST))
@@ -138,7 +138,7 @@ def test_s13_queries_of_one_time_are_bounded() -> None:
     assert rig.stats["queries_over_limit"] == 3
 
 
-# For us or not
+# Filters
 
 
 @pytest.mark.parametrize(
@@ -157,7 +157,7 @@ def test_s13_queries_of_one_time_are_bounded() -> None:
         ([NodeFilter(["me"]), TagFilter("role", "web")], False),
     ],
 )
-def test_all_filters_have_to_let_us_through_and_the_query_is_passed_on_anyway(
+def test_query_must_match_all_filters_but_is_always_forwarded(
     filters: list[NodeFilter | TagFilter], *, for_us: bool
 ) -> None:
     rig = rig_with("ann", tags={"role": "db"})
@@ -181,9 +181,7 @@ def test_all_filters_have_to_let_us_through_and_the_query_is_passed_on_anyway(
         TagFilter("role", "\udcff").encode(),
     ],
 )
-def test_s20_a_filter_that_does_not_work_is_not_for_us_and_stays_quiet(
-    bad: bytes, capfd: pytest.CaptureFixture[str]
-) -> None:
+def test_s20_invalid_filter_fails_silently(bad: bytes, capfd: pytest.CaptureFixture[str]) -> None:
     rig = rig_with("ann", tags={"role": "db"})
 
     rig.hear_serf(query(filters=[bad]))
@@ -193,7 +191,7 @@ def test_s20_a_filter_that_does_not_work_is_not_for_us_and_stays_quiet(
     assert capfd.readouterr().err == ""
 
 
-def test_an_expression_that_would_run_for_ages_elsewhere_is_answered_at_once() -> None:
+def test_pathological_regex_is_evaluated_quickly() -> None:
     rig = rig_with("ann", tags={"role": "a" * 300})
 
     rig.hear_serf(query(filters=[TagFilter("role", "(a*)*(a*)*b").encode()]))
@@ -202,7 +200,7 @@ def test_an_expression_that_would_run_for_ages_elsewhere_is_answered_at_once() -
     assert rig.stats["query_filters_refused"] == 0
 
 
-# Serf's own questions
+# Internal queries
 
 
 def conflict(name: str, **changes: Any) -> Query:
@@ -219,7 +217,7 @@ def vote(rig: NodeRig) -> ConflictResponse:
     return decoded
 
 
-def test_r14_we_tell_whom_we_hold_for_the_owner_of_a_name() -> None:
+def test_r14_conflict_answer_names_the_known_owner() -> None:
     rig = rig_with()
     rig.learn("ann", meta=encode_tags({"role": "db"}))
 
@@ -228,7 +226,7 @@ def test_r14_we_tell_whom_we_hold_for_the_owner_of_a_name() -> None:
     assert vote(rig).member == MemberInfo("ann", ip_of("ann"), PORT, {"role": "db"}, 1, *VSN)
 
 
-def test_r14_we_tell_its_status_too() -> None:
+def test_r14_conflict_answer_includes_the_status() -> None:
     rig = rig_with("ann", "bob")
     rig.hear(Dead(1, "ann", "bob"))
 
@@ -239,7 +237,7 @@ def test_r14_we_tell_its_status_too() -> None:
     assert member.status == 4
 
 
-def test_r14_a_name_that_nobody_has_is_answered_with_nobody() -> None:
+def test_r14_conflict_answer_for_an_unknown_name_is_empty() -> None:
     rig = rig_with("ann")
 
     rig.hear_serf(conflict("somebody"))
@@ -266,7 +264,7 @@ def test_s20_a_vote_about_an_odd_name_or_member_does_no_harm(name: str) -> None:
     assert len(answers(rig)) == 3
 
 
-def test_serfs_own_questions_are_not_told_to_the_application() -> None:
+def test_internal_queries_are_not_delivered_to_the_application() -> None:
     rig = rig_with("ann")
 
     rig.hear_serf(query(), conflict("ann", id=3), query(id=4, name="_serf_new"))
@@ -275,14 +273,14 @@ def test_serfs_own_questions_are_not_told_to_the_application() -> None:
     assert rig.stats["queries_unknown"] == 1
 
 
-# The application's
+# Application queries
 
 
 def told(rig: NodeRig) -> list[QueryReceived]:
     return [event for event in rig.events() if isinstance(event, QueryReceived)]
 
 
-def test_a_query_is_told_with_its_deadline_and_answered_to_its_address() -> None:
+def test_a_query_is_delivered_with_its_deadline_and_answered_to_its_address() -> None:
     rig = rig_with("ann")
 
     rig.hear_serf(query(name="uptime", payload=b"-s", flags=0))
@@ -293,7 +291,7 @@ def test_a_query_is_told_with_its_deadline_and_answered_to_its_address() -> None
     assert answers(rig) == [(QueryResponse(5, 1, "me", 0, b"42"), ASKER)]
 
 
-def test_a_query_that_is_not_for_us_is_not_told() -> None:
+def test_a_query_that_is_not_for_us_is_not_delivered() -> None:
     rig = rig_with("ann")
 
     rig.hear_serf(query(name="uptime", filters=[NodeFilter(["ann"]).encode()]))
@@ -302,7 +300,7 @@ def test_a_query_that_is_not_for_us_is_not_told() -> None:
     assert len(rig.queued("queries")) == 1
 
 
-def test_a_query_is_told_at_once_where_events_are_coalesced() -> None:
+def test_a_query_is_delivered_at_once_where_events_are_coalesced() -> None:
     rig = rig_with("ann", coalesce_period=3.0, quiescent_period=1.0)
 
     rig.hear_serf(query(name="uptime"))
@@ -366,7 +364,7 @@ def test_an_answer_of_the_application_is_relayed_too() -> None:
 
 
 @pytest.mark.parametrize("timeout_ns", [-(2**63), -1, 0])
-def test_a_query_without_any_time_is_told_and_too_late_to_answer(timeout_ns: int) -> None:
+def test_query_with_zero_timeout_is_delivered_already_expired(timeout_ns: int) -> None:
     rig = rig_with("ann")
     rig.hear_serf(query(name="uptime", timeout_ns=timeout_ns))
     (received,) = told(rig)
@@ -376,7 +374,7 @@ def test_a_query_without_any_time_is_told_and_too_late_to_answer(timeout_ns: int
         rig.node.respond(received, b"", rig.now)
 
 
-def test_a_query_that_would_stay_open_for_ever_stays_an_hour() -> None:
+def test_query_timeout_is_capped_at_one_hour() -> None:
     rig = rig_with("ann")
 
     rig.hear_serf(query(name="uptime", timeout_ns=2**63 - 1))
@@ -401,7 +399,7 @@ def test_s13_queries_that_wait_for_the_application_are_bounded() -> None:
 
 
 @pytest.mark.parametrize("addr", [b"", bytes(4), b"\xe0\0\0\1", b"\xff\xff\xff\xff", b"abc"])
-def test_h1_no_answer_goes_to_an_address_that_would_do_harm(addr: bytes) -> None:
+def test_h1_no_answer_goes_to_an_unusable_address(addr: bytes) -> None:
     rig = rig_with("ann")
 
     rig.hear_serf(query(addr=addr))
@@ -454,7 +452,7 @@ def test_a_query_that_asks_for_a_flood_of_relays_gets_five() -> None:
     assert len(relays(rig)) == 5
 
 
-def test_only_the_alive_who_understand_relay() -> None:
+def test_only_alive_members_with_relay_support_are_used() -> None:
     rig = rig_with("ann", "bob", "cat")
     rig.learn("old", vsn=bytes((1, 4, 2, 2, 4, 4)))
     rig.hear(Dead(1, "bob", "ann"))
@@ -465,7 +463,7 @@ def test_only_the_alive_who_understand_relay() -> None:
     assert {to for _, to in relays(rig)} == {address_of("ann"), address_of("cat")}
 
 
-def test_a_relayed_answer_is_passed_on_as_it_is() -> None:
+def test_a_relayed_answer_is_forwarded_as_it_is() -> None:
     rig = rig_with("ann")
 
     rig.hear_serf(Relay(ip_of("asker"), PORT, "asker", b"\x05anything"))
@@ -473,7 +471,7 @@ def test_a_relayed_answer_is_passed_on_as_it_is() -> None:
     assert rig.sent() == [(UserMessage(b"\x05anything"), ASKER)]
 
 
-def test_h1_nothing_is_relayed_to_an_address_that_would_do_harm() -> None:
+def test_h1_nothing_is_relayed_to_an_unusable_address() -> None:
     rig = rig_with("ann")
 
     rig.hear_serf(Relay(bytes(4), PORT, "asker", b"\x05anything"))
@@ -482,7 +480,7 @@ def test_h1_nothing_is_relayed_to_an_address_that_would_do_harm() -> None:
     assert rig.stats["addresses_refused"] == 1
 
 
-def test_r56_a_relay_of_a_relay_ends_with_us() -> None:
+def test_r56_nested_relay_is_dropped() -> None:
     rig = rig_with("ann")
     inner = Relay(ip_of("asker"), PORT, "asker", UserEvent(1, "x", b"", coalesce=True).encode())
 

@@ -17,7 +17,7 @@ from gossip.wire.serf import JoinIntent, LeaveIntent
         (JoinIntent(4, "ann"), False),
     ],
 )
-def test_only_the_newest_intent_about_somebody_is_kept(second: Intent, *, kept: bool) -> None:
+def test_only_the_newest_intent_about_a_member_is_kept(second: Intent, *, kept: bool) -> None:
     intents = RecentIntents(300.0)
     first = JoinIntent(5, "ann")
 
@@ -27,7 +27,7 @@ def test_only_the_newest_intent_about_somebody_is_kept(second: Intent, *, kept: 
     assert len(intents) == 1
 
 
-def test_nothing_is_known_about_others() -> None:
+def test_unknown_node_has_no_intent() -> None:
     assert RecentIntents(300.0).get("ann") is None
 
 
@@ -79,7 +79,7 @@ def test_r21_s13_beyond_the_bound_the_oldest_goes() -> None:
     assert intents.get("one more") is not None
 
 
-def test_r21_s13_a_newer_intent_about_somebody_held_costs_nobody_its_place() -> None:
+def test_r21_s13_replacing_an_intent_evicts_no_other() -> None:
     intents = RecentIntents(300.0)
     for number in range(MAX_RECENT_INTENTS):
         intents.offer(JoinIntent(1, f"node-{number}"), 0.0)

@@ -16,7 +16,7 @@ OLD, NEW, THIRD = bytes(32), b"\x01" * 32, b"\x02" * 16
 
 
 class Rig(NodeRig):
-    """A node with keys, asked by others; where it saves them, the test says when that is done."""
+    """A node that answers key queries. The test controls when each save completes."""
 
     def __init__(self, *keys: bytes, saves: bool = False, **settings: Any) -> None:
         self.changes: list[KeyChange] = []
@@ -73,7 +73,7 @@ def no(text: str) -> KeyResponse:
     ],
 )
 @pytest.mark.parametrize("saves", [False, True])
-def test_changes_and_answers_are_serfs(
+def test_key_changes_and_answers_match_serf(
     operation: str, key: bytes, ring: tuple[bytes, ...], answer: KeyResponse, *, saves: bool
 ) -> None:
     rig = Rig(OLD, NEW, saves=saves)
@@ -108,7 +108,7 @@ def test_without_encryption_there_is_nothing_to_list() -> None:
 
 
 @pytest.mark.parametrize("payload", [b"", b"\x07", b"\x07\xc1", b"\x08\x80", b"\xff", NEW])
-def test_s20_a_request_that_makes_no_sense_changes_nothing(payload: bytes) -> None:
+def test_s20_malformed_request_changes_nothing(payload: bytes) -> None:
     rig = Rig(OLD)
 
     rig.ask("install-key", payload=payload)
@@ -248,7 +248,7 @@ def test_no_key_shows_in_what_is_logged_or_printed() -> None:
         assert repr(key) not in text
 
 
-def test_r47_packets_that_no_key_opens_are_named_once_a_minute() -> None:
+def test_r47_undecryptable_packets_are_logged_once_a_minute() -> None:
     rig = Rig(OLD)
     other = NodeRig(keys=(NEW,))
     (packet,) = other.m.packet_codec.encode([b"\x00"])

@@ -1,4 +1,4 @@
-"""Keys are listed and changed only under encryption, also by members that still take and send clear packets."""
+"""Key queries require encryption, even on members that still allow plain packets."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def refusal(message: SerfMessage) -> str:
 
 
 @pytest.mark.parametrize("name", sorted(KEY_QUERIES))
-def test_a_key_query_in_the_clear_is_refused_with_the_reason_and_not_passed_on(name: str) -> None:
+def test_a_key_query_in_the_clear_is_refused_with_the_reason_and_not_forwarded(name: str) -> None:
     rig = Rig()
 
     rig.get(key_query(name, NEW, flags=QueryFlag.ACK), CLEAR)
@@ -107,7 +107,7 @@ def test_a_key_query_in_the_clear_is_refused_with_the_reason_and_not_passed_on(n
     assert rig.stats["key_queries_in_clear"] == 1
 
 
-def test_a_list_that_was_asked_for_sealed_leaves_sealed_only() -> None:
+def test_encrypted_list_query_gets_only_encrypted_answers() -> None:
     rig = Rig()
 
     rig.get(key_query(relay_factor=2, flags=QueryFlag.ACK), SEALED, source=ASKER)
@@ -121,7 +121,7 @@ def test_a_list_that_was_asked_for_sealed_leaves_sealed_only() -> None:
 
 
 @pytest.mark.parametrize("name", CHANGES)
-def test_a_change_that_came_sealed_is_made_and_passed_on_sealed_only(name: str) -> None:
+def test_encrypted_change_is_applied_and_forwarded_encrypted(name: str) -> None:
     rig = Rig(keys=(KEY, NEW))
 
     rig.get(key_query(name, NEW), SEALED, source=ASKER)
@@ -138,7 +138,7 @@ def test_a_change_that_came_sealed_is_made_and_passed_on_sealed_only(name: str) 
     )
 
 
-def test_other_news_does_not_wait_for_members_that_can_open_a_key_query() -> None:
+def test_other_messages_are_sent_separately_from_key_queries() -> None:
     rig = Rig()
 
     rig.get(key_query(), SEALED, source=ASKER)
@@ -150,7 +150,7 @@ def test_other_news_does_not_wait_for_members_that_can_open_a_key_query() -> Non
     assert UserEvent not in {type(message) for message, _ in sealed}
 
 
-def test_a_member_that_verifies_sends_all_of_it_in_one_packet() -> None:
+def test_with_verify_outgoing_all_messages_share_one_packet() -> None:
     rig = Rig(verify_incoming=True, verify_outgoing=True)
 
     rig.get(key_query(), SEALED, source=ASKER)
@@ -159,7 +159,7 @@ def test_a_member_that_verifies_sends_all_of_it_in_one_packet() -> None:
 
 
 @pytest.mark.parametrize("sealed", [False, True])
-def test_a_relayed_answer_goes_on_as_it_came(*, sealed: bool) -> None:
+def test_relayed_answer_keeps_its_encryption(*, sealed: bool) -> None:
     rig = Rig()
     answer = QueryResponse(5, 1, "bob", 0, b"\x08keys")
     relay = Relay(ip_of("ann"), PORT, "ann", answer.encode())
@@ -171,7 +171,7 @@ def test_a_relayed_answer_goes_on_as_it_came(*, sealed: bool) -> None:
 
 
 def test_a_relay_does_not_encrypt_what_came_in_the_clear() -> None:
-    """Once members encrypt, a key query in a relay would reach the next one as if a member had sent it."""
+    """Encrypting a relayed key query would make it look as if a member had sent it."""
     rig = Rig(verify_outgoing=True)
     query = key_query("_serf_install-key", NEW)
 
@@ -182,7 +182,7 @@ def test_a_relay_does_not_encrypt_what_came_in_the_clear() -> None:
 
 
 @pytest.mark.parametrize("sealed", [False, True])
-def test_over_tcp_a_key_query_has_to_be_sealed_too(*, sealed: bool) -> None:
+def test_over_tcp_a_key_query_has_to_be_encrypted_too(*, sealed: bool) -> None:
     rig = Rig()
     codec = StreamCodec(keyring=Keyring([KEY]) if sealed else None, new_nonce=nonce)
     exchange = rig.node.accept(STRANGER, rig.now)
@@ -224,7 +224,7 @@ def test_a_refusal_that_exceeds_the_limit_of_answers_is_counted_and_dropped() ->
 
 
 def test_a_refusal_is_not_relayed() -> None:
-    """One small packet of a stranger would cause several larger ones to an address of its choice."""
+    """Relaying would let an outsider amplify traffic towards any address."""
     rig = Rig()
 
     rig.get(key_query(relay_factor=2), CLEAR)
@@ -232,7 +232,7 @@ def test_a_refusal_is_not_relayed() -> None:
     assert [to for _, to in rig.left()[0]] == [ASKER]
 
 
-def test_only_those_asked_refuse() -> None:
+def test_only_members_matching_the_filter_refuse() -> None:
     rig = Rig()
     somebody_else = NodeFilter(["bob"]).encode()
 
@@ -255,7 +255,7 @@ def ask(rig: Rig, name: str, key: bytes) -> list[QueryReply]:
     return replies
 
 
-def test_our_own_key_queries_leave_sealed_only() -> None:
+def test_own_key_queries_are_always_encrypted() -> None:
     rig = Rig()
 
     ask(rig, "_serf_install-key", NEW)
@@ -287,7 +287,7 @@ def test_an_answer_in_the_clear_is_ignored() -> None:
     )
 
 
-def test_a_member_without_keys_asks_without_telling_the_key() -> None:
+def test_member_without_keys_omits_the_key_from_its_query() -> None:
     rig = Rig(keys=())
 
     replies = ask(rig, "_serf_install-key", NEW)

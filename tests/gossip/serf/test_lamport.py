@@ -1,4 +1,4 @@
-"""Lamport clocks, and the bound of what they believe (R-43)."""
+"""Lamport clocks and their jump limit (R-43)."""
 
 from __future__ import annotations
 

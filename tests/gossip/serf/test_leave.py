@@ -1,4 +1,4 @@
-"""The graceful leave: the intent first, the farewell second, answers until both are believed."""
+"""Graceful leave: intent, then farewell, while the node keeps answering."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def story(rig: NodeRig, seconds: float = 20.0) -> dict[str, Any]:
     return told
 
 
-def test_among_our_own_kind_the_farewell_follows_in_a_moment() -> None:
+def test_farewell_follows_quickly_without_serf_agents() -> None:
     rig = rig_with("ann", "bob", "cat")
 
     rig.node.leave(rig.now)
@@ -82,7 +82,7 @@ def test_a_genuine_agent_that_is_gone_is_not_waited_for() -> None:
     assert story(rig)["farewell"][0] == pytest.approx(INTENT_LEAD)
 
 
-def test_a_pool_too_large_to_be_told_directly_is_waited_for() -> None:
+def test_leave_waits_for_gossip_in_a_pool_above_the_fanout() -> None:
     rig = rig_with(*[f"node-{number}" for number in range(70)])
 
     rig.node.leave(rig.now)
@@ -101,7 +101,7 @@ def test_alone_a_leave_is_done_at_once() -> None:
     assert rig.node.lifecycle is Lifecycle.LEFT
 
 
-def test_the_last_of_a_pool_whose_others_are_gone_is_done_at_once() -> None:
+def test_last_alive_member_leaves_immediately() -> None:
     rig = rig_with("ann")
     rig.hear(Dead(1, "ann", "ann"))
     rig.quiet()
@@ -126,7 +126,7 @@ def test_r22_with_nobody_answering_a_leave_is_over_in_time(meta: bytes, members:
 @pytest.mark.parametrize("meta", [OURS, GENUINE])
 def test_r22_with_a_backlog_that_never_ends_a_leave_is_over_in_time(meta: bytes) -> None:
     rig = rig_with("ann", "bob", meta=meta, broadcast_timeout=2.0, leave_propagate_delay=1.0)
-    rig.m.dissemination.ring._ring.clear()  # nobody takes anything: nothing is ever told
+    rig.m.dissemination.ring._ring.clear()  # without targets the queue never drains
 
     rig.node.leave(rig.now)
 
@@ -157,7 +157,7 @@ def test_our_own_table_shows_us_leaving_and_then_left() -> None:
     assert ("left", "me") in rig.told()
 
 
-def test_leaving_twice_is_leaving_once() -> None:
+def test_leave_is_idempotent() -> None:
     rig = rig_with("ann")
     rig.node.leave(rig.now)
     rig.sent()

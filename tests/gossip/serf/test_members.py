@@ -33,7 +33,7 @@ class Rig:
         self.record = Record(info_of("ann"), 0.0)
 
     def report(self, status: Status, now: float = 10.0) -> None:
-        """Membership says that ann became this."""
+        """Report a membership status for ann."""
         self.record.status = status
         if status is Status.ALIVE:
             self.registry.joined(self.record, now)
@@ -77,7 +77,7 @@ def rig_at(status: MemberStatus, **settings: Any) -> Rig:
 # What membership reports
 
 
-def test_somebody_new_is_alive_with_a_join_event() -> None:
+def test_new_member_emits_a_join_event() -> None:
     rig = Rig()
 
     rig.report(Status.ALIVE)
@@ -105,7 +105,7 @@ def test_an_intent_that_came_before_its_member_is_applied_to_it(
 
 
 @pytest.mark.parametrize("before", [FAILED, LEFT])
-def test_somebody_back_is_alive_with_a_join_event(before: MemberStatus) -> None:
+def test_returning_member_emits_a_join_event(before: MemberStatus) -> None:
     rig = rig_at(before)
     rig.record.info = info_of("ann", meta=encode_tags({"role": "db"}))
 
@@ -116,7 +116,7 @@ def test_somebody_back_is_alive_with_a_join_event(before: MemberStatus) -> None:
     assert rig.registry.views()[0].tags == {"role": "db"}
 
 
-def test_intents_do_not_apply_to_somebody_who_is_back() -> None:
+def test_early_intents_do_not_apply_to_a_returning_member() -> None:
     rig = rig_at(LEFT)
     rig.intents.offer(LeaveIntent(7, "ann"), 5.0)
 
@@ -148,7 +148,7 @@ def test_a_departure_is_a_failure_unless_it_was_announced(
     assert rig.told() == told
 
 
-def test_s18_a_farewell_is_believed_before_its_intent_comes_unlike_in_serf() -> None:
+def test_s18_a_farewell_is_accepted_before_its_intent_comes_unlike_in_serf() -> None:
     rig = rig_at(ALIVE)
 
     rig.report(Status.LEFT)
@@ -160,7 +160,7 @@ def test_s18_a_farewell_is_believed_before_its_intent_comes_unlike_in_serf() -> 
     assert rig.told() == ["left"]
 
 
-def test_news_about_somebody_unknown_is_nothing() -> None:
+def test_changes_to_unknown_members_are_ignored() -> None:
     rig = Rig()
 
     rig.report(Status.DEAD)
@@ -190,7 +190,7 @@ def test_new_tags_are_an_update_event_with_the_new_tags() -> None:
     ("before", "after", "told"),
     [(ALIVE, LEAVING, []), (LEAVING, LEAVING, []), (FAILED, LEFT, ["left"]), (LEFT, LEFT, [])],
 )
-def test_a_leave_intent_announces_and_makes_left_of_failed(
+def test_leave_intent_turns_alive_to_leaving_and_failed_to_left(
     before: MemberStatus, after: MemberStatus, told: list[str]
 ) -> None:
     rig = rig_at(before)
@@ -206,9 +206,7 @@ def test_a_leave_intent_announces_and_makes_left_of_failed(
 @pytest.mark.parametrize(
     ("before", "after"), [(ALIVE, ALIVE), (LEAVING, ALIVE), (FAILED, FAILED), (LEFT, LEFT)]
 )
-def test_a_join_intent_takes_an_announcement_back(
-    before: MemberStatus, after: MemberStatus
-) -> None:
+def test_join_intent_cancels_leaving(before: MemberStatus, after: MemberStatus) -> None:
     rig = rig_at(before)
 
     rig.intend(JoinIntent(9, "ann"))
@@ -225,7 +223,9 @@ def test_a_join_intent_takes_an_announcement_back(
 @pytest.mark.parametrize(
     ("status", "timeout"), [(FAILED, "reconnect_timeout"), (LEFT, "tombstone_timeout")]
 )
-def test_r23_the_gone_are_forgotten_after_their_timeout(status: MemberStatus, timeout: str) -> None:
+def test_r23_departed_members_are_forgotten_after_their_timeout(
+    status: MemberStatus, timeout: str
+) -> None:
     rig = rig_at(status, **{timeout: 60.0})
 
     rig.registry.reap(70.0)
@@ -238,7 +238,7 @@ def test_r23_the_gone_are_forgotten_after_their_timeout(status: MemberStatus, ti
     assert sum(rig.registry.counts.values()) == 0
 
 
-def test_another_timeout_holds_for_those_who_failed_before_it() -> None:
+def test_new_reconnect_timeout_applies_to_already_failed_members() -> None:
     rig = rig_at(FAILED, reconnect_timeout=60.0)  # failed at 10
 
     rig.registry.reconnect_timeout = 5.0
@@ -248,7 +248,7 @@ def test_another_timeout_holds_for_those_who_failed_before_it() -> None:
 
 
 @pytest.mark.parametrize("status", [ALIVE, LEAVING])
-def test_who_is_there_is_never_forgotten(status: MemberStatus) -> None:
+def test_alive_members_are_never_reaped(status: MemberStatus) -> None:
     rig = rig_at(status, reconnect_timeout=0.0, tombstone_timeout=0.0)
 
     rig.registry.reap(10_000.0)
@@ -290,7 +290,7 @@ def test_s20_a_member_whose_tags_do_not_parse_has_none(meta: bytes) -> None:
     assert describe_member(info_of("ann", meta=meta), ALIVE).tags == {}
 
 
-def test_a_meta_that_is_no_tags_is_a_role() -> None:
+def test_meta_without_tags_is_a_legacy_role() -> None:
     assert describe_member(info_of("ann", meta=b"db"), ALIVE).tags == {"role": "db"}
 
 
@@ -298,7 +298,7 @@ def test_odd_versions_are_shown_as_zeros() -> None:
     assert describe_member(NodeInfo("ann", b"\x0a\1\2\3", 1, b"", VSN[:3]), ALIVE).protocol_max == 0
 
 
-def test_a_view_is_made_once_per_change_and_the_version_tells_of_changes() -> None:
+def test_view_is_cached_and_version_tracks_changes() -> None:
     rig = rig_at(ALIVE)
     before = rig.registry.views(), rig.registry.version
 

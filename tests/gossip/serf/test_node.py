@@ -1,4 +1,4 @@
-"""The node: user events, intents, force-leave, reaping, reconnecting, and what push/pull carries."""
+"""The node: user events, intents, force-leave, reaping, reconnecting and push/pull state."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def state(**fields: Any) -> StateSync:
 # User events of our own
 
 
-def test_firing_tells_ourselves_and_queues_the_event_with_the_clocks_time() -> None:
+def test_firing_delivers_locally_and_queues_the_event() -> None:
     rig = rig_with("ann")
     rig.node.event_clock.time = 7
 
@@ -119,7 +119,7 @@ def test_r30_the_encoded_event_may_have_exactly_the_limit(limit: int) -> None:
     assert [len(event.encode()) for event in user_events(rig)] == [limit]
 
 
-def test_r30_the_limit_itself_has_a_limit() -> None:
+def test_r30_event_size_limit_has_a_maximum() -> None:
     with pytest.raises(ConfigError, match="user_event_size_limit 9217"):
         NodeRig(user_event_size_limit=9217)
 
@@ -134,7 +134,7 @@ def test_an_event_too_large_for_a_packet_is_counted_and_left_to_push_pull() -> N
     assert rig.node.ring.snapshot() == [(1, [("deploy", bytes(2000))])]
 
 
-def test_a_pause_is_asked_for_when_the_pool_fires_faster_than_its_ring_turns() -> None:
+def test_events_are_paced_when_the_pool_fires_too_fast() -> None:
     rig = rig_with("ann", "bob")
 
     fired = 0
@@ -146,7 +146,7 @@ def test_a_pause_is_asked_for_when_the_pool_fires_faster_than_its_ring_turns() -
     assert 0 < rig.node.event_pause(rig.now) <= 0.125
 
 
-def test_a_node_of_no_pool_fires_as_fast_as_it_likes() -> None:
+def test_lone_node_is_not_paced() -> None:
     rig = rig_with()
 
     for _ in range(2_000):
@@ -163,7 +163,7 @@ def test_a_node_of_no_pool_fires_as_fast_as_it_likes() -> None:
 # User events of others
 
 
-def test_a_new_event_is_told_and_passed_on_byte_for_byte() -> None:
+def test_a_new_event_is_delivered_and_forwarded_byte_for_byte() -> None:
     rig = rig_with("ann", "bob")
     odd = UserMessage(b"\x03" + bytes.fromhex("85") + b"".join([
         b"\xa5LTime\x04", b"\xa4Name\xa1x", b"\xa7Payload\xa0", b"\xa2CC\xc2", b"\xa3New\xc3",
@@ -176,7 +176,7 @@ def test_a_new_event_is_told_and_passed_on_byte_for_byte() -> None:
     assert rig.node.event_clock.time == 5
 
 
-def test_s10_an_event_is_told_and_passed_on_once() -> None:
+def test_s10_an_event_is_delivered_and_forwarded_once() -> None:
     rig = rig_with("ann", "bob")
     event = UserEvent(4, "x", b"", coalesce=True)
     rig.hear_serf(event)
@@ -191,7 +191,7 @@ def test_s10_an_event_is_told_and_passed_on_once() -> None:
     assert rig.stats["events_duplicate"] == 1
 
 
-def test_an_event_that_still_waits_to_be_passed_on_is_not_even_decoded_again() -> None:
+def test_an_event_that_still_waits_to_be_forwarded_is_not_even_decoded_again() -> None:
     rig = rig_with("ann", "bob", "cat")
     event = UserEvent(4, "x", b"", coalesce=True)
     rig.hear_serf(event, source=address_of("ann"))
@@ -202,7 +202,7 @@ def test_an_event_that_still_waits_to_be_passed_on_is_not_even_decoded_again() -
     assert rig.stats["events_duplicate"] == 0
 
 
-def test_an_event_too_old_is_counted_and_not_told() -> None:
+def test_an_event_too_old_is_counted_and_not_delivered() -> None:
     rig = rig_with("ann", "bob")
     rig.node.event_clock.time = 1000
 
@@ -246,7 +246,7 @@ def test_coalescing_delivers_same_named_events_once() -> None:
 
 
 @pytest.mark.parametrize("intent", [JoinIntent(5, "ann"), LeaveIntent(5, "ann")])
-def test_an_intent_newer_than_what_is_held_is_passed_on_once(intent: SerfMessage) -> None:
+def test_an_intent_newer_than_the_stored_one_is_forwarded_once(intent: SerfMessage) -> None:
     rig = rig_with("ann", "bob")
 
     rig.hear_serf(intent)
@@ -271,7 +271,7 @@ def test_an_older_intent_only_moves_the_clock() -> None:
     assert rig.node.member_clock.time == 6
 
 
-def test_r21_intents_about_the_unknown_are_passed_on_and_apply_when_they_come() -> None:
+def test_r21_intents_about_unknown_members_are_forwarded_and_apply_when_they_come() -> None:
     rig = rig_with("bob")
 
     rig.hear_serf(LeaveIntent(5, "ann"), LeaveIntent(4, "ann"), JoinIntent(7, "cat"))
@@ -282,7 +282,7 @@ def test_r21_intents_about_the_unknown_are_passed_on_and_apply_when_they_come() 
     assert (rig.status("ann"), rig.status("cat")) == (LEAVING, ALIVE)
 
 
-def test_r21_intents_about_the_unknown_expire() -> None:
+def test_r21_intents_about_unknown_members_expire() -> None:
     rig = rig_with("bob", recent_intent_timeout=60.0, reap_interval=15.0)
     rig.hear_serf(LeaveIntent(5, "ann"))
 
@@ -292,7 +292,7 @@ def test_r21_intents_about_the_unknown_expire() -> None:
 
 
 @pytest.mark.parametrize("order", list(permutations([5, 6, 9])))
-def test_r20_leave_intents_of_several_times_are_each_passed_on_at_most_once(
+def test_r20_leave_intents_of_several_times_are_each_forwarded_at_most_once(
     order: tuple[int, ...],
 ) -> None:
     rig = rig_with("ann", "bob", "cat")
@@ -308,7 +308,7 @@ def test_r20_leave_intents_of_several_times_are_each_passed_on_at_most_once(
     assert times[-1] == 9
 
 
-def test_r20_a_leave_intent_about_us_is_refuted_with_a_newer_join_and_not_passed_on() -> None:
+def test_r20_a_leave_intent_about_us_is_refuted_with_a_newer_join_and_not_forwarded() -> None:
     rig = rig_with("ann", "bob")
 
     rig.hear_serf(LeaveIntent(5, "me"))
@@ -332,7 +332,7 @@ def test_r20_copies_of_a_refuted_leave_intent_are_not_refuted_again() -> None:
 # Force-leave
 
 
-def test_r19_force_leave_makes_left_of_failed_and_is_told_to_all() -> None:
+def test_r19_force_leave_marks_a_failed_member_left_and_is_broadcast() -> None:
     rig = rig_at(FAILED)
     rig.node.member_clock.time = 9
     told: list[float] = []
@@ -358,7 +358,7 @@ def test_r19_force_leave_of_a_running_member_makes_it_leaving_until_it_refutes()
     assert rig.status("ann") is ALIVE
 
 
-def test_force_leave_of_nobody_is_false_and_does_nothing() -> None:
+def test_force_leave_of_an_unknown_member_returns_false() -> None:
     rig = rig_with("ann")
 
     assert not rig.node.force_leave("somebody", rig.now)
@@ -366,7 +366,7 @@ def test_force_leave_of_nobody_is_false_and_does_nothing() -> None:
     assert rig.node.member_clock.time == 1
 
 
-def test_force_leave_with_nobody_to_tell_is_told_at_once() -> None:
+def test_force_leave_without_peers_completes_immediately() -> None:
     rig = rig_with("ann")
     rig.hear(Dead(1, "ann", "bob"))
     told: list[float] = []
@@ -378,7 +378,7 @@ def test_force_leave_with_nobody_to_tell_is_told_at_once() -> None:
 
 
 @pytest.mark.parametrize("status", [FAILED, LEFT])
-def test_r19_pruning_the_gone_forgets_them_at_once_and_an_old_alive_does_not_restore_them(
+def test_r19_pruning_departed_members_forgets_them_at_once_and_an_old_alive_does_not_restore_them(
     status: MemberStatus,
 ) -> None:
     rig = rig_at(status)
@@ -401,7 +401,7 @@ def test_a_prune_that_another_node_asked_for_forgets_too() -> None:
 
 
 @pytest.mark.parametrize("before", [ALIVE, LEAVING])
-def test_pruning_somebody_who_is_still_leaving_waits_for_the_leave(before: MemberStatus) -> None:
+def test_pruning_a_member_who_is_still_leaving_waits_for_the_leave(before: MemberStatus) -> None:
     rig = rig_at(before)
     rig.m.prober.stop()
 
@@ -417,7 +417,7 @@ def test_pruning_somebody_who_is_still_leaving_waits_for_the_leave(before: Membe
 
 
 @pytest.mark.parametrize("before", [ALIVE, LEAVING])
-def test_pruning_spares_somebody_who_goes_on_answering_unlike_in_serf(before: MemberStatus) -> None:
+def test_pruning_spares_a_member_who_goes_on_answering_unlike_in_serf(before: MemberStatus) -> None:
     rig = rig_at(before)
     rig.m.prober.stop()
 
@@ -430,7 +430,7 @@ def test_pruning_spares_somebody_who_goes_on_answering_unlike_in_serf(before: Me
     assert rig.status("ann") is ALIVE, "the leave that never came is over"
 
 
-def test_pruning_spares_somebody_who_refuted_unlike_in_serf() -> None:
+def test_pruning_spares_a_member_who_refuted_unlike_in_serf() -> None:
     rig = rig_with("ann", "bob")
     rig.m.prober.stop()
 
@@ -441,7 +441,7 @@ def test_pruning_spares_somebody_who_refuted_unlike_in_serf() -> None:
     assert rig.status("ann") is ALIVE
 
 
-def test_nobody_prunes_us_while_we_leave() -> None:
+def test_leaving_node_does_not_prune_itself() -> None:
     rig = rig_with("ann", "bob", broadcast_timeout=0.0, leave_propagate_delay=10.0)
     rig.node.leave(rig.now)
 
@@ -451,10 +451,10 @@ def test_nobody_prunes_us_while_we_leave() -> None:
     assert rig.status("me") is LEFT
 
 
-# Forgetting and finding again
+# Reaping and reconnecting
 
 
-def test_the_gone_are_reaped_on_the_interval() -> None:
+def test_departed_members_are_reaped_on_the_interval() -> None:
     rig = rig_at(FAILED, reconnect_timeout=20.0, reap_interval=15.0)
 
     rig.advance(45.1)
@@ -547,7 +547,7 @@ def test_a_join_that_ends_after_we_began_to_leave_announces_nothing() -> None:
 # Push/pull
 
 
-def test_our_state_tells_clocks_status_times_the_left_and_recent_events() -> None:
+def test_local_state_has_clocks_status_times_left_members_and_events() -> None:
     rig = rig_at(LEFT)
     rig.hear_serf(JoinIntent(5, "bob"), UserEvent(8, "x", b"1", coalesce=True))
     rig.node.query_clock.time = 4
@@ -573,7 +573,7 @@ def test_clocks_follow_a_peers_clocks() -> None:
     assert [clock.time for clock in clocks] == [7, 8, 9]
 
 
-def test_clocks_of_zero_are_of_a_peer_without_any() -> None:
+def test_zero_clocks_from_a_peer_are_ignored() -> None:
     rig = rig_with("ann")
 
     rig.merge(state(ltime=0, event_ltime=0, query_ltime=0))
@@ -582,7 +582,7 @@ def test_clocks_of_zero_are_of_a_peer_without_any() -> None:
     assert rig.stats["ltimes_refused"] == 0
 
 
-def test_those_who_left_leave_and_the_others_join_as_of_their_times() -> None:
+def test_merged_status_times_apply_as_intents() -> None:
     rig = rig_with("ann", "bob")
     rig.hear(Dead(1, "ann", "bob"))
     rig.quiet()
@@ -601,7 +601,7 @@ def test_those_who_left_leave_and_the_others_join_as_of_their_times() -> None:
     assert rig.told() == [("left", "ann")]
 
 
-def test_nothing_learned_from_a_push_pull_is_passed_on() -> None:
+def test_nothing_learned_from_a_push_pull_is_forwarded() -> None:
     rig = rig_with("ann", "bob")
 
     rig.merge(
@@ -612,7 +612,7 @@ def test_nothing_learned_from_a_push_pull_is_passed_on() -> None:
     assert rig.queued("events") == []
 
 
-def test_a_peer_that_thinks_we_left_is_told_otherwise() -> None:
+def test_peer_state_listing_us_as_left_is_refuted() -> None:
     rig = rig_with("ann")
 
     rig.merge(state(ltime=20, status_ltimes={"me": 7}, left_members=["me"]))
@@ -695,7 +695,7 @@ def test_r43_one_poisoned_event_does_not_keep_the_others_out() -> None:
         (JoinIntent(1, "ann").encode(), "messages_unexpected_serf"),
     ],
 )
-def test_a_state_that_is_none_is_counted(data: bytes, counter: str) -> None:
+def test_invalid_state_is_counted(data: bytes, counter: str) -> None:
     rig = NodeRig()
 
     rig.m.delegate.merge_remote_state(data, rig.now, join=False, ignore_old=False)
@@ -729,7 +729,7 @@ def test_messages_that_do_not_belong_in_gossip_are_counted(payload: bytes, count
 # Tags and admission
 
 
-def test_r25_new_tags_are_told_and_shown() -> None:
+def test_r25_new_tags_are_broadcast_and_visible() -> None:
     rig = rig_with("ann")
 
     rig.node.set_tags({"role": "db"}, rig.now)
@@ -797,9 +797,7 @@ def test_the_application_decides_who_may_be_a_member() -> None:
         (9, MemberStatus.ALIVE),
     ],
 )
-def test_the_application_is_told_what_newcomers_are_said_to_be(
-    state: int, status: MemberStatus
-) -> None:
+def test_admit_receives_the_claimed_status(state: int, status: MemberStatus) -> None:
     asked: list[Member] = []
     rig = NodeRig(admit=asked.extend)
 
@@ -808,7 +806,7 @@ def test_the_application_is_told_what_newcomers_are_said_to_be(
     assert [(member.name, member.status) for member in asked] == [("ann", status)]
 
 
-def test_a_name_conflict_is_told_to_the_operator() -> None:
+def test_name_conflict_is_logged() -> None:
     rig = rig_with("ann")
 
     rig.hear(alive("ann", 2, addr=ip_of("elsewhere")))
@@ -820,7 +818,7 @@ def test_a_name_conflict_is_told_to_the_operator() -> None:
 # Bounds
 
 
-def test_s13_a_queue_over_its_depth_drops_what_was_told_most() -> None:
+def test_s13_full_queue_drops_the_most_transmitted() -> None:
     rig = rig_with("ann", "bob", max_queue_depth=10)
 
     for number in range(15):
@@ -830,7 +828,7 @@ def test_s13_a_queue_over_its_depth_drops_what_was_told_most() -> None:
     assert rig.stats["broadcasts_dropped"] == 5
 
 
-def test_r21_the_depth_may_follow_the_members() -> None:
+def test_r21_queue_depth_can_scale_with_members() -> None:
     rig = rig_with("ann", "bob", min_queue_depth=2)  # three members: six
 
     for number in range(15):
@@ -856,7 +854,7 @@ def test_r22_a_member_that_answers_long_after_its_leave_intent_is_alive_again() 
     rig = NodeRig()
     rig.learn("ann")
     rig.m.prober.stop()
-    # As a push/pull makes it of somebody's list of left members; the join that refutes it ties.
+    # A push/pull derives this intent from its left members. The refuting join has the same time.
     rig.hear_serf(LeaveIntent(7, "ann"), JoinIntent(7, "ann"))
     stuck = rig.status("ann")
 

@@ -82,7 +82,7 @@ def test_the_default_timeout_grows_with_the_pool(members: int, timeout: float) -
     assert asked.open_query.deadline - rig.now == pytest.approx(timeout)
 
 
-def test_acks_and_answers_are_told_once_per_member() -> None:
+def test_acks_and_answers_are_delivered_once_per_member() -> None:
     rig = rig_with("ann", "bob")
     asked = Asked(rig, request_ack=True, nodes=["ann", "bob"])
 
@@ -163,7 +163,7 @@ def test_we_are_asked_too_and_our_reply_needs_no_network() -> None:
     assert all(to != (rig.m.own.info.address) for _, to in rig.sent())
 
 
-def test_a_query_that_is_not_for_us_is_sent_and_not_told() -> None:
+def test_a_query_that_is_not_for_us_is_sent_and_not_delivered() -> None:
     rig = rig_with("ann")
 
     asked = Asked(rig, nodes=["ann"], request_ack=True)
@@ -199,7 +199,7 @@ def test_our_own_query_that_comes_back_is_not_answered_again() -> None:
         ({"relay_factor": -1}, "relay factor -1"),
     ],
 )
-def test_a_question_out_of_bounds_is_refused_and_leaves_nothing(
+def test_out_of_bounds_query_is_rejected_without_side_effects(
     question: dict[str, Any], text: str
 ) -> None:
     rig = rig_with("ann")

@@ -44,7 +44,7 @@ def test_events_of_others_take_room_too() -> None:
     assert pacer.pause(10.0) > 0
 
 
-def test_what_happened_long_ago_does_not_count() -> None:
+def test_old_events_do_not_affect_pacing() -> None:
     pacer, clock = pacer_at(1)
     pacer.pause(10.0)
     clock.witness(5_000)

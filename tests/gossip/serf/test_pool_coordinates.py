@@ -1,4 +1,4 @@
-"""Coordinates on acks: what rides on ours, what we keep of theirs, and when it goes."""
+"""Sending, storing and removing the coordinates carried by acks."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ def test_it_is_encoded_once_per_change(monkeypatch: pytest.MonkeyPatch) -> None:
     assert encoded == [coordinates_of(rig).own]
 
 
-def test_an_ack_in_time_leaves_the_members_coordinate_and_moves_ours() -> None:
+def test_timely_ack_stores_the_peer_coordinate_and_updates_ours() -> None:
     rig = rig_with("ann")
     before = coordinates_of(rig).version
 
@@ -101,7 +101,7 @@ def test_an_ack_in_time_leaves_the_members_coordinate_and_moves_ours() -> None:
     assert coordinates.version > before
 
 
-def test_an_ack_after_the_timeout_says_nothing_about_the_way() -> None:
+def test_late_ack_does_not_update_coordinates() -> None:
     rig = rig_with("ann")
 
     probe(rig, rtt=0.6)
@@ -109,7 +109,7 @@ def test_an_ack_after_the_timeout_says_nothing_about_the_way() -> None:
     assert coordinates_of(rig).all() == {"me": ORIGIN}
 
 
-def test_nobody_is_known_before_the_first_probe() -> None:
+def test_no_peer_coordinates_before_the_first_probe() -> None:
     rig = rig_with("ann")
 
     assert coordinates_of(rig).all() == {"me": ORIGIN}
@@ -133,7 +133,7 @@ def test_the_latest_coordinate_of_a_member_is_kept_with_its_round_trips() -> Non
 
 
 @pytest.mark.parametrize("payload", [b"", b"\x02" + PAYLOAD[1:], b"\x00"])
-def test_who_has_coordinates_off_or_another_version_has_none(payload: bytes) -> None:
+def test_missing_or_unknown_coordinate_version_is_not_stored(payload: bytes) -> None:
     rig = rig_with("ann")
 
     probe(rig, payload)

@@ -25,7 +25,7 @@ def remembering(*alive: str, failed: tuple[str, ...] = (), clocks: bytes = b"") 
 
 
 def wake(rig: NodeRig) -> list[Exchange]:
-    """What it dials now."""
+    """Return the pending dials."""
     rig.node.handle_timeout(rig.now)
     return rig.node.take_dials()
 
@@ -36,7 +36,7 @@ def refuse(rig: NodeRig, exchanges: list[Exchange]) -> None:
 
 
 def whole_round(rig: NodeRig) -> list[list[str]]:
-    """Who is tried together until the round is over, nobody answering."""
+    """Fail every dial of one round and return the groups that were tried."""
     groups = []
     while dialled := wake(rig):
         groups.append([exchange.address[0] for exchange in dialled])
@@ -47,7 +47,7 @@ def whole_round(rig: NodeRig) -> list[list[str]]:
 # Clocks and minimal times
 
 
-def test_r37_all_clocks_stand_where_they_were_before_anything_is_received() -> None:
+def test_r37_clocks_are_restored_before_any_input() -> None:
     clocks = b"clock: 10\nevent-clock: 20\nquery-clock: 30\n"
     rig = NodeRig(snapshot=remembering(clocks=clocks))
 
@@ -94,7 +94,7 @@ def test_s8_an_event_fired_after_the_pool_was_found_leaves_none() -> None:
     assert rig.node.user_event("x", b"", rig.now) == 25
 
 
-def test_lines_without_a_meaning_and_absurd_clocks_are_counted() -> None:
+def test_invalid_lines_and_absurd_clocks_are_counted() -> None:
     rig = NodeRig(snapshot=Snapshot.replay(b"what\nclock: 9223372036854775806\n"))
 
     assert rig.stats["snapshot_lines_skipped"] == 1
@@ -102,7 +102,7 @@ def test_lines_without_a_meaning_and_absurd_clocks_are_counted() -> None:
     assert rig.node.member_clock.time == 1
 
 
-def test_what_happens_is_taken_down_before_it_is_coalesced() -> None:
+def test_events_are_recorded_before_coalescing() -> None:
     snapshot = Snapshot()
     rig = NodeRig(snapshot=snapshot, coalesce_period=3.0, quiescent_period=1.0)
 
@@ -121,7 +121,7 @@ def test_a_member_whose_name_cannot_be_written_is_counted() -> None:
     assert rig.stats["snapshot_members_refused"] == 1
 
 
-def test_a_leave_is_taken_down_at_once() -> None:
+def test_a_leave_is_recorded_at_once() -> None:
     snapshot = Snapshot()
     rig = NodeRig(snapshot=snapshot)
     rig.learn("other")
@@ -157,7 +157,7 @@ def test_one_peer_is_tried_first_then_more_at_a_time_the_alive_ones_before_the_f
     assert rig.node.rejoining
 
 
-def test_the_order_is_random_and_we_are_left_out_under_whatever_name() -> None:
+def test_peer_order_is_random_and_excludes_our_own_address() -> None:
     old_name = remembering("me", *(f"a{i}" for i in range(9)))
     old_name.alive["old-name"] = address_of("me")
     orders = set()
@@ -176,7 +176,7 @@ def test_a_round_has_a_bound() -> None:
     assert sum(map(len, whole_round(rig))) == MAX_PER_ROUND
 
 
-def test_r15_somebody_alone_goes_on_looking_with_pauses_that_grow_to_a_bound() -> None:
+def test_r15_lone_node_retries_with_bounded_backoff() -> None:
     rig = NodeRig(snapshot=remembering("a"))
     tried_at = []
     for _ in range(9):
@@ -210,7 +210,7 @@ def test_r17_a_node_that_lost_everybody_looks_for_them_within_ten_seconds() -> N
     assert snapshot.failed == {"other": address_of("other")}
 
 
-def test_those_still_missing_are_tried_a_few_times_in_company_and_then_count_as_failed() -> None:
+def test_missing_peers_are_retried_after_joining_then_marked_failed() -> None:
     snapshot = remembering("other", "lost", failed=("long-lost",))
     rig = NodeRig(snapshot=snapshot, reconnect_interval=3600.0)
     rig.learn("other")
@@ -221,7 +221,7 @@ def test_those_still_missing_are_tried_a_few_times_in_company_and_then_count_as_
             rounds.append({exchange.address for exchange in dialled})
             refuse(rig, dialled)
         rig.advance(0.25)
-        for record in rig.m.table:  # "other" answers every probe, so to say
+        for record in rig.m.table:  # simulate "other" answering every probe
             if record.info.name == "other" and record.status:
                 rig.learn("other", incarnation=record.incarnation + 1)
 
@@ -231,7 +231,7 @@ def test_those_still_missing_are_tried_a_few_times_in_company_and_then_count_as_
     assert list(snapshot.failed) == ["long-lost", "lost"]
 
 
-def test_in_company_few_are_tried_at_a_time() -> None:
+def test_few_missing_peers_are_tried_per_round() -> None:
     rig = NodeRig(snapshot=remembering("other", *(f"a{i}" for i in range(50))))
     rig.learn("other")
 
@@ -239,7 +239,7 @@ def test_in_company_few_are_tried_at_a_time() -> None:
 
 
 @pytest.mark.parametrize("seconds", [0.0, 3.0])
-def test_who_leaves_no_longer_looks(seconds: float) -> None:
+def test_leaving_node_stops_rejoining(seconds: float) -> None:
     rig = NodeRig(snapshot=remembering("a"))
     rig.advance(seconds)
     dialled = wake(rig)

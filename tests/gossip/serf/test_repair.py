@@ -1,4 +1,4 @@
-"""Repair: a hole in the event times is asked for, a few times, and then believed."""
+"""Repair: a gap in event times is requested a few times and then abandoned."""
 
 from __future__ import annotations
 
@@ -118,9 +118,7 @@ def test_a_second_hole_that_opens_meanwhile_is_asked_for_too() -> None:
     [(encode_own_tags({}), PATIENCE), (encode_tags({}), PATIENCE_TICKS * 0.2)],
     ids=["ours", "genuine"],
 )
-def test_where_genuine_agents_pass_events_on_at_ticks_they_get_the_time(
-    meta: bytes, patience: float
-) -> None:
+def test_repair_waits_longer_with_serf_agents(meta: bytes, patience: float) -> None:
     rig = NodeRig(push_pull_interval=0)
     rig.learn("ann", meta=encode_own_tags({}))
     rig.learn("bob", meta=meta)
@@ -191,7 +189,7 @@ def test_a_slot_taken_by_an_older_time_is_a_hole() -> None:
     assert rig.ring.first_hole(9, 10, 11) == 9
 
 
-def test_odd_clocks_make_a_node_ask_so_often_and_no_more() -> None:
+def test_repair_requests_are_rate_limited() -> None:
     rig = Rig(512)
 
     for number in range(1, 100):
@@ -239,7 +237,7 @@ def test_a_member_that_arrives_in_time_is_not_asked_for() -> None:
     assert rig.asked == []
 
 
-def test_s13_intents_about_nobody_are_remembered_and_asked_about_within_bounds() -> None:
+def test_s13_tracking_of_missing_members_is_bounded() -> None:
     rig = MemberRig()
 
     for number in range(100_000):

@@ -20,7 +20,7 @@ def offer(ring: EventRing, *events: UserEvent, clock: int | None = None) -> list
     return [ring.offer(e, at) for e in events]
 
 
-def test_s10_the_same_event_is_new_once() -> None:
+def test_s10_repeated_event_is_a_duplicate() -> None:
     ring = EventRing(8)
 
     assert offer(ring, event(3), event(3), event(3)) == [NEW, DUPLICATE, DUPLICATE]
@@ -35,7 +35,7 @@ def test_another_name_payload_or_time_is_another_event(other: UserEvent) -> None
     assert offer(ring, event(3), other) == [NEW, NEW]
 
 
-def test_whether_it_may_be_coalesced_is_no_part_of_what_an_event_is() -> None:
+def test_coalesce_flag_is_not_part_of_event_identity() -> None:
     ring = EventRing(8)
 
     assert offer(ring, event(3, cc=True), event(3, cc=False)) == [NEW, DUPLICATE]
@@ -57,7 +57,7 @@ def test_nothing_is_too_old_before_the_clock_has_passed_the_rings_size() -> None
     assert offer(EventRing(8), event(0), event(1), clock=9) == [TOO_OLD, NEW]
 
 
-def test_r37_events_from_before_our_start_are_not_ours_to_see() -> None:
+def test_r37_events_from_before_startup_are_ignored() -> None:
     ring = EventRing(8)
     ring.min_time = 5
 

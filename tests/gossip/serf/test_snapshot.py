@@ -1,4 +1,4 @@
-"""Snapshot: the lines of the file, what they give when replayed, and what happens to be written."""
+"""Snapshot lines: replaying and writing them."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def test_a_file_of_a_genuine_serf_is_understood() -> None:
     assert snapshot.skipped == 0
 
 
-def test_no_file_is_an_empty_state() -> None:
+def test_missing_file_gives_an_empty_state() -> None:
     snapshot = Snapshot.replay(b"")
 
     assert (snapshot.alive, times(snapshot), snapshot.skipped) == ({}, (0, 0, 0), 0)
@@ -90,7 +90,7 @@ def test_no_file_is_an_empty_state() -> None:
         b"clock: \xd9\xa1", b"\x00\x00\x00", b"Leave", b"leave ", b"ALIVE: one 10.0.0.1:7946", b"\xff\xfe",
     ],
 )  # fmt: skip
-def test_r38_a_line_without_a_meaning_is_skipped_and_counted(line: bytes) -> None:
+def test_r38_an_invalid_line_is_skipped_and_counted(line: bytes) -> None:
     snapshot = Snapshot.replay(b"alive: a 10.0.0.9:1\n" + line + b"\nclock: 4\n")
 
     assert snapshot.alive == {"a": ("10.0.0.9", 1)}
@@ -105,7 +105,7 @@ def test_r38_a_last_line_that_was_torn_off_is_ignored() -> None:
     assert snapshot.skipped == 0
 
 
-def test_a_leave_ends_peers_and_clocks_unless_told_otherwise() -> None:
+def test_leave_line_clears_peers_and_clocks_unless_rejoining() -> None:
     data = GENUINE + b"#failed: old 10.0.0.7:1\nleave\nclock: 9\n"
 
     after, kept = Snapshot.replay(data), Snapshot.replay(data, rejoin_after_leave=True)
@@ -115,7 +115,7 @@ def test_a_leave_ends_peers_and_clocks_unless_told_otherwise() -> None:
     assert (kept.failed, times(kept)) == ({"old": ("10.0.0.7", 1)}, (9, 12, 3))
 
 
-def test_the_last_word_about_a_peer_wins() -> None:
+def test_last_line_about_a_peer_wins() -> None:
     snapshot = Snapshot.replay(
         b"alive: a 10.0.0.1:1\nnot-alive: a\n#failed: a 10.0.0.1:1\n"
         b"#failed: b 10.0.0.2:1\nalive: b 10.0.0.3:1\n"
@@ -261,7 +261,7 @@ def test_s19_one_broken_byte_of_an_image_costs_two_blocks_of_peers_and_no_clock(
         assert broken.event_clock == 77
 
 
-def test_r39_a_disk_that_does_not_follow_costs_bounded_memory_and_nothing_else() -> None:
+def test_r39_slow_disk_uses_bounded_memory_and_loses_no_state() -> None:
     snapshot = Snapshot()
     for number in range(MAX_PENDING):
         snapshot.record(MemberJoined(member("a", f"10.0.{number // 250}.{number % 250 + 1}")))
@@ -299,7 +299,7 @@ def test_peers_that_are_not_found_again_count_as_failed() -> None:
 # Clocks
 
 
-def test_clocks_go_on_behind_what_was_written() -> None:
+def test_clocks_resume_after_the_saved_times() -> None:
     clocks = [LamportClock(2**32) for _ in range(3)]
 
     assert Snapshot.replay(GENUINE).resume(*clocks) == 0
@@ -327,7 +327,7 @@ def test_s8_times_that_the_last_run_may_have_used_are_left_out() -> None:
     assert clock.increment() == 102 + CLOCK_GAP
 
 
-def test_s8_a_pool_that_was_found_tells_which_times_were_used() -> None:
+def test_s8_finding_the_pool_ends_clock_skipping() -> None:
     clock = LamportClock(2**32)
     clock.resume(100, CLOCK_GAP)
     clock.witness(120)
@@ -339,7 +339,7 @@ def test_s8_a_pool_that_was_found_tells_which_times_were_used() -> None:
     assert clock.increment() == 121
 
 
-def test_a_run_that_ended_in_order_leaves_no_gap() -> None:
+def test_clean_shutdown_leaves_no_gap() -> None:
     snapshot, clock = Snapshot(), LamportClock(2**32)
     snapshot.resume(clock, LamportClock(2**32), LamportClock(2**32))
     clock.increment()
@@ -360,7 +360,7 @@ def test_a_run_that_ended_in_order_leaves_no_gap() -> None:
     assert Snapshot.replay(image).closed
 
 
-def test_only_a_node_that_ran_can_end_in_order() -> None:
+def test_only_a_resumed_snapshot_can_be_marked_closed() -> None:
     crashed = Snapshot.replay(b"clock: 5\n")
 
     crashed.close()
@@ -379,7 +379,7 @@ def test_s8_only_a_first_start_is_known_to_have_used_no_time(file: bytes, upcomi
     assert clock.increment() == upcoming
 
 
-def test_s8_a_leap_is_reserved_before_it_is_made_or_the_next_run_would_leap_there_too() -> None:
+def test_s8_clock_skip_is_reserved_before_use() -> None:
     file, leaps = b"event-clock: 20\n", []
     for _ in range(3):  # killed again and again, before anything else is written
         snapshot, clock = Snapshot.replay(file), LamportClock(2**32)
@@ -407,7 +407,7 @@ def test_nothing_is_reserved_by_a_node_that_does_not_leap(state: str) -> None:
     assert not snapshot.reserve()
 
 
-def test_a_reservation_that_is_absurd_is_not_believed() -> None:
+def test_a_reservation_that_is_absurd_is_not_accepted() -> None:
     snapshot, clock = Snapshot.replay(b"#reserved: 999999\n"), LamportClock(2**32)
 
     snapshot.resume(LamportClock(2**32), clock, LamportClock(2**32))

@@ -25,7 +25,7 @@ def test_tags_of_genuine_members_do_not_carry_it(count: int) -> None:
 
 
 @pytest.mark.parametrize("meta", [b"", b"role", b"\xff"])
-def test_neither_does_anything_else(meta: bytes) -> None:
+def test_other_meta_does_not_carry_our_mark(meta: bytes) -> None:
     assert not is_our_kind(meta)
 
 

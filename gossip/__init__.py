@@ -7,11 +7,12 @@
         async for event in cluster.subscribe():
             print(event)
 
-`Cluster` is where to begin, or `SyncCluster` in a program without asyncio; `Config` has the settings, and what is raised on purpose is a `GossipError`,
-except that wrong types are a TypeError and the system's refusals an OSError.
+Start with `Cluster`, or with `SyncCluster` in a program without asyncio. `Config` holds the
+settings. Errors derive from `GossipError`, except TypeError for wrong types and OSError for system
+failures.
 
-Every name is loaded at its first use, so that a part can be imported without the rest: the pure ones
-without asyncio, and what only computes without the wire.
+Names are imported on first use, so that the state machines load without asyncio and the coordinate
+math without the wire codec.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -106,7 +107,7 @@ _HOMES = {
     "gossip.subscriptions": {"Subscription"},
     "gossip.sync": {"SyncCluster", "SyncSubscription"},
 }
-"""Where the names come from; all others are from ``gossip.events``."""
+"""The module that defines each name. All other names are in ``gossip.events``."""
 
 
 def __getattr__(name: str) -> Any:
@@ -119,5 +120,5 @@ def __getattr__(name: str) -> Any:
 
 
 def __dir__() -> list[str]:
-    """For ``help(gossip)`` and completion, which would know of no name until it was used."""
+    """List the lazily imported names too, for ``help(gossip)`` and completion."""
     return sorted({*globals(), *__all__})

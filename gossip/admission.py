@@ -1,7 +1,7 @@
-"""Admission: the application's rule about members, held so that a mistake in it refuses members and no more.
+"""Guard around the application's `admit` callback.
 
-The rule is asked in the midst of a packet or an exchange. If it raised there, the rest of these would be
-lost, whoever they are from.
+The callback runs while a packet or push/pull is being processed. An exception there would discard
+the remaining messages, so it is turned into a rejection.
 """
 
 from __future__ import annotations
@@ -20,22 +20,18 @@ __all__ = ["FAILED", "Admission"]
 logger = logging.getLogger(__name__)
 
 FAILED = "the rule about members failed"
-"""What those are told whom a broken rule refuses; what is wrong with it is for our own log."""
+"""The reason given when the callback fails. The details go only to the local log."""
 
 
 class Admission:
-    """A rule that never raises; see `gossip.events.Admit`.
-
-    Args:
-        admit: the application's.
-    """
+    """Wraps a `gossip.events.Admit` callback so that it never raises."""
 
     def __init__(self, admit: Admit) -> None:
         self._admit: Callable[[Sequence[Member]], object] = admit
         self._reported = False
 
     def __call__(self, members: Sequence[Member]) -> str | None:
-        """Why some of these members may not be in the pool, or None when they may."""
+        """Return the reason for rejecting these members, or None to admit them."""
         try:
             answer = self._admit(members)
             if answer is None or isinstance(answer, str):
@@ -43,10 +39,8 @@ class Admission:
             if iscoroutine(answer):
                 answer.close()
             raise TypeError(f"admit returned {type(answer).__name__}, not str or None")
-        except Exception:  # the application's
-            if (
-                not self._reported
-            ):  # strangers could fill the log; a refusal is a notice there anyway
+        except Exception:  # raised by application code
+            if not self._reported:  # peers could flood the log
                 self._reported = True
-                logger.exception("admit failed, and members are refused; told once")
+                logger.exception("admit raised an error, so members are rejected (logged once)")
             return FAILED

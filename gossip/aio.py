@@ -1,8 +1,8 @@
 """Cluster: a member of a gossip pool for asyncio applications.
 
-It owns a `gossip.serf.node.Node`, which decides everything, the `gossip.driver.Driver` that brings it
-together with the network, and the files that keep its memory and keys. What an application calls goes
-to the node and wakes the driver; what the node puts out goes to whoever waits here.
+A cluster owns a `gossip.serf.node.Node` (the protocol logic), a `gossip.driver.Driver` (the network
+I/O) and the snapshot and keyring files. Application calls go to the node and wake the driver. The
+node's output goes to subscribers and waiting callers.
 """
 
 from __future__ import annotations
@@ -57,17 +57,17 @@ class Cluster(PoolView):
             async for event in cluster.subscribe():
                 print(event)
 
-    Leaving the block closes the sockets without a farewell: the others see a failure. Call `leave`
-    first to go gracefully.
+    Leaving the block closes the sockets without notice, so other members see a failure. Call
+    `leave` first to leave gracefully.
 
     Args:
         config: the pool's settings.
-        admit: tells why members may not be in the pool, or None when they may; see `gossip.events.Admit`.
-            A plain function, asked on the event loop. Where it fails, members are refused.
-        snapshot: file that remembers members and clocks, in Serf's format. A node started with it
-            does not deliver again what it has seen, and joins its pool again by itself.
-        keyring_file: keeps the keys over a restart, as Serf's and Consul's do; one that exists wins
-            over the configured keys, else it is made from them. None keeps them in memory only.
+        admit: returns a reason to reject members, or None; see `gossip.events.Admit`. It is a plain
+            function, called on the event loop. If it raises, the members are rejected.
+        snapshot: file that stores members and clocks, in Serf's format. After a restart the node
+            rejoins its pool and skips events that it has already delivered.
+        keyring_file: file that stores the keys, as in Serf and Consul. An existing file overrides
+            the configured keys; a missing one is created from them. None keeps keys in memory only.
         rng: random choices; None seeds one from the system.
     """
 
@@ -105,7 +105,7 @@ class Cluster(PoolView):
         self._closing: asyncio.Task[None] | None = None
         self._ended: asyncio.Future[None] | None = None
 
-    # Life
+    # Lifecycle
 
     async def __aenter__(self) -> Self:
         await self.start()
@@ -120,12 +120,12 @@ class Cluster(PoolView):
         await self.close()
 
     async def start(self) -> None:
-        """Bind and become a pool of one, once: for another life make another `Cluster`.
+        """Bind the sockets and form a pool of one. A cluster can be started only once.
 
         Raises:
             OSError: the address cannot be bound.
             ConfigError: an address, a tag, the snapshot or the keyring file is not usable.
-            GossipError: it was started before, or is closed, perhaps meanwhile.
+            GossipError: the cluster was already started, or was closed before or during the call.
         """
         if self._closed:
             raise GossipError("the cluster is closed; make another one to start again")
@@ -186,15 +186,16 @@ class Cluster(PoolView):
 
     @property
     def closed(self) -> asyncio.Future[None]:
-        """Done once the cluster has ended: by `close`, or of itself when it lost its name.
+        """A future that completes after `close`, or after the node loses a name conflict.
 
-        The latter is told by a `NameConflictLost`. Shield it before cancelling what waits for it.
+        A lost conflict also emits `NameConflictLost`. Shield the future in tasks that may be
+        cancelled.
         """
         if self._ended is None:
             raise GossipError("the cluster has not been started")
         return self._ended
 
-    # What members do
+    # Operations
 
     async def join(self, addresses: Sequence[str], *, ignore_old_events: bool = True) -> int:
         """Join the pool of any of these nodes.
@@ -208,7 +209,7 @@ class Cluster(PoolView):
             How many nodes were reached.
 
         Raises:
-            JoinError: none was, with a line per address; or this node has left.
+            JoinError: no node was reached (one line per address), or this node has left.
             GossipError: the cluster is closed.
         """
         node = self._usable()
@@ -217,9 +218,9 @@ class Cluster(PoolView):
             raise JoinError("there is no address to join")
         default_port = self.config.port or self.local_address[1]
         targets, errors = await resolve_all(seeds, default_port)
-        self._usable()  # it was another one's turn meanwhile
+        self._usable()  # the cluster may have closed during the lookup
         if node.lifecycle is not Lifecycle.ALIVE:
-            raise JoinError("the node has left, and joins no more; start another one")
+            raise JoinError("the node has left and cannot join again; start another one")
         exchanges = node.join(targets, self._clock(), ignore_old=ignore_old_events)
         self._driver.wake()
         await asyncio.gather(*(_finished(exchange) for exchange in exchanges))
@@ -242,11 +243,11 @@ class Cluster(PoolView):
         ignore_old_events: bool = True,
         max_pause: float = 30.0,
     ) -> int:
-        """Join as `join` does, trying again until a node answers: seeds may start later than we do.
+        """Retry `join` until a node answers, for seeds that may start later than this node.
 
-        Every failed attempt is logged with its reason. Cancel the call to end it, for example with
-        ``asyncio.timeout``. Where our own address is among those given, it answers too, so that every
-        node of a pool can have the same list.
+        Each failed attempt is logged. Cancel the call to give up, for example with
+        ``asyncio.timeout``. This node's own address counts as an answer, so all nodes can share one
+        seed list.
 
         Args:
             addresses: as for `join`.
@@ -258,9 +259,9 @@ class Cluster(PoolView):
             How many nodes were reached.
 
         Raises:
-            ConfigError: an address cannot be read; nothing was tried.
+            ConfigError: an address is malformed; nothing was tried.
             JoinError: there is no address, or this node has left.
-            GossipError: the cluster is closed, perhaps meanwhile.
+            GossipError: the cluster was closed before or during the call.
         """
         node = self._usable()
         seeds = checked_names("addresses", addresses)
@@ -277,7 +278,7 @@ class Cluster(PoolView):
         )
 
     async def leave(self) -> None:
-        """Leave gracefully: the others see us as left. Takes the propagate delay; then close.
+        """Leave gracefully and wait for the propagate delay. Call `close` afterwards.
 
         Cancelling the call does not stop the leave.
         """
@@ -292,7 +293,7 @@ class Cluster(PoolView):
         await asyncio.shield(self._left)
 
     def gone_for(self, name: str) -> float:
-        """Seconds since a member left, failed or began to leave; 0 when it is there or not known."""
+        """Return seconds since a member failed, left or began to leave; 0 if alive or unknown."""
         member = self.node.members.get(name)
         if member is None or member.status is MemberStatus.ALIVE:
             return 0.0
@@ -301,15 +302,15 @@ class Cluster(PoolView):
     async def force_leave(self, name: str, *, prune: bool = False) -> MemberStatus:
         """Declare that a failed member left; with `prune` it is forgotten.
 
-        A running member refutes it. Waits until the news has been told, at most the broadcast
-        timeout.
+        A running member refutes this. The call waits until the broadcast has been sent, for at most
+        the broadcast timeout.
 
         Returns:
             The member's status afterwards: LEFT for a failed one, NONE when it is forgotten or was
             unknown, ALIVE or LEAVING for one that runs.
 
         Raises:
-            TimeoutError: the news could not be told in time; it still may be.
+            TimeoutError: the broadcast was not sent in time. It stays queued.
             GossipError: the cluster is closed.
         """
         node = self._usable()
@@ -330,7 +331,7 @@ class Cluster(PoolView):
     async def fire(self, name: str, payload: bytes = b"", *, coalesce: bool = True) -> int:
         """Fire a user event to every member, ourselves included; returns its Lamport time.
 
-        Where more events come than the pool's ring can hold, callers wait for their turn.
+        Callers wait when events are fired faster than the pool's event ring allows.
 
         Raises:
             LimitError: name and payload exceed the limit; nothing was sent.
@@ -360,19 +361,19 @@ class Cluster(PoolView):
         relay_factor: int = 0,
         timeout: float | None = None,
     ) -> QueryReplies:
-        """Ask the members; their replies can be iterated until the deadline. We are asked too.
+        """Send a query to the members, including this one, and return an iterator of replies.
 
         Args:
-            name: tells the members which handler is meant; ``_serf_...`` are the protocol's own.
-            payload: for that handler.
+            name: selects the handler. Names starting with ``_serf_`` are reserved.
+            payload: passed to the handler.
             nodes: names of the members that are asked; empty for all.
-            tags: expressions (RE2, not anchored) that the tags of those asked have to match.
-            request_ack: everybody asked also says at once that the query has arrived.
-            relay_factor: each reply comes through so many other members too.
+            tags: unanchored RE2 patterns that a member's tags must match.
+            request_ack: have each matching member acknowledge receipt.
+            relay_factor: number of other members that also relay each reply.
             timeout: seconds to wait for replies; None for Serf's default, 3.2 for up to 9 members.
 
         Raises:
-            LimitError: encoded it is too large, or 256 queries are open; nothing was sent.
+            LimitError: the encoded query is too large, or 256 are open; nothing was sent.
             GossipError: the cluster is closed.
         """
         node = self._usable()
@@ -398,10 +399,10 @@ class Cluster(PoolView):
         return replies
 
     async def respond(self, query: QueryReceived, payload: bytes) -> None:
-        """Answer a query that a subscription gave.
+        """Answer a query received from a subscription.
 
         Raises:
-            LimitError: encoded the answer exceeds the limit; a smaller one may be tried.
+            LimitError: the encoded answer is too large; a smaller one may be tried.
             QueryError: the deadline has passed, or it has been answered.
             GossipError: the cluster is closed.
         """
@@ -410,16 +411,16 @@ class Cluster(PoolView):
         self._driver.wake()
 
     def on_query(self, name: str, handler: QueryHandler) -> None:
-        """Answer queries of that name with what a function returns, or not when that is None.
+        """Register a handler that returns the answer to a query, or None to send no answer.
 
         Args:
-            name: of the queries; a second handler for it replaces the first.
-            handler: a coroutine function, or a plain one, which may block: it runs in a thread, and
-                must not touch the cluster from there. What it raises is logged.
+            name: the query name. A second handler for it replaces the first.
+            handler: a coroutine function or a plain function. A plain function runs in a thread, so
+                it may block but must not use the cluster. Exceptions are logged.
 
         Raises:
-            GossipError: the name belongs to the protocol.
-            TypeError: the name is no text, or the handler no function.
+            GossipError: the name is reserved.
+            TypeError: the name is not a string, or the handler is not callable.
         """
         self._handlers.register(name, handler)
 
@@ -431,8 +432,8 @@ class Cluster(PoolView):
         """Change our tags.
 
         Raises:
-            ConfigTypeError: they are not texts; nothing was changed.
-            ConfigError: encoded they exceed 512 bytes; nothing was changed.
+            ConfigTypeError: a name or value is not a string; nothing was changed.
+            ConfigError: the encoded tags exceed 512 bytes; nothing was changed.
             GossipError: the cluster is closed.
         """
         node = self._usable()
@@ -444,7 +445,7 @@ class Cluster(PoolView):
         self._driver.wake()
 
     def set_reconnect_timeout(self, seconds: float) -> None:
-        """Forget failed members after another time from now on.
+        """Change how long failed members are kept.
 
         Raises:
             ConfigError: it is out of range; nothing was changed.
@@ -454,10 +455,10 @@ class Cluster(PoolView):
         self.config = self.config.replace(reconnect_timeout=seconds)
         node.members.reconnect_timeout = seconds
 
-    # Inside
+    # Internals
 
     def _usable(self) -> Node:
-        """The node, for a call that changes something.
+        """Return the node after checking that the caller may modify it.
 
         Raises:
             GossipError: the cluster is not running, or the caller is not on its event loop.
@@ -480,11 +481,11 @@ class Cluster(PoolView):
         keys = self.config.keys
         if self._keyring_file is not None:
             keys = await self._keyring_file.open(keys)
-            self.config.replace(keys=keys)  # judges them together with the other settings
+            self.config.replace(keys=keys)  # validates the keys against the other settings
         return Keyring(keys) if keys else None
 
     def _publish(self, node: Node) -> None:
-        """Tell everybody who waits what the node put out."""
+        """Deliver the node's output to subscribers, handlers and waiting callers."""
         for event in node.take_events():
             for subscription in self._subscriptions:
                 subscription.publish(event)

@@ -1,7 +1,7 @@
-"""What an application passes, judged before anything changes, so that a mistake is told where it was made.
+"""Argument checks that run before any state changes.
 
-Python would find most wrong types too, but later: in another member, which cannot read what it was sent,
-or in the turn of the driver that comes upon them.
+Without them, a wrong type would fail far from the call: in a later turn of the driver, or on
+another member.
 """
 
 from __future__ import annotations
@@ -15,12 +15,11 @@ __all__ = ["checked_names", "checked_payload", "checked_tags", "checked_text"]
 
 
 def checked_text(what: str, value: object) -> str:
-    """A text that the wire can carry.
+    """Return `value` if it is a string that can be sent.
 
     Raises:
-        TypeError: it is no text.
-        LimitError: UTF-8 has no bytes for it (bytes that were no UTF-8 may be in it as Python reads
-            them from the system, with ``surrogateescape``).
+        TypeError: it is not a string.
+        LimitError: it cannot be encoded as UTF-8, even with ``surrogateescape``.
     """
     if not isinstance(value, str):
         raise TypeError(f"{what} {repr(value)} is {_kind(value)}, not str")
@@ -32,10 +31,10 @@ def checked_text(what: str, value: object) -> str:
 
 
 def checked_payload(what: str, value: object) -> bytes:
-    """Bytes; other objects that hold bytes are copied. Its errors never show it: keys come here too.
+    """Return a bytes-like `value` as bytes. Errors never show the value, which may be a key.
 
     Raises:
-        TypeError: it is anything else.
+        TypeError: it is not bytes-like.
     """
     if isinstance(value, bytes):
         return value
@@ -45,11 +44,11 @@ def checked_payload(what: str, value: object) -> bytes:
 
 
 def checked_names(what: str, values: object) -> list[str]:
-    """Several texts; one alone would be taken for its letters.
+    """Return an iterable of strings as a list.
 
     Raises:
-        TypeError: it is no such thing.
-        LimitError: UTF-8 has no bytes for one of them.
+        TypeError: it is a bare string, or not an iterable of strings.
+        LimitError: a string cannot be encoded as UTF-8.
     """
     if isinstance(values, str | bytes) or not isinstance(values, Iterable):
         raise TypeError(f"{what} {repr(values)} are {_kind(values)}, not a list of str")
@@ -57,11 +56,11 @@ def checked_names(what: str, values: object) -> list[str]:
 
 
 def checked_tags(what: str, values: object) -> dict[str, str]:
-    """Texts by name.
+    """Return a mapping of strings to strings as a dict.
 
     Raises:
-        TypeError: it is no mapping, or a name or value of it is no text.
-        LimitError: UTF-8 has no bytes for one of them.
+        TypeError: it is not such a mapping.
+        LimitError: a string cannot be encoded as UTF-8.
     """
     if not isinstance(values, Mapping):
         raise TypeError(f"{what} {repr(values)} are {_kind(values)}, not a mapping")

@@ -1,4 +1,4 @@
-"""Waiting for a version number to change: what stands behind blocking queries."""
+"""Waiting for a version number to change, as blocking queries do."""
 
 from __future__ import annotations
 
@@ -13,11 +13,7 @@ __all__ = ["Changes"]
 
 
 class Changes:
-    """Wakes callers when a version that only grows has changed.
-
-    Args:
-        version: tells it.
-    """
+    """Wakes callers when the increasing number returned by `version` changes."""
 
     def __init__(self, version: Callable[[], int]) -> None:
         self._version = version
@@ -31,12 +27,12 @@ class Changes:
         return self._version()
 
     def check(self) -> None:
-        """Wake those who wait if the version has changed since the last call."""
+        """Wake the waiters if the version has changed since the last call."""
         if (version := self._version()) != self._seen:
             self._seen = version
             self._waiters.wake(None)
 
     def close(self) -> None:
-        """Wake everybody; nobody waits any more."""
+        """Wake all waiters and make later waits return immediately."""
         self._closed = True
         self._waiters.wake(None)

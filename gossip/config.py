@@ -39,14 +39,16 @@ class Config:
     name: str
     """Identity in the pool, unique, at most 255 bytes of UTF-8."""
     bind: str = "0.0.0.0"  # noqa: S104 - a cluster member listens to its cluster, as Serf's does
-    """IP address to listen on, UDP and TCP. ``::`` takes IPv4 too; a link-local one needs its zone."""
+    """IP address to listen on, UDP and TCP. ``::`` takes IPv4 too; a link-local one needs its
+    zone."""
     port: int = 7946
     """Port for both; 0 lets the system choose one."""
     advertise: str | None = None
-    """IP address that others are told; None takes `bind`, or when that is ``0.0.0.0`` or ``::`` the
-    address of the default route, else the only one of the interfaces. It is needed with several."""
+    """IP address advertised to other members. None uses `bind`. If that is ``0.0.0.0`` or ``::``,
+    the default route's address is used, or else the only interface address. Required if there are
+    several and no default route."""
     advertise_port: int | None = None
-    """Port that others are told; None takes the bound one."""
+    """Port advertised to other members; None uses the bound port."""
     tags: Mapping[str, str] = field(default_factory=dict)
     """Serf tags, seen by every member; encoded they take at most 512 bytes."""
 
@@ -54,30 +56,33 @@ class Config:
     keys: tuple[bytes, ...] = field(default=(), repr=False)
     """AES keys of 16, 24 or 32 bytes; the first encrypts, all decrypt. Empty: no encryption."""
     verify_incoming: bool = True
-    """Drop what does not decrypt. False only while encryption is rolled out on a running pool."""
+    """Drop traffic that fails to decrypt. Disable only while rolling out encryption."""
     verify_outgoing: bool = True
-    """Encrypt what is sent. False only while encryption is rolled out on a running pool."""
+    """Encrypt outgoing traffic. Disable only while rolling out encryption."""
     label: str = ""
     """Cluster prefix on every packet and stream, at most 255 bytes; others are refused."""
     skip_inbound_label_check: bool = False
-    """A proxy has taken the label off what arrives."""
+    """Expect incoming traffic without a label, because a proxy strips it."""
     compress: bool = False
-    """LZW on what is sent. Costs about 0.2 ms of CPU per packet in pure Python; decoding is always on."""
+    """Compress outgoing traffic with LZW, at about 0.2 ms of CPU per packet. Incoming traffic is
+    always decompressed."""
     udp_buffer_size: int = 1400
-    """Largest packet aimed at, bytes; above the path's MTU packets are fragmented and lost more.
-    At least 1200, so that the largest news about a member fits behind the longest label."""
+    """Target packet size in bytes. Packets above the path MTU are fragmented and lost more often.
+    At least 1200, so that the largest membership message fits with the longest label."""
     tcp_timeout: float = 10.0
     """Deadline of each step of a TCP exchange; raising it keeps dead peers' exchanges longer."""
     max_streams: int = 128
-    """Concurrent inbound TCP exchanges; further ones are closed at once (memberlist: 128 push/pulls)."""
+    """Concurrent inbound TCP exchanges; further ones are closed at once (memberlist: 128
+    push/pulls)."""
 
     # Failure detection
     probe_interval: float = 1.0
     """Time between probes; lowering it detects sooner and costs 2 packets per probe."""
     probe_timeout: float = 0.5
-    """Wait for a direct ack before indirect probes start; below the round trip everybody is suspect."""
+    """Wait for a direct ack before probing indirectly. Must exceed the round-trip time."""
     indirect_checks: int = 3
-    """Members asked to probe on our behalf; raising it costs packets on each failed direct probe."""
+    """Members asked to probe on our behalf; raising it costs packets on each failed direct
+    probe."""
     tcp_ping: bool = True
     """Fall back to a ping over TCP, so that a filtered UDP path does not look like a dead node."""
     suspicion_mult: int = 4
@@ -87,7 +92,8 @@ class Config:
     awareness_max: int = 8
     """Health scores run from 0 to this - 1 and stretch the probe interval by up to this factor."""
     dead_node_reclaim_time: float = 0.0
-    """A name dead for longer may return from another address; 0 lets only left names do so."""
+    """Time after which a dead member's name may be reused at another address. With 0, only names of
+    members that left may be reused."""
 
     # Dissemination
     gossip_interval: float = 0.2
@@ -95,11 +101,12 @@ class Config:
     gossip_nodes: int = 3
     """Targets per tick."""
     gossip_to_the_dead_time: float = 30.0
-    """Dead members keep hearing gossip for so long, to give them a chance to refute."""
+    """How long dead members still receive gossip, so that they can refute."""
     retransmit_mult: int = 4
     """Copies sent of each broadcast: this times ceil(log10(members + 1))."""
     eager: bool = True
-    """Send a new broadcast's first copies at once instead of at the next tick (same wire, same budget)."""
+    """Send a new broadcast's first copies at once instead of at the next tick (same wire, same
+    budget)."""
     push_pull_interval: float = 30.0
     """Time between full state exchanges, stretched above 32 members; 0 turns them off."""
 
@@ -107,49 +114,51 @@ class Config:
     broadcast_timeout: float = 5.0
     """How long leave and force-leave wait for their broadcast to be transmitted."""
     leave_propagate_delay: float = 1.0
-    """How long a leaving node goes on answering after its farewell is out."""
+    """How long a leaving node keeps answering after announcing its departure."""
     reconnect_interval: float = 30.0
     """Time between attempts to reach a failed member again."""
     reconnect_timeout: float = 24 * 3600.0
-    """A failed member is forgotten after so long (Consul: 72 h)."""
+    """How long a failed member is kept (Consul: 72 h)."""
     tombstone_timeout: float = 24 * 3600.0
-    """A left member is forgotten after so long."""
+    """How long a member that left is kept."""
     reap_interval: float = 15.0
-    """Time between looks for members and intents to forget."""
+    """Time between scans for expired members and intents."""
     rejoin_after_leave: bool = False
-    """A snapshot's pool is joined again even after a graceful leave; otherwise that ends it."""
+    """Rejoin the snapshot's pool even after a graceful leave."""
     recent_intent_timeout: float = 300.0
-    """Intents about members not known yet are kept for so long."""
+    """How long intents about unknown members are kept."""
     event_buffer: int = 512
-    """Slots of the user event ring; Serf's 512 on every node, or older events are judged differently."""
+    """Slots in the user event ring. Keep Serf's 512 on all nodes, or they disagree on which events
+    are too old."""
     user_event_size_limit: int = 512
-    """Name and payload, and the encoded event, bytes; above about 1,300 only push/pull carries it."""
+    """Largest user event in bytes, before and after encoding. Events above about 1,300 bytes spread
+    only by push/pull."""
     query_buffer: int = 512
     """Slots of the query ring."""
     query_size_limit: int = 1024
-    """A query of ours, encoded, bytes; it has to fit into a gossip packet in any case."""
+    """Largest encoded outgoing query, in bytes. A query must also fit in a gossip packet."""
     query_timeout_mult: int = 16
-    """Time for answers: this times the gossip interval times ceil(log10(members + 1)), unless the
-    caller says; raising it waits longer for members that do not answer."""
+    """The default query timeout is this times `gossip_interval` times ceil(log10(members + 1))."""
     query_response_size_limit: int = 1024
     """Largest answer to a query, encoded, bytes."""
     max_ltime_jump: int = 2**32
-    """A Lamport time further ahead than this is refused and counted (stricter than Serf, on purpose)."""
+    """A Lamport time further ahead than this is refused and counted (stricter than Serf, on
+    purpose)."""
     max_queue_depth: int = 4096
-    """Broadcasts queued per kind beyond which the most transmitted are dropped, checked at each reap."""
+    """Most broadcasts queued per kind. Beyond this, the most transmitted are dropped."""
     min_queue_depth: int = 0
-    """Above 0 the bound is the larger of this and twice the members (Consul: 4096)."""
+    """If above 0, the queue limit is the larger of this and twice the members (Consul: 4096)."""
     resolve_name_conflicts: bool = True
-    """When another node claims our name, let the pool vote, and shut down if it is not for us
-    (Consul: False, a duplicate is only logged)."""
+    """Hold a vote when another node claims our name, and shut down on losing it (Consul: False,
+    which only logs the conflict)."""
     protocol_version: int = 5
     """Serf protocol announced, 2 to 5 (Serf's agent 5, Consul 4)."""
     coordinates: bool = True
-    """Keep a network coordinate; costs about 100 bytes of every ack, and an estimate of every round trip."""
+    """Keep a network coordinate to estimate round trips. Adds about 100 bytes to each ack."""
     coalesce_period: float = 0.0
-    """Merge member changes and same-named events for at most so long (Serf's agent: 3 s); 0 is off."""
+    """Longest delay for merging member changes and same-named events (Serf: 3 s); 0 is off."""
     quiescent_period: float = 0.0
-    """Deliver coalesced events earlier when nothing came for so long (Serf's agent: 1 s)."""
+    """Deliver coalesced events early after this long without a new one (Serf's agent: 1 s)."""
 
     @classmethod
     def lan(cls, name: str, **settings: Unpack[Settings]) -> Config:
@@ -211,12 +220,12 @@ class Config:
             raise ConfigError("verify_incoming needs verify_outgoing, or no member hears another")
 
     def _check_types(self) -> None:
-        """What a type checker would say, for settings that come from a file or the environment."""
+        """Check types at run time, since settings may come from a file or the environment."""
         for name, kind in _KINDS.items():
             value = getattr(self, name)
             wanted, _, optional = str(kind).partition(" | ")
             types, text = _TYPES.get(wanted, (object, ""))
-            # True is a number to Python, and a mistake here.
+            # bool is a subclass of int, but not a valid number here.
             boolean = isinstance(value, bool) and wanted != "bool"
             if (not isinstance(value, types) or boolean) and not (optional and value is None):
                 raise ConfigTypeError(f"{name} {value!r} is not {text}")
@@ -239,7 +248,7 @@ class Config:
 
 
 def _described() -> str:
-    """The descriptions of the settings, for ``help(Config)``: Python keeps them in the source only."""
+    """Extract the field docstrings from the source for ``help(Config)``; Python discards them."""
     source = getattr(__spec__.loader, "get_source", lambda _name: None)(__name__)
     described = re.findall(r'^    (\w+): .+\n    """([^"]+)"""$', source or "", re.MULTILINE)
     indented = [(name, text.replace("\n", "\n        ")) for name, text in described]
@@ -257,7 +266,7 @@ _TYPES: dict[str, tuple[type | tuple[type, ...], str]] = {
     "float": ((int, float), "a number"),
     "str": (str, "text"),
 }
-"""What a setting may be by its annotation, and what that is called."""
+"""Accepted types and their description, by annotation."""
 _KINDS = {field.name: field.type for field in fields(Config)}
 _YEAR = 366 * 24 * 3600.0
 _RANGES: dict[str, tuple[float, float]] = {

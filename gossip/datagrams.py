@@ -1,16 +1,14 @@
-"""UDP through asyncio-dgram, behind a guard that outlives whatever asyncio does with bad addresses.
+"""A UDP socket on asyncio-dgram that survives send errors and bad addresses.
 
-What asyncio-dgram leaves to its user, and what is done about it here:
+This module works around four properties of asyncio-dgram:
 
-* an error of one send is raised by the next send, about an unrelated peer, instead of sending: such
-  errors are counted, and the send is repeated until it is made;
-* an unusable address can close the transport for good: addresses are checked before every send, and
-  a socket that closes nevertheless is opened again on the same port;
-* its queues have no bound: all that is there is taken off at once, and `Inbox` keeps what answers
-  probes in front and drops the oldest when it is full;
-* a sender paused by back-pressure waits for ever once the transport is gone: so nobody waits for it.
-  Packets leave at once, as they nearly always can; on a congested socket a task of its own sends the
-  rest, and has a deadline.
+* A send error is raised by the next send, which is then skipped. We count it and send again.
+* A bad address can close the transport. We check addresses first, and reopen the socket on the same
+  port if it closes anyway.
+* Its queues are unbounded. We drain them into `Inbox`, which puts probe traffic first and drops the
+  oldest packets when full.
+* A sender paused by back-pressure hangs once the transport is gone. We send without waiting, and
+  leave any backlog to a task with a deadline.
 """
 
 from __future__ import annotations
@@ -40,11 +38,11 @@ INBOX_LIMIT = 1024
 RECEIVE_BUFFER = 2 * 1024 * 1024
 """Socket receive buffer asked for, bytes; the system may grant less."""
 SEND_TIMEOUT = 1.0
-"""Packets that a congested transport does not take in so many seconds are dropped."""
+"""Seconds to wait for a congested transport before dropping the backlog."""
 UNSENT_LIMIT = 1024
 """Packets waiting for a congested transport; beyond, the oldest are dropped."""
 SEND_ATTEMPTS = 64
-"""So many errors of earlier packets may come up before a packet is given up."""
+"""Attempts per packet. Each attempt may fail with the error of an earlier packet."""
 REOPEN_DELAYS = (0.0, 0.1, 0.5, 2.0, 5.0)
 """Pauses before attempts to open a closed socket again, seconds; the last repeats."""
 
@@ -52,7 +50,7 @@ _T = TypeVar("_T")
 
 
 class Inbox:
-    """Received packets in two lines: what keeps members alive first, then everything else."""
+    """Received packets in two queues: probe traffic first, then everything else."""
 
     def __init__(self, stats: Counter[str], limit: int = INBOX_LIMIT) -> None:
         self._urgent: deque[tuple[bytes, Address]] = deque()
@@ -64,7 +62,7 @@ class Inbox:
         return len(self._urgent) + len(self._rest)
 
     def put(self, data: bytes, address: Address) -> None:
-        """Take a packet in; when full, the oldest of the less urgent line makes room."""
+        """Queue a packet. When full, drop the oldest one, preferably not probe traffic."""
         if len(self) >= self._limit:
             (self._rest or self._urgent).popleft()
             self._stats["packets_dropped_overload"] += 1
@@ -80,12 +78,7 @@ class Inbox:
 
 
 class Datagrams:
-    """One UDP socket that stays open.
-
-    Args:
-        stats: counts errors and drops.
-        zones: of link-local addresses; None starts without any.
-    """
+    """A UDP socket that reopens itself. Errors and drops are counted in `stats`."""
 
     def __init__(self, stats: Counter[str], zones: Zones | None = None) -> None:
         self._stats = stats
@@ -124,7 +117,7 @@ class Datagrams:
             raise
 
     def send(self, packets: list[tuple[bytes, Address]]) -> None:
-        """Send a batch; packets that cannot be sent are counted, the others leave."""
+        """Send a batch, counting and skipping the packets that cannot be sent."""
         unsent = self._unsent
         unsent += packets
         if self._sender is None:
@@ -137,7 +130,7 @@ class Datagrams:
             self._stats["sends_dropped_overload"] += 1
 
     async def receive(self) -> list[tuple[bytes, Address]]:
-        """The datagrams that are there, at least one; none when the socket has been closed by `close`."""
+        """Wait for datagrams and return all that are queued. Return an empty list after `close`."""
         received: list[tuple[bytes, Any]] = []
         while not self._closed and not received:
             try:
@@ -182,7 +175,7 @@ class Datagrams:
             try:
                 await self._stream.send(data, target)
             except OSError:
-                self._stats["socket_errors"] += 1  # of an earlier packet: this one is still here
+                self._stats["socket_errors"] += 1  # an earlier packet failed; retry this one
                 continue
             except asyncio_dgram.TransportClosed:
                 self._stats["send_errors"] += 1
@@ -193,7 +186,7 @@ class Datagrams:
         return True
 
     async def _reopen(self) -> None:
-        assert self._machine is not None  # noqa: S101 - it was open
+        assert self._machine is not None  # noqa: S101 - set by open()
         self._stats["socket_reopened"] += 1
         attempt = 0
         while not self._closed:
@@ -207,7 +200,7 @@ class Datagrams:
 
 
 def _at_once(work: Coroutine[Any, Any, _T]) -> _T | None:
-    """What a coroutine returns if it need not wait; else None, and it is ended where it would."""
+    """Return a coroutine's result if it does not suspend. Otherwise close it and return None."""
     try:
         work.send(None)
     except StopIteration as finished:
@@ -219,11 +212,11 @@ def _at_once(work: Coroutine[Any, Any, _T]) -> _T | None:
 
 @lru_cache(maxsize=4096)
 def _socket_address(family: int, ip: str, port: int) -> tuple[Any, ...] | None:
-    """What a socket of this family takes for an address, or None when it must not see it."""
+    """Return the socket address for this family, or None if the address is unusable."""
     try:
         parsed = ipaddress.ip_address(ip)
     except ValueError:
-        return None  # a name would be resolved, on the loop
+        return None  # resolving a host name would block the loop
     if not 1 <= port <= 65535:
         return None
     if family == socket.AF_INET:

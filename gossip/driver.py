@@ -1,12 +1,12 @@
-"""Driver: a node under asyncio. It moves bytes and time, and decides nothing.
+"""Runs a node under asyncio. The driver does I/O and timing, and has no protocol logic.
 
     datagrams --> inbox --.
     streams --------------+--> Node --> datagrams, streams, publish
     timeouts -------------'
 
-Whatever feeds the node is followed by a *turn*, which does what is due and puts out what there is. One
-task receives datagrams and takes a turn for all that came together; each TCP exchange is a short task
-of its own. Everything runs on one event loop and touches the node from nowhere else.
+Each input is followed by a *turn*, which runs due timers and sends the node's output. One task
+receives datagrams and runs a turn per batch. Each TCP exchange has its own task. The node is used
+from one event loop only.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ __all__ = ["Driver"]
 logger = logging.getLogger(__name__)
 
 BATCH = 64
-"""Packets fed to the node before others get the loop."""
+"""Packets processed before yielding to the event loop."""
 TIMER_SLACK = 0.001
-"""Added to every wait, seconds: uvloop counts in milliseconds from when it last looked at the clock,
-and who wakes early finds nothing due and has to wait again."""
+"""Seconds added to each wait. uvloop's cached millisecond clock can fire a timer early, which would
+cost a second wake-up."""
 PORT_ATTEMPTS = 16
-"""How often a common free port for UDP and TCP is looked for when none is given."""
+"""Attempts to find a port that is free for both UDP and TCP."""
 
 
 class Driver:
@@ -47,8 +47,8 @@ class Driver:
 
     Args:
         clock: the node's time, seconds.
-        stats: counts what the network does.
-        publish: called in every turn, to take the news that the node has put out.
+        stats: network counters.
+        publish: called in every turn to drain the node's events.
     """
 
     def __init__(
@@ -68,7 +68,7 @@ class Driver:
         self._closed = False
 
     async def bind(self, machine: Machine, ip: str, port: int) -> int:
-        """Take one port number of a machine for both TCP and UDP, and return it; 0 lets it choose.
+        """Bind TCP and UDP to the same port and return it. Port 0 picks a free one.
 
         Raises:
             OSError: it cannot be bound.
@@ -99,16 +99,16 @@ class Driver:
                 handle.cancel()
         self._datagrams.close()
         if self._node is not None:
-            for exchange in self._node.take_dials():  # somebody may wait for what no turn dials now
+            for exchange in self._node.take_dials():  # callers may be waiting for these
                 exchange.fail("the node is closing", self._clock())
         await self._streams.close()
         await self._tasks.cancel()
 
     def wake(self) -> None:
-        """Have a turn soon, because something was fed, or is due.
+        """Schedule a turn.
 
-        Not at once: several may feed, and packets that came meanwhile are fed before timers judge
-        their senders.
+        Deferring the turn batches inputs, and lets waiting packets be processed before their
+        senders time out.
         """
         if self._next_turn is None and self._node is not None and not self._closed:
             loop = asyncio.get_running_loop()
@@ -126,12 +126,12 @@ class Driver:
                     self._inbox.put(data, address)
                 self._turn(node)
         finally:
-            # Also when the loop ends without our being closed: asyncio-dgram's destructor would
-            # use a loop that is gone.
+            # Close even if the loop ends without `close`, or asyncio-dgram's destructor would use
+            # the closed loop.
             self._datagrams.close()
 
     def _turn(self, node: Node) -> None:
-        """Feed packets to the node, do what is due, and put out what there is."""
+        """Feed packets to the node, run its timers and send its output."""
         if self._next_turn is not None:
             self._next_turn.cancel()
             self._next_turn = None
@@ -145,7 +145,7 @@ class Driver:
             for exchange in node.take_dials():
                 self._streams.dial(exchange)
             self._publish(node)
-        except Exception:  # a bug; neither the task that receives nor the timers may end with it
+        except Exception:  # a bug must not stop the receive task or the timers
             logger.critical("a turn of the gossip driver failed", exc_info=True)
         if self._inbox:
             self.wake()

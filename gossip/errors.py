@@ -1,4 +1,4 @@
-"""The exceptions that this package raises; the type tells whose fault it was."""
+"""The exceptions that this package raises."""
 
 from __future__ import annotations
 
@@ -60,12 +60,12 @@ class QueryError(GossipError):
 
 
 def config_error(error: TypeError | LimitError) -> ConfigError:
-    """What `gossip.arguments` found wrong, as the error of a setting."""
+    """Convert an error from `gossip.arguments` to a configuration error."""
     kind = ConfigTypeError if isinstance(error, TypeError) else ConfigError
     return kind(str(error))
 
 
 def listed(errors: Sequence[str]) -> str:
-    """Several errors in one text, as HashiCorp's tools write them: their number, then a line each."""
+    """Format errors as HashiCorp's tools do: a count, then one line each."""
     count = f"{len(errors)} error{'s' if len(errors) != 1 else ''} occurred:"
     return "\n".join([count, *(f"\t* {error}" for error in errors)])

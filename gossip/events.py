@@ -1,4 +1,4 @@
-"""What an application sees: members, and what happens to them and around them."""
+"""Members and events, as the application sees them."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class Member:
 
 @dataclass(slots=True, frozen=True)
 class MemberJoined:
-    """A member is alive that was unknown, failed or left."""
+    """A new, failed or departed member became alive."""
 
     member: Member
 
@@ -97,17 +97,17 @@ class MemberReaped:
 
 @dataclass(slots=True, frozen=True)
 class Gap:
-    """A subscriber was too slow: so many events before the next one were dropped."""
+    """Marks that `missed` events were dropped because the subscriber was too slow."""
 
     missed: int
 
 
 @dataclass(slots=True, frozen=True)
 class QueryReceived:
-    """A member asks; answer with `gossip.Cluster.respond`, once and before the deadline.
+    """An incoming query. Answer it once, before the deadline, with `gossip.Cluster.respond`.
 
-    `id` and `ltime` name the query in the pool. `source` is the asking member, empty when an old one
-    does not say. `deadline` is the driver's time (``time.monotonic``), seconds.
+    `id` and `ltime` identify the query. `source` is the sender's name, which old Serf versions
+    leave empty. `deadline` is in ``time.monotonic`` seconds.
     """
 
     id: int
@@ -138,9 +138,9 @@ QueryReply: TypeAlias = QueryAck | QueryAnswer
 
 @dataclass(slots=True, frozen=True)
 class NameConflictLost:
-    """The pool holds another node for the owner of our name: this one has shut down.
+    """This node lost the vote on its name and has shut down.
 
-    `votes` of `voters` members hold our address.
+    It received `votes` of the `voters` votes cast.
     """
 
     name: str
@@ -149,10 +149,11 @@ class NameConflictLost:
 
 
 Admit: TypeAlias = "Callable[[Sequence[Member]], str | None]"
-"""Tells why some members may not be in the pool, one of them or all together, or None when they may.
+"""Returns a reason to reject the given members, or None to admit them.
 
-It is asked about a single member that gossip brings, and about all those of another pool that are news
-before anything of it is merged (memberlist: merge_delegate.go). A member's status is what is claimed."""
+It is called with a single member learned by gossip, or with all new members of another pool before
+a merge (memberlist: merge_delegate.go). Each status is the one that the peer claims.
+"""
 
 MemberEvent: TypeAlias = MemberJoined | MemberLeft | MemberFailed | MemberUpdated | MemberReaped
 Event: TypeAlias = MemberEvent | UserEvent | QueryReceived | NameConflictLost

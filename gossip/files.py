@@ -1,8 +1,7 @@
-"""Files that hold secrets or must be whole after a crash.
+"""Atomic, private file writes.
 
-A file is written under another name, ``.NAME.xxxxxxxx.new``, and renamed when it is on the disk. A process
-that is killed meanwhile leaves that file behind, with keys in it perhaps: `remove_unfinished` removes it at
-the next start.
+Data is written to ``.NAME.xxxxxxxx.new``, synced and renamed. A killed process can leave that file
+behind with keys in it, so `remove_unfinished` deletes it at the next start.
 """
 
 from __future__ import annotations
@@ -26,16 +25,16 @@ __all__ = [
 ]
 
 _UNFINISHED = re.compile(r"\.(?P<name>.+)\.([0-9a-f]{8}\.new|[0-9]+)", re.DOTALL)
-"""Names of unfinished files; up to version 0.1.0 they ended in the number of the process."""
+"""Names of temporary files, including the process ID suffix that version 0.1.0 uses."""
 
 
 def write_private(path: Path, data: bytes) -> None:
-    """Replace a file as a whole: mode 0600, on the disk when this returns, folders made with 0700.
+    """Replace a file atomically and durably, with mode 0600. New folders get mode 0700.
 
-    It blocks, for seconds when the disk is slow. A symbolic link keeps pointing where it does.
+    This can block for seconds on a slow disk. Symbolic links are followed.
 
     Raises:
-        OSError: the file is as it was.
+        OSError: the write failed. The file is never left partly written.
     """
     path = path.resolve()
     make_private_folder(path.parent)
@@ -57,10 +56,11 @@ def write_private(path: Path, data: bytes) -> None:
 def create_private(path: Path) -> int:
     """Create a file with mode 0600 and open it for reading and appending.
 
-    One that exists is removed first: it may have another mode or owner, be open elsewhere, or be a link.
+    An existing file is removed first, because it may have another mode or owner, be open elsewhere
+    or be a link.
 
     Raises:
-        OSError: it cannot be removed or made, or somebody else made it at the same time.
+        OSError: removal or creation failed, or another process created the file first.
     """
     path.unlink(missing_ok=True)
     flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_APPEND
@@ -68,9 +68,9 @@ def create_private(path: Path) -> int:
 
 
 def make_private_folder(path: Path) -> None:
-    """Make a folder with all that are missing above it, each with mode 0700 and on the disk.
+    """Create a folder and its missing parents durably, with mode 0700.
 
-    One that exists stays as it is.
+    Existing folders are unchanged.
 
     Raises:
         OSError: it cannot be made, or something else has its name.
@@ -83,18 +83,18 @@ def make_private_folder(path: Path) -> None:
     except FileExistsError:
         if not path.is_dir():  # otherwise another thread was faster
             raise
-    with suppress(PermissionError):  # a folder that may be written to and not read
+    with suppress(PermissionError):  # the parent may be writable but not readable
         sync_folder(path.parent)
 
 
 def remove_unfinished(folder: Path, name: str = "") -> None:
-    """Remove what writes that were killed left in a folder. It blocks.
+    """Remove temporary files left by interrupted writes. Blocks.
 
-    A file that somebody is writing is locked, and stays.
+    Files still being written are locked and are skipped.
 
     Args:
         folder: may be missing.
-        name: of the only file whose unfinished versions are removed; empty is for all.
+        name: remove only this file's temporary copies; empty for all.
 
     Raises:
         OSError: the folder cannot be read, or a file in it cannot be removed.
@@ -121,10 +121,10 @@ def _remove_unlocked(path: str) -> None:
 
 
 def remove_private(path: Path) -> None:
-    """Remove a file, which may be gone already: it does not come back once this returns. It blocks likewise.
+    """Remove a file durably if it exists. Blocks.
 
     Raises:
-        OSError: it is there, or may be there again after a power cut.
+        OSError: the file was not removed, or may reappear after a power cut.
     """
     path.unlink(missing_ok=True)
     with suppress(FileNotFoundError):  # the folder was never made
@@ -132,7 +132,7 @@ def remove_private(path: Path) -> None:
 
 
 def sync_folder(path: Path) -> None:
-    """Have the disk know which names there are, or a power cut brings the old ones back. It blocks.
+    """Sync a folder so that its entries survive a power cut. Blocks.
 
     Raises:
         OSError: there is no such folder, or the disk failed.

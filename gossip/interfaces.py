@@ -1,7 +1,7 @@
-"""Interfaces: the IP addresses of this machine, and which of them other machines are told.
+"""Lists this machine's IP addresses and selects those that can be advertised.
 
-Linux lists them over a netlink socket (rtnetlink(7)): one dump of the links for names and flags, one of
-the addresses. Other systems are not asked, and have no interfaces here.
+On Linux, links and addresses are read from a netlink socket (rtnetlink(7)). On other systems the
+list is empty.
 """
 
 from __future__ import annotations
@@ -49,10 +49,8 @@ _LINK_NAME = 3
 _ADDRESS_PEER, _ADDRESS_LOCAL = 1, 2
 _ROUTE_TARGET = 1
 _LOCAL = 2  # type of the routes to our own addresses
-_CHANGES = (
-    0x1 | 0x10 | 0x40 | 0x100 | 0x400
-)  # of links, and of addresses and routes of both families
-_TIMEOUT = 5.0  # seconds; the kernel answers at once, where it answers at all
+_CHANGES = 0x1 | 0x10 | 0x40 | 0x100 | 0x400  # links, IPv4 and IPv6 addresses and routes
+_TIMEOUT = 5.0  # seconds
 
 _PRIVATE = tuple(
     map(ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"))
@@ -64,8 +62,8 @@ class InterfaceAddress:
     """One address of one interface.
 
     Attributes:
-        name: of the interface, such as ``eth0``.
-        flags: of the interface: `UP`, `LOOPBACK` and others.
+        name: the interface's name, such as ``eth0``.
+        flags: the interface's flags, such as `UP` and `LOOPBACK`.
         ip: the address with its network.
     """
 
@@ -75,10 +73,10 @@ class InterfaceAddress:
 
 
 def interface_addresses() -> list[InterfaceAddress]:
-    """Every address of every interface, in the system's order; empty where Linux is not asked.
+    """Return all interface addresses in system order. Empty except on Linux.
 
     Raises:
-        OSError: the system does not tell.
+        OSError: the netlink request failed.
     """
     if sys.platform != "linux":
         return []
@@ -91,7 +89,7 @@ def interface_addresses() -> list[InterfaceAddress]:
     for body in _ask(_GET_ADDRESS, _NEW_ADDRESS, _REQUEST_DUMP, b"\0"):
         family, prefix, _, _, index = _ADDRESS.unpack_from(body)
         attributes = _attributes(body[_ADDRESS.size :])
-        # On a point-to-point link the first is the other end's.
+        # On a point-to-point link, _ADDRESS_PEER is the remote end.
         packed = attributes.get(_ADDRESS_LOCAL) or attributes.get(_ADDRESS_PEER)
         if packed and index in links and family in {socket.AF_INET, socket.AF_INET6}:
             ip = ip_interface((packed, prefix))
@@ -102,8 +100,8 @@ def interface_addresses() -> list[InterfaceAddress]:
 def is_own(ip: IPv4Address | IPv6Address) -> bool:
     """Whether an address is one of this machine's; False where that cannot be known.
 
-    The kernel says where packets to it would go, which does not depend on the number of interfaces. A
-    link-local address may belong to another machine on each link, so nothing is said of those.
+    This takes one route lookup, however many interfaces there are. Link-local addresses return
+    False, because they can belong to a different machine on each link.
     """
     if sys.platform != "linux" or ip.is_link_local:
         return False
@@ -120,8 +118,8 @@ def is_own(ip: IPv4Address | IPv6Address) -> bool:
 def candidates(addresses: Sequence[InterfaceAddress], version: int) -> list[InterfaceAddress]:
     """The addresses of one IP version by which other machines may reach this one, each once.
 
-    Private ones are preferred, as in Serf and Consul. Link-local ones are left out: IPv6 has them before
-    an interface is configured, and IPv4 where that has failed.
+    Private ones are preferred, as in Serf and Consul. Link-local ones are left out: IPv6 has them
+    before an interface is configured, and IPv4 where that has failed.
     """
     usable = {
         address.ip.ip: address
@@ -140,10 +138,10 @@ def candidates(addresses: Sequence[InterfaceAddress], version: int) -> list[Inte
 
 
 def watch_network() -> socket.socket | None:
-    """A socket that can be read whenever links, addresses or routes change; None where Linux is not asked.
+    """Return a socket that is readable after link, address or route changes; None off Linux.
 
     Raises:
-        OSError: the system does not tell.
+        OSError: netlink is unavailable.
     """
     if sys.platform != "linux":
         return None
@@ -157,7 +155,7 @@ def watch_network() -> socket.socket | None:
 
 
 def _ask(request: int, wanted: int, flags: int, body: bytes) -> Iterator[bytes]:
-    """The messages of one type with which the kernel answers a request."""
+    """Send a netlink request and yield the replies of type `wanted`."""
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_ROUTE) as sock:
         sock.settimeout(_TIMEOUT)
         sock.sendto(_HEADER.pack(_HEADER.size + len(body), request, flags, 1, 0) + body, (0, 0))
@@ -170,7 +168,7 @@ def _ask(request: int, wanted: int, flags: int, body: bytes) -> Iterator[bytes]:
                     return
                 if kind == _ERROR:
                     code = -struct.unpack_from("=i", message)[0]
-                    raise OSError(code, "the kernel does not tell the network's state")
+                    raise OSError(code, "netlink request failed")
                 if kind == wanted:
                     yield message
                 data = data[_aligned(length) :]

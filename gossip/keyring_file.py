@@ -1,6 +1,6 @@
 """The keyring in a file, in Serf's and Consul's format: a JSON list of base64 keys, primary first.
 
-Everything here that touches the file runs in a thread: a slow disk holds up nobody.
+`KeyringFile` does its I/O in a thread, so a slow disk does not block the event loop.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ __all__ = ["KeyringFile", "read_keyring", "write_keyring"]
 logger = logging.getLogger(__name__)
 
 MAX_SIZE = 64 * 1024
-"""Bytes of a keyring file that are read."""
+"""Largest keyring file, in bytes."""
 
 
 def read_keyring(path: Path) -> tuple[bytes, ...] | None:
     """The keys of a file, primary first; None when there is no such file.
 
     Raises:
-        ConfigError: it cannot be read, others may read or replace it, or it has no usable keys. The
-            text does not show any of them.
+        ConfigError: the file is unreadable, accessible to other users or has no usable keys. The
+            message never shows a key.
     """
     try:
         text = _read(path)
@@ -63,7 +63,7 @@ def read_keyring(path: Path) -> tuple[bytes, ...] | None:
 
 
 def _read(path: Path) -> bytes | None:
-    """The beginning of a file that only its user can have written; None when there is none."""
+    """Check the file's permissions and read up to `MAX_SIZE` + 1 bytes; None if it is missing."""
     try:
         with path.open("rb") as file:
             problem = problem_with_file(path, "keyring file", private=True, file=file.fileno())
@@ -76,21 +76,18 @@ def _read(path: Path) -> bytes | None:
 
 
 def write_keyring(path: Path, keys: Sequence[bytes]) -> None:
-    """Replace a file's keys as a whole, byte for byte as Serf writes them.
+    """Replace the file atomically, in exactly Serf's format.
 
     Raises:
-        OSError: the file is as it was.
+        OSError: the write failed.
     """
     write_private(path, json.dumps([encode_key(key) for key in keys], indent=2).encode())
 
 
 class KeyringFile:
-    """The file of a cluster: read when it starts, written before each change of its ring.
+    """A cluster's keyring file, read at startup and written before each key change.
 
-    Args:
-        path: of the file.
-        clock: the driver's time.
-        wake: called whenever the core was told that a change is saved.
+    `wake` is called after the node has received the result of a write.
     """
 
     def __init__(self, path: Path, clock: Callable[[], float], wake: Callable[[], None]) -> None:
@@ -101,7 +98,7 @@ class KeyringFile:
         self._write: asyncio.Future[None] | None = None
 
     async def open(self, configured: Sequence[bytes]) -> tuple[bytes, ...]:
-        """The keys to start with: the file's if there is one, else those configured, now saved.
+        """Return the file's keys. If there is no file, save and return the configured keys.
 
         Raises:
             ConfigError: the file cannot be used.
@@ -122,21 +119,21 @@ class KeyringFile:
         return keys
 
     def _read(self) -> tuple[bytes, ...] | None:
-        """Read the keys, and remove those that a killed process left in an unfinished file."""
+        """Read the keys and remove temporary files left by a killed process."""
         keys = read_keyring(self._path)
         path = self._path.resolve()
         try:
             remove_unfinished(path.parent, path.name)
         except OSError as error:
-            logger.warning("unfinished copies of keyring file %s are not removed: %s", path, error)
+            logger.warning("cannot remove temporary copies of keyring file %s: %s", path, error)
         return keys
 
     def save(self, change: KeyChange) -> None:
-        """Write a change in a thread and tell the core how it went."""
+        """Write a change in a thread and report the result to the node."""
         self._tasks.spawn(self._save(change))
 
     async def close(self) -> None:
-        """Wait until nothing is being written any more: the next start reads a whole file."""
+        """Wait for a write in progress, so that the next start reads its result."""
         if self._write is not None:
             await asyncio.wait([self._write])
         await self._tasks.cancel()

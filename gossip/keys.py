@@ -1,4 +1,4 @@
-"""Keys of the whole pool: every member is asked to change its keyring, and says how it went."""
+"""Pool-wide key management through Serf's key queries."""
 
 from __future__ import annotations
 
@@ -32,22 +32,23 @@ _QUERIES: Mapping[KeyOperation, str] = {
     "remove": "_serf_remove-key",
 }
 MAX_KEYS_LISTED = 1024
-"""Different keys of a list that are counted; a member that invents keys gets no further."""
+"""Most distinct keys counted in a listing, in case a member reports bogus ones."""
 
 
 @dataclass(slots=True)
 class KeyResult:
-    """What the members answered.
+    """The combined responses to a key operation.
 
     Attributes:
-        messages: text by member: why it refused, or what it adds to its answer.
+        messages: error or informational message, by member.
         num_nodes: members that were alive when they were asked.
         num_responses: members that answered.
-        num_errors: members that refused, or whose answer made no sense.
-        keys: of a list, how many members have each key (base64).
-        primary_keys: of a list, how many members encrypt with each key; Serf before 0.9 does not say.
+        num_errors: members that refused or sent an invalid response.
+        keys: for a listing, the number of members with each key (base64).
+        primary_keys: for a listing, the number of members that encrypt with each key. Serf before
+            0.9 does not report this.
         answered: members that answered.
-        missing: members that were alive and did not.
+        missing: alive members that did not answer.
     """
 
     messages: dict[str, str] = field(default_factory=dict)
@@ -66,7 +67,7 @@ class KeyResult:
 
     @property
     def summary(self) -> str:
-        """Why it is not `ok`, in Serf's words; empty when it is."""
+        """The failure in Serf's wording; empty if `ok`."""
         if self.num_errors:
             return f"{self.num_errors}/{self.num_nodes} nodes reported failure"
         if self.missing:
@@ -75,21 +76,21 @@ class KeyResult:
 
     @property
     def problem(self) -> str:
-        """Why it is not `ok`, in one line with the members' own words; empty when it is."""
+        """The failure in one line, with the members' messages; empty if `ok`."""
         parts = []
         if self.num_errors:
             parts.append(self.summary)
             parts += [f"{node}: {text}" for node, text in sorted(self.messages.items())]
         if self.missing:
-            parts.append(f"no answer of {', '.join(sorted(self.missing))}")
+            parts.append(f"no answer from {', '.join(sorted(self.missing))}")
         return "; ".join(parts)
 
 
 class KeyManager:
-    """Changes the keys of a pool through one of its members; `gossip.Cluster.keys` is one.
+    """Manages the keys of a pool. Available as `gossip.Cluster.keys`.
 
-    Operations can be repeated: what is done already counts as done. They take their turns, and as long
-    as the slowest member, at most the default time of a query.
+    Operations are idempotent and run one at a time. Each waits for all alive members, up to the
+    default query timeout.
     """
 
     def __init__(self, cluster: Cluster) -> None:
@@ -97,7 +98,7 @@ class KeyManager:
         self._turn = asyncio.Lock()
 
     async def install(self, key: bytes, *, relay_factor: int = 0) -> KeyResult:
-        """Everybody adds a key, to decrypt with.
+        """Install a decryption key on all members.
 
         Raises:
             LimitError: the query cannot be sent.
@@ -105,7 +106,7 @@ class KeyManager:
         return await self.operate("install", key, relay_factor=relay_factor)
 
     async def use(self, key: bytes, *, relay_factor: int = 0) -> KeyResult:
-        """Everybody encrypts with a key, which must be installed.
+        """Make an installed key the primary key on all members.
 
         Raises:
             LimitError: the query cannot be sent.
@@ -113,9 +114,9 @@ class KeyManager:
         return await self.operate("use", key, relay_factor=relay_factor)
 
     async def remove(self, key: bytes, *, relay_factor: int = 0) -> KeyResult:
-        """Everybody drops a key, which must not be the one in use.
+        """Remove a key from all members. The primary key cannot be removed.
 
-        Nothing is checked first; `rotate` removes keys only when nobody needs them any more.
+        Unlike `rotate`, this does not check whether a member still needs the key.
 
         Raises:
             LimitError: the query cannot be sent.
@@ -123,7 +124,7 @@ class KeyManager:
         return await self.operate("remove", key, relay_factor=relay_factor)
 
     async def list(self, *, relay_factor: int = 0) -> KeyResult:
-        """Who has which keys.
+        """List the keys of all members.
 
         Raises:
             LimitError: the query cannot be sent.
@@ -135,13 +136,13 @@ class KeyManager:
     ) -> AsyncIterator[RotationStep]:
         """Move the pool to a new key: install, use, and remove all others.
 
-        Every step has to be confirmed by every member that is alive; see `gossip.rotation`. Where one
-        fails the pool goes on with the keys it has; once the reason is gone, rotate again.
+        Every alive member must confirm each step; see `gossip.rotation`. After a failed step the
+        pool keeps working with its current keys. Fix the cause and rotate again.
 
         Args:
             key: the new key.
-            relay_factor: each answer comes through so many other members too.
-            ignore_failed: members that failed are not waited for: they are gone for good.
+            relay_factor: number of other members that also relay each answer.
+            ignore_failed: proceed despite failed members, assuming that they will not return.
 
         Yields:
             Each step when it is over. The one that is not `ok` is the last.
@@ -151,10 +152,10 @@ class KeyManager:
     async def operate(
         self, operation: KeyOperation, key: bytes = b"", *, relay_factor: int = 0
     ) -> KeyResult:
-        """Any of the above by its name; a list needs no key.
+        """Run a key operation by name. ``list`` takes no key.
 
         Raises:
-            LimitError: the query cannot be sent, or no key is so long.
+            LimitError: the query cannot be sent, or the key has an invalid length.
         """
         query = _QUERIES[operation]
         body = b"" if operation == "list" else checked_payload("key", key)
@@ -195,7 +196,7 @@ class _Rotated:
             raise RotationError(str(error)) from None
 
     async def failed(self) -> list[str]:
-        """Who failed, as far as this member knows."""
+        """Return the names of the members known to have failed."""
         members = [] if self.ignore_failed else self.cluster.members()
         return sorted(m.name for m in members if m.status is MemberStatus.FAILED)
 
@@ -206,7 +207,7 @@ def _count(result: KeyResult, answer: QueryAnswer) -> None:
     try:
         response = decode_serf(answer.payload)
         if not isinstance(response, KeyResponse):
-            raise WireError("it is another message")
+            raise WireError("unexpected message type")
     except WireError as error:
         result.num_errors += 1
         result.messages[answer.node] = f"Invalid key query response: {error}"
@@ -222,14 +223,14 @@ def _count(result: KeyResult, answer: QueryAnswer) -> None:
 
 
 def key_counts(listed: object) -> dict[str, int]:
-    """Members by key (base64) of a list that came from elsewhere, without what is no key or number."""
+    """Return the valid entries of an untrusted mapping from base64 key to member count."""
     counts: dict[str, int] = {}
     entries = listed.items() if isinstance(listed, dict) else ()
     for text, count in islice(entries, MAX_KEYS_LISTED):
         try:
             key = encode_key(decode_key(text))
         except KeyringError:
-            continue  # no genuine member lists such a thing
+            continue
         if type(count) is int:
             counts[key] = count
     return counts

@@ -1,7 +1,7 @@
-"""Machine: what a cluster takes from the machine that it runs on: time, chance, sockets and threads.
+"""A cluster's access to the clock, randomness, sockets and threads.
 
-There is one real machine. An event loop that simulates some (`simulations.virtual`) gives a cluster one
-of its own instead, so that a program can be tested in virtual time without knowing of it.
+A simulating event loop (`simulations.virtual`) substitutes its own machines, so that an unmodified
+program can be tested in virtual time.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ class Machine:
         return time.monotonic()
 
     def dice(self) -> random.Random:
-        """A source of random choices of its own."""
+        """Return a new random number generator."""
         return random.Random()
 
     def nonce(self) -> bytes:
-        """Twelve bytes that never come again."""
+        """Return a random 12-byte nonce."""
         return os.urandom(12)
 
     def bind(self, kind: socket.SocketKind, ip: str, port: int) -> socket.socket:
@@ -47,11 +47,11 @@ class Machine:
         return await asyncio.open_connection(ip, port)
 
     def worker(self, name: str) -> Worker:
-        """A thread for what may block."""
+        """Start a thread for blocking work."""
         return Worker(name)
 
     def own_ip(self, bind: str) -> str:
-        """The address that others see us under when this one is bound; see `gossip.sockets.own_ip`."""
+        """Return the address to advertise for `bind`; see `gossip.sockets.own_ip`."""
         return own_ip(bind)
 
     def is_settled(self, bind: str) -> bool:
@@ -69,6 +69,6 @@ class SimulatesMachines(Protocol):
 
 
 def machine_of(name: str) -> Machine:
-    """The machine on which the member of this name starts: the running loop decides."""
+    """Return the machine for a member: a simulated one if the running loop provides it."""
     loop = asyncio.get_running_loop()
     return loop.machine(name) if isinstance(loop, SimulatesMachines) else Machine()

@@ -1,4 +1,4 @@
-"""Notices in the log: what members do that an operator should know, but no more than is readable."""
+"""Rate-limited logging of a node's notices for the operator."""
 
 from __future__ import annotations
 
@@ -16,16 +16,11 @@ __all__ = ["NoticeLog"]
 logger = logging.getLogger(__name__)
 
 PER_MINUTE = 30
-"""Lines in the log about what members do, which a stranger may provoke; further ones are counted."""
+"""Most notices logged per minute, since any host can provoke them. The rest are counted."""
 
 
 class NoticeLog:
-    """Writes the notices of one node.
-
-    Args:
-        clock: the driver's time.
-        stats: counts what is not written.
-    """
+    """Logs the notices of one node and counts the dropped ones in `stats`."""
 
     def __init__(self, clock: Callable[[], float], stats: Counter[str]) -> None:
         self._clock = clock
@@ -34,15 +29,15 @@ class NoticeLog:
         self._written = 0
 
     def write(self, notices: Iterable[str]) -> None:
-        """Write them, as far as this minute has room."""
+        """Log notices up to the limit for the current minute."""
         now = self._clock()
         if now >= self._minute_ends:
             self._minute_ends, self._written = now + 60.0, 0
         for notice in notices:
             self._written += 1
             if self._written <= PER_MINUTE:
-                # The notice is the message, no value in one: what thins out repeated messages would
-                # take all notices for the same, and the last step of a key rotation for the sixth of it.
+                # Log the notice as the message, not as an argument. Otherwise a filter for repeated
+                # messages would treat all notices as duplicates.
                 logger.log(logging.INFO if isinstance(notice, Routine) else logging.WARNING, notice)
             else:
                 self._stats["notices_dropped"] += 1

@@ -1,9 +1,8 @@
-"""OwnAddress: what a node announces when no setting says it, and better ones that are found later.
+"""Chooses the address to advertise when none is configured.
 
-A node may start before its machine has a network. It announces its loopback address then, which is of
-no use to other machines, and looks again with every change of the network until a default route
-decides. The address can change only while the node is alone: members would take a node that moves
-for a second one of the same name.
+A node that starts before the network is up advertises loopback. It checks again on each network
+change until there is a default route. The address can change only while the node is alone, because
+other members would see a name conflict.
 """
 
 from __future__ import annotations
@@ -31,12 +30,9 @@ logger = logging.getLogger(__name__)
 
 
 class OwnAddress:
-    """Finds the address of one node, and follows the network until that is settled.
+    """Finds a node's address and watches the network until the address is final.
 
-    Args:
-        machine: knows its addresses.
-        bind: the address that the node listens on.
-        wake: called when the node has something to say.
+    `wake` is called after the node's address has changed.
     """
 
     def __init__(self, machine: Machine, bind: str, wake: Callable[[], None]) -> None:
@@ -61,7 +57,7 @@ class OwnAddress:
         try:
             self._changes = watch_network()
         except OSError as error:  # a sandbox may forbid it
-            logger.debug("changes of the network cannot be followed: %s", error)
+            logger.debug("cannot watch for network changes: %s", error)
         announced, _ = node.membership.own.info.address
         if ip_address(announced).is_loopback:
             logger.warning(
@@ -71,7 +67,7 @@ class OwnAddress:
             )
         if self._changes is not None:
             asyncio.get_running_loop().add_reader(self._changes, self._look_again, node)
-            self._look_again(node)  # what changed before we followed
+            self._look_again(node)  # catch changes from before the watch began
 
     def close(self) -> None:
         """Stop following. Idempotent."""
@@ -81,8 +77,8 @@ class OwnAddress:
             self._changes = None
 
     def _look_again(self, node: Node) -> None:
-        assert self._changes is not None  # noqa: S101 - it is what called us
-        with contextlib.suppress(OSError):  # there is no more, or there was too much to keep
+        assert self._changes is not None  # noqa: S101 - called only while watching
+        with contextlib.suppress(OSError):  # drained, or the buffer overflowed
             while self._changes.recv(65536):
                 pass
         announced, _ = node.membership.own.info.address

@@ -1,18 +1,17 @@
-"""Who may change a file or a folder, besides the user that runs this process.
+"""Checks whether other users can modify a file or folder.
 
-The folders of a node hold its gossip keys and, with an agent, the definitions of checks, which may run
-programs. Another user who can write there chooses the keys and the programs. Such a folder is refused when
-it is opened, before anything in it is read.
+A node's folders hold its gossip keys and, for an agent, check definitions that may run programs. A
+user who can write there controls both. Such a folder is rejected before anything in it is read.
 
 Two kinds of write access are accepted:
 
-* root's, because root can change everything anyway. Containers mount folders that belong to root.
-* that of a private group, which has no member but its user, or is only a number that our process has. Distributions that give each user such a group
-  also set the umask to 002, so every folder that ``mkdir`` makes there has mode 0775.
+* By root, who can change everything anyway. Containers mount folders owned by root.
+* By a private group: one whose only member is its user, or an unnamed group of this process.
+  Distributions with per-user groups set the umask to 002, so new folders have mode 0775.
 
-Folders further up are not judged, so that a folder in a volume that everybody may write to can be used.
-Users who may write to one of them can move our folder away. What they put in its place is refused at the next
-start, but a process that already runs writes its next file there.
+Ancestor folders are not checked, so that a folder in a world-writable volume can be used. A user
+who can write to an ancestor can replace our folder. The replacement is rejected at the next start,
+but a running process writes its next file there.
 """
 
 from __future__ import annotations
@@ -31,18 +30,18 @@ __all__ = ["exposure_of", "problem_with", "problem_with_file"]
 def problem_with(
     path: Path, what: str, *, private: bool = False, file: int | None = None
 ) -> str | None:
-    """Why other users make a file or folder unusable, and how to mend that; None when they do not.
+    """Describe a path's unsafe ownership or permissions and the fix; None if it is safe.
 
-    A symbolic link is judged by what it points to. A path that does not exist has no problem.
+    Symbolic links are followed. A missing path is safe.
 
     Args:
         path: the file or folder.
-        what: what it is to the user, the first words of the answer: ``data_dir``, ``keyring file``.
-        private: others may not read it either.
-        file: descriptor of `path`, when it is open: judges what was opened, whatever `path` is by now.
+        what: starts the message, such as ``data_dir`` or ``keyring file``.
+        private: also reject read access by other users.
+        file: an open descriptor to check instead, in case `path` has been replaced.
 
     Raises:
-        OSError: the path cannot be looked at.
+        OSError: ``stat`` failed.
     """
     return _problem(path, what, private=private, file=file)
 
@@ -50,15 +49,14 @@ def problem_with(
 def problem_with_file(
     path: Path, what: str, *, private: bool = False, file: int | None = None
 ) -> str | None:
-    """The same for a file that stands alone, together with the folder that it is in.
+    """Like `problem_with`, for a file together with its folder.
 
-    The folder may be one like ``/tmp``, where everybody may make files and nobody may replace those of
-    others: the owner of the file is judged as well. The group of the folder may write there unless the file
-    is private, because only keys are worth keeping colleagues out of a common folder. For a symbolic link,
-    its own folder is judged and that of its target.
+    A sticky folder such as ``/tmp`` is accepted, because the file's owner is checked too. A
+    group-writable folder is accepted unless the file is private: only keys justify ruling out a
+    shared folder. For a symbolic link, the folders of both link and target are checked.
 
     Raises:
-        OSError: one of them cannot be looked at.
+        OSError: ``stat`` failed.
     """
     problem = None
     for folder in dict.fromkeys((path.parent, path.resolve().parent)):
@@ -69,13 +67,13 @@ def problem_with_file(
 
 
 def exposure_of(path: Path, what: str) -> str | None:
-    """Why a file with secrets can be read by other users, and how to mend that; None when it cannot.
+    """Return a warning, with the fix, if other users can read a file of secrets.
 
-    The file may belong to another user, and then its group may read it: packages install configuration
-    files that belong to root and to the group of the service.
+    The file may belong to another user, and then its group may read it: packages install
+    configuration files that belong to root and to the group of the service.
 
     Raises:
-        OSError: the path cannot be looked at.
+        OSError: ``stat`` failed.
     """
     found = path.stat()
     mode, ours = stat.S_IMODE(found.st_mode), found.st_uid == os.geteuid()
@@ -98,7 +96,7 @@ def _problem(
     sticky: bool = False,
     by_group: bool = False,
 ) -> str | None:
-    """See `problem_with`; `sticky` accepts folders like ``/tmp``, and `by_group` changes by any group."""
+    """See `problem_with`. `sticky` accepts sticky folders and `by_group` any group's writes."""
     try:
         found = path.stat() if file is None else os.fstat(file)
     except FileNotFoundError:
@@ -125,10 +123,10 @@ def _problem(
 
 
 def _is_private_group(group: int, users: set[int]) -> bool:
-    """Whether nobody else is in a group: it is that of one of the users, with the same name, or has no name.
+    """Whether a group is the personal group of one of `users`, or an unnamed group of ours.
 
-    Containers get volumes whose group is a mere number, with which their processes are started. No login
-    can bring anybody into such a group.
+    Container volumes often belong to an unnamed group that the process is started with. No login
+    grants membership of such a group.
     """
     import grp  # noqa: PLC0415 - few folders are writable by their group
     import pwd  # noqa: PLC0415

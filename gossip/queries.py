@@ -1,4 +1,4 @@
-"""Queries as an application sees them: the replies to its own, and its handlers for those of others."""
+"""The application's query interface: reply iterators and handlers."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ __all__ = ["QueryHandler", "QueryHandlers", "QueryReplies"]
 logger = logging.getLogger(__name__)
 
 MAX_BUFFERED_BYTES = 4 * 1024 * 1024
-"""Bytes of answers kept for whoever reads them slowly; further ones are dropped and counted."""
+"""Bytes of answers buffered for a slow reader. Further answers are dropped and counted."""
 MAX_HANDLING = 64
 """Queries being handled at a time; further ones are not answered, and counted."""
 HANDLER_THREADS = 4
@@ -36,13 +36,13 @@ QueryHandler: TypeAlias = "Callable[[QueryReceived], bytes | Awaitable[bytes | N
 
 
 class QueryReplies:
-    """Replies to one query as they come: an async iterator of `QueryAck` and `QueryAnswer`.
+    """An async iterator of the `QueryAck` and `QueryAnswer` replies to one query.
 
-    It ends at the deadline, or when it or the cluster is closed. Whoever has heard enough closes it,
-    or leaves its ``async with`` block; a cancelled read loses nothing.
+    It ends at the deadline or when the cluster closes. To stop early, call `close` or leave its
+    ``async with`` block. A cancelled read loses no reply.
 
     Attributes:
-        deadline: the driver's time (``time.monotonic``) at which it ends by itself, seconds.
+        deadline: when the query expires, in ``time.monotonic`` seconds.
     """
 
     def __init__(self, stats: Counter[str]) -> None:
@@ -79,19 +79,19 @@ class QueryReplies:
         self.close()
 
     def close(self) -> None:
-        """Take no more replies; what has come can still be read."""
+        """Stop accepting replies. Buffered replies can still be read."""
         if not self._closed and self._on_close is not None:
             self._on_close()
 
-    # For the cluster
+    # Called by the cluster
 
     def opened(self, deadline: float, on_close: Callable[[], None]) -> None:
-        """The query is on its way; `on_close` closes it in the core."""
+        """Record the deadline and the callback that closes the query in the node."""
         self.deadline = deadline
         self._on_close = on_close
 
     def receive(self, reply: QueryReply, _now: float) -> None:
-        """A reply came."""
+        """Buffer a reply, or drop it if the buffer is full."""
         if self._buffered + _size_of(reply) > MAX_BUFFERED_BYTES:
             self._stats["query_replies_dropped"] += 1
             return
@@ -100,7 +100,7 @@ class QueryReplies:
         self._ready.set()
 
     def ended(self, _now: float) -> None:
-        """No more will come."""
+        """End the iteration after the buffered replies."""
         self._closed = True
         self._ready.set()
 
@@ -114,15 +114,10 @@ def _size_of(reply: QueryReply) -> int:
 
 
 class QueryHandlers:
-    """What the application answers, by the names of the queries.
+    """The application's query handlers, by query name.
 
-    A coroutine function runs as a task; a plain function may block and so runs in a thread. Neither
-    holds up the cluster, both end at the query's deadline, as far as that can be done to a thread.
-
-    Args:
-        respond: answers a query.
-        clock: the driver's time.
-        stats: where queries are counted that nobody could take.
+    A coroutine function runs as a task and is cancelled at the query's deadline. A plain function
+    runs in a thread, and a late result is discarded.
     """
 
     def __init__(
@@ -140,11 +135,11 @@ class QueryHandlers:
         self._threads: ThreadPoolExecutor | None = None
 
     def register(self, name: str, handler: QueryHandler) -> None:
-        """Have queries of that name answered; the last one registered counts.
+        """Register the handler for a query name, replacing any earlier one.
 
         Raises:
-            GossipError: the name belongs to the protocol.
-            TypeError: it is no text, or the handler no function.
+            GossipError: the name is reserved.
+            TypeError: the name is not a string, or the handler is not callable.
         """
         checked_text("query name", name)
         if not callable(handler):
@@ -157,7 +152,7 @@ class QueryHandlers:
         return name in self._handlers
 
     def receive(self, query: QueryReceived) -> None:
-        """A query came; if somebody wants it, they get it soon."""
+        """Start the handler for a query, if one is registered."""
         handler = self._handlers.get(query.name)
         if handler is None:
             return
@@ -166,7 +161,7 @@ class QueryHandlers:
             return
         self._running += 1
         task = self._tasks.spawn(self._handle(handler, query))
-        task.add_done_callback(self._handled)  # also of a task that never began
+        task.add_done_callback(self._handled)  # runs even if the task never starts
 
     async def close(self) -> None:
         """Stop handling; threads that still run are left to end by themselves."""
@@ -186,7 +181,7 @@ class QueryHandlers:
                 await self._respond(query, answer)
         except GossipError as error:
             logger.warning("query %r is not answered: %s", query.name, error)
-        except Exception as error:  # the application's, and no reason to end anything of ours
+        except Exception as error:  # application errors must not stop the cluster
             if isinstance(error, TimeoutError) and limit.expired():
                 logger.warning("query %r is not answered: its handler is too slow", query.name)
             else:
@@ -201,5 +196,5 @@ class QueryHandlers:
                 self._threads = ThreadPoolExecutor(HANDLER_THREADS, "gossip-query")
             loop = asyncio.get_running_loop()
             answer = await loop.run_in_executor(self._threads, handler, query)
-        # A function that is not declared as one may give a coroutine back, too.
+        # A plain function can return an awaitable too.
         return await answer if isinstance(answer, Awaitable) else answer

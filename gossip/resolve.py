@@ -1,4 +1,4 @@
-"""What seeds stand for: every address that their host names have."""
+"""Resolves seed host names to addresses."""
 
 from __future__ import annotations
 
@@ -26,20 +26,20 @@ async def resolve(seed: str, default_port: int) -> list[Address]:
     IPv4-mapped addresses are IPv4; a link-local one keeps its zone, so that it can be dialed.
 
     Raises:
-        ConfigError: it is no address, see `gossip.wire.address.parse_seed`.
+        ConfigError: the seed is malformed; see `gossip.wire.address.parse_seed`.
         OSError: the name has no address, or the resolver does not answer.
     """
     _, host, port = parse_seed(seed, default_port)
     loop = asyncio.get_running_loop()
     try:
         found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    except UnicodeError:  # what a label may hold is only known when it has been encoded
+    except UnicodeError:  # IDNA encoding rejected a label
         raise ConfigError(f"address {seed!r}: {host!r} is not a host name") from None
     return list(dict.fromkeys((_ip(info[4]), port) for info in found))
 
 
 async def resolve_all(seeds: Iterable[str], default_port: int) -> tuple[list[Address], list[str]]:
-    """The addresses of several seeds, each once and `MAX_RESOLVED` at most, and what failed."""
+    """Return up to `MAX_RESOLVED` distinct addresses of the seeds, and the error messages."""
     found: dict[Address, None] = {}
     errors: list[str] = []
     for seed in seeds:
@@ -53,6 +53,6 @@ async def resolve_all(seeds: Iterable[str], default_port: int) -> tuple[list[Add
 
 
 def _ip(address: tuple[Any, ...]) -> str:
-    """The IP address of a socket's address, which has the zone of a link-local one apart."""
+    """Return the IP of a socket address, with its zone if it is link-local."""
     ip, zone = str(address[0]), address[3] if len(address) > 3 else 0
     return normal_ip(f"{ip}%{zone}" if zone and "%" not in ip else ip)

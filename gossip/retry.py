@@ -1,4 +1,4 @@
-"""Joining that goes on until a node answers, with growing pauses."""
+"""Retries a join with exponential backoff."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ __all__ = ["FIRST_PAUSE", "join_until_answered"]
 logger = logging.getLogger(__name__)
 
 FIRST_PAUSE = 1.0
-"""Seconds after the first attempt that failed, on average; every further pause is twice as long."""
+"""Longest pause after the first failure, in seconds. It doubles with each attempt."""
 
 
 async def join_until_answered(

@@ -1,11 +1,11 @@
-"""Rotation: moving pools to a new key without locking anybody out.
+"""Rotates pools to a new key without locking out a member.
 
     list -> install -> [nobody failed] -> use -> verify -> [nobody failed] -> remove, key by key
 
-Every step has to be confirmed by every member that is alive, and the new key has to be the primary one
-everywhere before an old one goes. A failed member would come back with old keys only and hear nobody, so
-while there is one the new key is installed but not used. Where a step fails the pools go on with the keys
-that they have; all steps can be repeated.
+Every alive member must confirm each step. Old keys are removed only once the new key is primary
+everywhere. A failed member would return with only old keys, so while there is one, the new key is
+installed but not used. After a failed step the pools keep their current keys. All steps are
+idempotent.
 """
 
 from __future__ import annotations
@@ -28,17 +28,17 @@ _FIRST: tuple[RotationAction, ...] = ("list", "install", "use", "verify")
 
 
 class RotationError(GossipError):
-    """A step was not done, or not by everybody; the text is for people."""
+    """A rotation step failed on some or all members."""
 
 
 class RotatedKeys(Protocol):
-    """The keys of a pool, or of several together, as a rotation needs them."""
+    """The interface through which a rotation manages one or more pools."""
 
     async def ask(self, action: RotationAction, key: bytes) -> KeyResult:
         """Have every member do a step; ``verify`` lists the keys as ``list`` does.
 
         Raises:
-            RotationError: it cannot be said who did it.
+            RotationError: the outcome is unknown.
         """
 
     async def failed(self) -> Sequence[str]:
@@ -51,9 +51,9 @@ class RotationStep:
 
     Attributes:
         action: ``list``, ``install``, ``use``, ``verify`` or ``remove``.
-        key: the key that it is about.
+        key: the key that the step applies to.
         result: what the members answered; None when they were not asked.
-        problem: why the rotation ends here; empty when it goes on.
+        problem: why the rotation stops here; empty on success.
     """
 
     action: str
@@ -63,7 +63,7 @@ class RotationStep:
 
     @property
     def ok(self) -> bool:
-        """Whether it worked."""
+        """Whether the step succeeded."""
         return not self.problem
 
     @property
@@ -113,10 +113,10 @@ def _keys(step: RotationStep) -> dict[str, int]:
 
 
 def _unmoved(key: bytes, use: RotationStep, verify: RotationStep) -> str:
-    """Why the old keys are still needed although everybody said that it uses the new one."""
+    """Return why the old keys are still needed after a successful ``use``; empty if not."""
     used, listed = use.result, verify.result
     assert used is not None  # noqa: S101 - a step without a result is the last
-    assert listed is not None  # noqa: S101 - likewise
+    assert listed is not None  # noqa: S101 - as above
     wanted = encode_key(key)
     lacking = listed.num_responses - listed.keys.get(wanted, 0)
     elsewhere = sum(n for primary, n in listed.primary_keys.items() if primary != wanted)

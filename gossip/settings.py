@@ -1,4 +1,4 @@
-"""The settings that `gossip.Config.lan`, `wan`, `local` and `replace` take, for type checkers and editors.
+"""Keyword argument types of `gossip.Config.lan`, `wan`, `local` and `replace`.
 
 `gossip.config.Config` describes them; a test compares the two.
 """

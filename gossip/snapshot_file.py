@@ -1,12 +1,11 @@
-"""Snapshot file: what a node has to remember, written behind the event loop's back.
+"""Writes the snapshot to disk in a background thread.
 
     Snapshot --lines, at most every FLUSH_INTERVAL--> append -----------.--> file
         `------whole, when grown, lost or damaged---> PATH.compact --rename--^
 
-At most one piece of work is with the thread that writes. While the disk takes its time the changes wait
-in the snapshot, which is bounded and forgets single lines for a whole new file in the end. After an
-error nothing is appended, because half a line may be there: the file is written anew from what holds
-then, again and again until that works.
+One write is in flight at a time. Meanwhile changes collect in the snapshot's bounded buffer, and an
+overflow forces a rewrite. A failed write may leave a partial line, so after an error the whole file
+is rewritten, with retries until that succeeds.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ __all__ = ["SnapshotFile", "SnapshotWriter"]
 logger = logging.getLogger(__name__)
 
 FLUSH_INTERVAL = 0.1
-"""Seconds between writes. Serf takes 0.5; what was not written yet may be delivered again after a crash."""
+"""Seconds between writes (Serf: 0.5). Unsaved events may be delivered again after a crash."""
 RETRY_INTERVAL = 1.0
 """Seconds from an error to the next attempt."""
 RESERVE_TIMEOUT = 0.25
@@ -45,20 +44,19 @@ RESERVE_TIMEOUT = 0.25
 CLOSE_TIMEOUT = 3.0
 """Seconds that closing waits for the disk."""
 MAX_SIZE = 64 * 1024 * 1024
-"""Of a larger file only the end is read, bytes; rewriting keeps it far smaller."""
+"""Most bytes read, from the end of the file. Compaction keeps files far smaller."""
 _OPEN = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_APPEND
 _LOCK_ATTEMPTS = 8
-"""How often a file is opened anew that its owner replaces meanwhile."""
+"""Attempts to lock a file that another node keeps replacing."""
 
 
 class SnapshotFile:
-    """The file itself, locked for as long as it is open. Every method may take as long as the disk does.
+    """A snapshot file, locked while open. All methods block on the disk.
 
-    Args:
-        path: where it is; its folder is made when missing, with mode 0700.
+    A missing folder is created with mode 0700.
 
     Raises:
-        ConfigError: from `open`, when it cannot be used, others may change it or another node uses it.
+        ConfigError: from `open`, if the file is unusable, writable by others or in use.
     """
 
     def __init__(self, path: Path) -> None:
@@ -66,10 +64,10 @@ class SnapshotFile:
         self._file = -1
         self.size = 0
         self.image_size = 0
-        """What it had when it was last rewritten, bytes."""
+        """Size in bytes after the last rewrite."""
 
     def open(self) -> bytes:
-        """Open and lock it; returns what it holds, nothing when it is new."""
+        """Open and lock the file, and return its contents."""
         try:
             make_private_folder(self._path.parent)
             if problem := problem_with_file(self._path, "snapshot"):
@@ -80,7 +78,7 @@ class SnapshotFile:
                 if self._is_in_place():
                     break
                 os.close(self._file)
-            # In a folder like /tmp, another user can create the file after the first look.
+            # In a folder like /tmp, another user can create the file after the first check.
             if problem := problem_with(self._path, "snapshot", file=self._file):
                 self.close()
                 raise ConfigError(problem)
@@ -104,15 +102,15 @@ class SnapshotFile:
             os.fsync(self._file)
 
     def rewrite(self, data: bytes) -> None:
-        """Replace the whole file; whatever happens meanwhile, either the old or the new one is there.
+        """Replace the file atomically.
 
         Raises:
-            OSError: it failed, and the old one is still there.
+            OSError: the write failed. The file is never left partly written.
         """
         new_path = self._path.with_name(f"{self._path.name}.compact")
         file = create_private(new_path)
         try:
-            self._lock(file)  # before it is in place, so that nobody can come in between
+            self._lock(file)  # before the rename, so that no other node locks it first
             _write(file, data)
             os.fsync(file)
             new_path.replace(self._path)
@@ -142,7 +140,7 @@ class SnapshotFile:
             logger.debug("%s cannot be locked", self._path)
 
     def _is_in_place(self) -> bool:
-        """Whether what we have locked is still what others would open."""
+        """Whether the path still refers to the locked file."""
         try:
             return os.path.samestat(os.fstat(self._file), self._path.stat())
         except FileNotFoundError:
@@ -160,13 +158,13 @@ class SnapshotFile:
 class SnapshotWriter:
     """Keeps a `SnapshotFile` up to date with a `Snapshot`, on the running loop.
 
-    Made by `open`. Call `look` after whatever may have changed the snapshot, and `close` in the end.
+    Create it with `open`. Call `look` whenever the snapshot may have changed.
 
     Args:
         file: open; this object closes it.
         snapshot: what to write; touched on the loop only.
         stats: counts ``snapshot_writes``, ``snapshot_rewrites`` and ``snapshot_errors``.
-        worker: does what the disk may take its time for; this object ends it.
+        worker: runs the disk I/O; this object stops it.
     """
 
     def __init__(
@@ -181,7 +179,7 @@ class SnapshotWriter:
         self._idle = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
         self._next_write = 0.0
-        # At first too: what is there may end in half a line, and lack what it should not lose.
+        # Rewrite the whole file on first use: the old one may end in a partial line.
         self._whole = True
         self._sync = False
         self._failed = False
@@ -196,7 +194,7 @@ class SnapshotWriter:
         rejoin_after_leave: bool,
         machine: Machine | None = None,
     ) -> Self:
-        """Read what an earlier run left, and go on with its file, on this machine or another.
+        """Load the previous run's snapshot and return a writer for its file.
 
         Raises:
             ConfigError: the file cannot be used, or another node uses it.
@@ -219,7 +217,7 @@ class SnapshotWriter:
         return cls(file, snapshot, stats, (machine or Machine()).worker("snapshot"))
 
     def look(self) -> None:
-        """Have what is new written soon."""
+        """Schedule a write if there are unsaved changes."""
         if self._busy or self._closing or self._timer is not None:
             return
         if not (self._whole or self.snapshot.unsaved):
@@ -231,16 +229,16 @@ class SnapshotWriter:
             self._write()
 
     def sync(self) -> None:
-        """Have everything on the disk as soon as possible."""
+        """Write and sync unsaved changes as soon as possible."""
         self._sync = True
         self._cancel_timer()
         self.look()
 
     async def reserve(self) -> None:
-        """Before an event is fired: see to it that no run ever uses its time again."""
+        """Reserve the next event's Lamport time on disk, so that no later run reuses it."""
         if not self.snapshot.reserve() or self._failed or self._closing:
             return
-        with contextlib.suppress(TimeoutError):  # a slow disk costs certainty, and no event
+        with contextlib.suppress(TimeoutError):  # on a slow disk, fire the event anyway
             async with asyncio.timeout(RESERVE_TIMEOUT):
                 await self._until_idle()
                 if not self._closing:
@@ -249,7 +247,7 @@ class SnapshotWriter:
                     await self._until_idle()
 
     async def close(self) -> None:
-        """Write what is left and close the file. A disk that hangs is given up after a while."""
+        """Flush and close the file, waiting at most `CLOSE_TIMEOUT` for the disk."""
         if self._closing:
             return
         self._closing = True
@@ -264,8 +262,8 @@ class SnapshotWriter:
                 self._submit(self._file.close)
                 await self._until_idle()
         except TimeoutError:
-            logger.warning("the disk of the snapshot does not answer, its end may be lost")
-        finally:  # also when we are cancelled, or the thread is late
+            logger.warning("timed out writing the snapshot; recent changes may be lost")
+        finally:  # also after cancellation or a timeout
             self._worker.end(self._file.close)
 
     def _cancel_timer(self) -> None:
@@ -312,7 +310,7 @@ class SnapshotWriter:
             if not self._failed:
                 logger.error("the snapshot cannot be written, trying again: %s", error)
         elif self._failed:
-            logger.info("the snapshot is written again")
+            logger.info("snapshot writes have recovered")
         self._failed = error is not None
         self.look()
 

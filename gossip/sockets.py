@@ -1,7 +1,4 @@
-"""Sockets that are bound the way people mean it: ``::`` is everything, and zones are understood.
-
-And the address by which others reach what is bound so.
-"""
+"""Binds sockets, with dual-stack ``::`` and IPv6 zones, and finds the address to advertise."""
 
 from __future__ import annotations
 
@@ -16,28 +13,28 @@ from gossip.wire.address import join_host_port, normal_ip, plain_ip
 __all__ = ["ACCEPTS", "BACKLOG", "bound_socket", "is_routed", "own_ip", "stop_listening"]
 
 BACKLOG = 512
-"""Connections that the kernel keeps until they are accepted. asyncio's servers set a number of their own when
-they start, so it has to be set after that."""
+"""The kernel's listen backlog. Set it after starting an asyncio server, which overwrites it."""
 ACCEPTS = 8
-"""The number for asyncio's servers: they accept so many in a turn of the loop, before any can be refused, and
-each takes a file meanwhile."""
+"""The ``backlog`` argument for asyncio servers. They accept this many connections per loop
+iteration, and each uses a file descriptor before it can be rejected."""
 
 _ALL = frozenset({"0.0.0.0", "::"})  # noqa: S104 - compared with, not bound
 HANDOVER_TURNS = 6
-"""Turns of asyncio's loop until a connection that it has accepted is ours, and one that we abort is closed."""
+"""Loop iterations that asyncio needs to hand over an accepted connection and close an aborted
+one."""
 
 
 def bound_socket(
     kind: socket.SocketKind, ip: str, port: int, *, v6_only: bool = False
 ) -> socket.socket:
-    """A socket that does not block, bound to an address; port 0 lets the system choose.
+    """Return a bound, non-blocking socket.
 
     Args:
         kind: datagrams or streams.
-        ip: IPv4 or IPv6, a link-local one with its zone. ``::`` takes IPv4 as well where the system
-            can: asyncio's own servers would not, and a member has to hear all of its pool.
-        port: of this machine.
-        v6_only: ``::`` is IPv6 alone, because IPv4 has a socket of its own.
+        ip: IPv4 or IPv6, with the zone if link-local. Unlike in asyncio's servers, ``::`` also
+            accepts IPv4 where possible, because a pool may use both.
+        port: 0 lets the system choose.
+        v6_only: restrict ``::`` to IPv6, for when IPv4 has its own socket.
 
     Raises:
         OSError: it cannot be bound; the text names the address.
@@ -69,15 +66,14 @@ def _zone_number(zone: str) -> int:
 
 
 async def stop_listening(*servers: asyncio.Server) -> None:
-    """Stop accepting; connections that are on their way in have arrived when this returns.
+    """Stop accepting, and wait until accepted connections have reached their handlers.
 
-    One that is caught on its way by the end of the loop would never be closed, and neither would one
-    whose server has closed meanwhile (cpython issue 109564).
+    A connection leaks if the loop or its server closes during the handover (cpython issue 109564).
     """
     loop = asyncio.get_running_loop()
     for server in servers:
         for sock in server.sockets:
-            loop.remove_reader(sock.fileno())  # of asyncio's own loop; uvloop has none
+            loop.remove_reader(sock.fileno())  # no effect under uvloop
     for _ in range(HANDOVER_TURNS):
         await asyncio.sleep(0)
     for server in servers:
@@ -85,17 +81,17 @@ async def stop_listening(*servers: asyncio.Server) -> None:
 
 
 def own_ip(bind: str) -> str:
-    """The address under which others see what is bound to one: itself unless it stands for all.
+    """Return the address to advertise: `bind` itself, unless it is a wildcard.
 
     Raises:
-        ConfigError: several addresses are as good, and somebody has to choose.
+        ConfigError: there are several candidates, and the user must choose.
     """
     ip = normal_ip(bind)
     return _outbound_ip(ip) if ip in _ALL else ip
 
 
 def is_routed(bind: str) -> bool:
-    """Whether a default route decides what `own_ip` gives, or the address that is bound."""
+    """Whether `own_ip` is determined by a specific bind address or a default route."""
     ip = normal_ip(bind)
     return ip not in _ALL or any(map(_routed_ip, _families(ip)))
 
@@ -105,11 +101,10 @@ def _families(bind: str) -> tuple[socket.AddressFamily, ...]:
 
 
 def _outbound_ip(bind: str) -> str:
-    """The address that other machines see us under when all addresses are bound.
+    """Return the address to advertise for a wildcard bind.
 
-    That is the one from which the default route starts, else the only one that the interfaces have. It
-    is IPv6 for ``::`` and IPv4 for ``0.0.0.0``. A machine that has a network of the other kind only is
-    seen by that, since ``::`` takes both; one without a network has its loopback.
+    Prefer the default route's source address, then the only interface address, then loopback.
+    ``0.0.0.0`` uses IPv4. ``::`` prefers IPv6 and falls back to IPv4.
     """
     families = _families(bind)
     for family in families:
@@ -136,7 +131,7 @@ def _only(found: list[InterfaceAddress]) -> str:
 
 
 def _routed_ip(family: int) -> str:
-    """Our address on the way out, or nothing when there is no way.
+    """Return the default route's source address; empty if there is no route.
 
     Nothing is sent: connecting a UDP socket only asks the routing table.
     """

@@ -1,6 +1,6 @@
-"""Streams: the TCP side of a cluster. One connection carries one exchange, and is a short task.
+"""The TCP side of a cluster. Each connection carries one exchange in its own task.
 
-The exchange decides everything (see `gossip.swim.exchange`); here bytes are moved and deadlines kept.
+This module moves bytes and enforces deadlines. The protocol is in `gossip.swim.exchange`.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ class Streams:
 
     Args:
         clock: the driver's time.
-        accept: a machine for a connection from this address, or None to close it.
+        accept: returns the exchange for an inbound connection, or None to close it.
         wake: called whenever an exchange was fed.
-        zones: of link-local addresses.
+        zones: the zones of link-local addresses.
     """
 
     def __init__(
@@ -72,7 +72,7 @@ class Streams:
         return int(sock.getsockname()[1])
 
     async def stop_listening(self) -> None:
-        """Give the port back."""
+        """Release the port."""
         server, self._server = self._server, None
         if server is not None:
             server.close()
@@ -81,21 +81,21 @@ class Streams:
     def dial(self, exchange: Exchange) -> None:
         """Open the connection of an exchange and run it."""
 
-        def ended(_task: asyncio.Task[None]) -> None:  # also one that never began, as we closed
+        def ended(_task: asyncio.Task[None]) -> None:  # runs even if the task never starts
             if not exchange.done:
                 exchange.fail("the node is closing", self._clock())
 
         self._tasks.spawn(self._dial(exchange)).add_done_callback(ended)
 
     async def close(self) -> None:
-        """End everything; every task has ended when this returns."""
+        """Stop listening, cancel all exchanges and wait for their tasks."""
         if self._server is not None:
             await stop_listening(self._server)
         await self._tasks.cancel()
 
     async def _dial(self, exchange: Exchange) -> None:
         ip, port = exchange.address
-        assert self._machine is not None  # noqa: S101 - it listens
+        assert self._machine is not None  # noqa: S101 - set by listen()
         try:
             async with asyncio.timeout(max(exchange.deadline - self._clock(), 0)):
                 reader, writer = await self._machine.connect(self._zones.with_zone(ip), port)
@@ -103,11 +103,11 @@ class Streams:
             exchange.refuse(self._clock())
             self._wake()
             return
-        except OSError as error:  # TimeoutError is one of them
+        except OSError as error:  # includes TimeoutError
             exchange.fail(str(error) or "timed out", self._clock())
             self._wake()
             return
-        self._zones.member_address(writer.get_extra_info("peername"))  # learns where packets go
+        self._zones.member_address(writer.get_extra_info("peername"))  # records the peer's zone
         exchange.connected(self._clock())
         await self._converse(exchange, reader, writer)
 

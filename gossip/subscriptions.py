@@ -1,4 +1,4 @@
-"""Subscriptions: events for consumers that may be slow, bounded, with a mark where some were lost."""
+"""Bounded event queues that mark where a slow consumer lost events."""
 
 from __future__ import annotations
 
@@ -22,20 +22,20 @@ _Item = TypeVar("_Item")
 
 
 class Subscription(Generic[_Item]):
-    """What happens from now on, as an async iterator: events in order, and `Gap` where some were lost.
+    """An async iterator of events in order, with a `Gap` where events were dropped.
 
-    It ends when the cluster, or whatever else publishes, is closed, when `close` is called, or with its
-    ``async with`` block. Left open and unread it goes on keeping `limit` events.
+    It ends when the publisher closes, on `close`, or with its ``async with`` block. An open
+    subscription buffers up to `limit` events even if it is never read.
 
     Args:
         limit: events kept for a slow consumer.
         on_close: called when it ends.
-        on_missed: called for every event that is lost, when that happens.
+        on_missed: called each time an event is dropped.
         kinds: classes of events that are wanted; None for all.
 
     Raises:
         LimitError: `limit` is below 1.
-        TypeError: an argument is of another type: found later, it would hold up whoever publishes.
+        TypeError: an argument has the wrong type. Checking here protects the publisher.
     """
 
     def __init__(
@@ -91,14 +91,14 @@ class Subscription(Generic[_Item]):
         self.close()
 
     def close(self) -> None:
-        """End the iteration after what is queued."""
+        """End the iteration after the queued events."""
         if not self._closed:
             self._closed = True
             self._ready.set()
             self._on_close(self)
 
     def publish(self, event: _Item) -> None:
-        """Queue an event if it is wanted, or count it as missed while the consumer is too far behind."""
+        """Queue an event that matches `kinds`, or count it as missed if the queue is full."""
         if self._kinds is not None and not isinstance(event, self._kinds):
             return
         if len(self._items) >= self._limit:
@@ -106,7 +106,7 @@ class Subscription(Generic[_Item]):
             if self._on_missed is not None:
                 try:
                     self._on_missed()
-                except Exception:  # the application's; others wait for this event too
+                except Exception:  # other subscribers must still get the event
                     logger.exception("on_missed of a subscription failed")
         else:
             if self._missed:

@@ -8,8 +8,8 @@ For Flask, Django, Celery and plain threads::
         for event in cluster.subscribe():
             print(event)
 
-A thread of its own runs the event loop and the `gossip.Cluster` on it. Every method may be called from
-any other thread, and waits for the result.
+A thread of its own runs the event loop and the `gossip.Cluster` on it. Every method may be called
+from any other thread, and waits for the result.
 """
 
 from __future__ import annotations
@@ -44,11 +44,11 @@ _Kind = TypeVar("_Kind", bound="Event")
 class SyncCluster:
     """One member of a gossip pool, used from threads.
 
-    ``with`` starts and closes it; so do `start` and `close`, and the end of the program closes it too.
-    As with `gossip.Cluster`, the others see a failure unless `leave` is called first.
+    Use ``with``, or call `start` and `close`. The cluster also closes at program exit. Other
+    members see a failure unless `leave` is called first.
 
-    It does not survive a fork. Servers that fork their workers (gunicorn, uWSGI, Celery) start one in
-    each worker, with a name and a port of its own.
+    It does not survive a fork. Servers that fork their workers (gunicorn, uWSGI, Celery) start one
+    in each worker, with a name and a port of its own.
 
     Args:
         config: the pool's settings.
@@ -66,17 +66,17 @@ class SyncCluster:
         keyring_file: Path | str | None = None,
     ) -> None:
         self._cluster = Cluster(config, admit=admit, snapshot=snapshot, keyring_file=keyring_file)
-        self._lock = threading.Lock()  # nothing is handed to the loop after the order to stop
+        self._lock = threading.Lock()  # prevents submitting work after the stop request
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         self._stop = asyncio.Event()
-        self._process: int | None = None  # that started it
+        self._process: int | None = None  # PID that called start()
         self._closed = False
 
     def __repr__(self) -> str:
         return f"<Sync{repr(self._cluster).removeprefix('<')}"
 
-    # Life
+    # Lifecycle
 
     def __enter__(self) -> Self:
         self.start()
@@ -91,7 +91,7 @@ class SyncCluster:
         self.close()
 
     def start(self) -> None:
-        """Bind and become a pool of one, once.
+        """Bind the sockets and form a pool of one. A cluster can be started only once.
 
         Raises:
             OSError: the address cannot be bound.
@@ -135,7 +135,7 @@ class SyncCluster:
             started.set_exception(error)
 
     def close(self) -> None:
-        """Stop at once, ending the calls of other threads; idempotent. Does nothing in a forked child."""
+        """Stop now and abort other threads' calls. Idempotent; does nothing in a forked child."""
         if self._process not in {None, os.getpid()}:
             return
         with self._lock:
@@ -149,22 +149,22 @@ class SyncCluster:
 
     @property
     def closed(self) -> bool:
-        """Whether it has ended: by `close`, or of itself when it lost its name."""
+        """Whether the cluster was closed or lost a name conflict."""
         return self._closed or (self._loop is not None and self._cluster.closed.done())
 
     # Calls
 
     def call(self, work: Callable[[Cluster], Awaitable[_T]], *, timeout: float | None = None) -> _T:
-        """Wait for anything that the `gossip.Cluster` can do, such as ``lambda c: c.keys.list()``.
+        """Run any `gossip.Cluster` operation, such as ``lambda c: c.keys.list()``.
 
         Args:
-            work: called on the thread of the cluster; gives what is awaited there.
+            work: called and awaited on the cluster's thread. Its exceptions propagate.
             timeout: seconds to wait at most; then the work is cancelled.
 
         Raises:
-            TimeoutError: the time is over.
-            GossipError: the cluster is not running, this is a forked process or the cluster's own
-                thread; or as the work raises it.
+            TimeoutError: the timeout expired.
+            GossipError: the cluster is not running, or the caller is a forked process or the
+                cluster's own thread.
         """
 
         async def bounded() -> _T:
@@ -185,7 +185,8 @@ class SyncCluster:
             self._check_process()
             if threading.current_thread() is self._thread:
                 raise GossipError(
-                    "a call from the cluster's own thread would wait for itself; make it from another"
+                    "a call from the cluster's own thread would wait for itself; "
+                    "make it from another"
                 )
             with self._lock:
                 if self._loop is None:
@@ -199,15 +200,16 @@ class SyncCluster:
     def _check_process(self) -> None:
         if self._process not in {None, os.getpid()}:
             raise GossipError(
-                f"the cluster {self._cluster.config.name} belongs to process {self._process}, of which"
+                f"the cluster {self._cluster.config.name} belongs to process "
+                f"{self._process}, of which"
                 f" this one, {os.getpid()}, is a fork; make a cluster in each worker after the fork"
                 " (gunicorn: post_fork, Celery: worker_process_init, uWSGI: postfork)"
             )
 
     def _get(self, read: Callable[[Cluster], _T]) -> _T:
-        """Read something on the thread of the cluster, or here once that has ended."""
+        """Call `read` on the cluster's thread, or directly once the cluster is closed."""
         if self._closed:
-            self.close()  # waits for its end
+            self.close()  # joins the thread
             return read(self._cluster)
 
         async def reading(cluster: Cluster) -> _T:
@@ -215,7 +217,7 @@ class SyncCluster:
 
         return self.call(reading)
 
-    # What members do
+    # Operations
 
     def join(self, addresses: Sequence[str], *, ignore_old_events: bool = True) -> int:
         """Join the pool of any of these nodes; see `gossip.Cluster.join`."""
@@ -242,7 +244,7 @@ class SyncCluster:
         )
 
     def leave(self) -> None:
-        """Leave gracefully: the others see us as left; then close."""
+        """Leave gracefully. Call `close` afterwards."""
         self.call(lambda c: c.leave())
 
     def force_leave(self, name: str, *, prune: bool = False) -> MemberStatus:
@@ -281,9 +283,9 @@ class SyncCluster:
         return self.call(ask)
 
     def on_query(self, name: str, handler: Callable[[QueryReceived], bytes | None]) -> None:
-        """Answer queries of that name with what a function returns, or not when that is None.
+        """Register a handler that returns the answer to a query, or None to send no answer.
 
-        It runs in a thread of its own, where it may use this cluster too.
+        The handler runs in a worker thread and may use this cluster.
         """
         self._cluster.on_query(name, handler)
 
@@ -291,7 +293,7 @@ class SyncCluster:
         """Change our tags; see `gossip.Cluster.set_tags`."""
         self.call(lambda c: c.set_tags(tags))
 
-    # What is seen
+    # State
 
     @property
     def config(self) -> Config:
@@ -300,15 +302,15 @@ class SyncCluster:
 
     @property
     def local_address(self) -> tuple[str, int]:
-        """The address that others are told, IP as text and port."""
+        """The advertised IP address and port."""
         return self._get(lambda c: c.local_address)
 
     def members(self) -> list[Member]:
-        """Everybody we know, failed and left members included."""
+        """Return all known members, including those that failed or left."""
         return self._get(lambda c: c.members())
 
     def member(self, name: str) -> Member | None:
-        """Who is known by a name."""
+        """Return the member with this name, or None."""
         return self._get(lambda c: c.member(name))
 
     def stats(self) -> dict[str, str]:
@@ -326,12 +328,12 @@ class SyncCluster:
     def subscribe(
         self, *, limit: int = 1024, kinds: tuple[type[Any], ...] | None = None
     ) -> SyncSubscription[Any]:
-        """Membership changes, user events and queries from now on; see `gossip.Cluster.subscribe`."""
+        """Subscribe to member events, user events and queries; see `gossip.Cluster.subscribe`."""
         return SyncSubscription(self, self._get(lambda c: c.subscribe(limit=limit, kinds=kinds)))
 
 
 class SyncSubscription(Generic[_Item]):
-    """Events as an iterator that waits for each; it ends when the cluster or the subscription is closed.
+    """A blocking iterator of events. It ends when the cluster or the subscription closes.
 
     Made by `SyncCluster.subscribe`. One thread reads it; any may close it.
     """
@@ -366,7 +368,7 @@ class SyncSubscription(Generic[_Item]):
             timeout: seconds to wait at most; None waits for ever.
 
         Raises:
-            TimeoutError: none came in time; a later call gets it.
+            TimeoutError: no event arrived in time. No event is lost.
         """
 
         async def read(_cluster: Cluster) -> _Item | Gap | None:
@@ -377,7 +379,7 @@ class SyncSubscription(Generic[_Item]):
         except GossipError:
             if not self._cluster.closed:
                 raise
-        self._cluster.close()  # waits for its end; what is queued can still be read
+        self._cluster.close()  # joins the thread; queued events remain readable
         try:
             self._events.__anext__().__await__().send(None)
         except StopIteration as done:
@@ -387,7 +389,7 @@ class SyncSubscription(Generic[_Item]):
         return None
 
     def close(self) -> None:
-        """End the iteration after what is queued."""
+        """End the iteration after the queued events."""
 
         async def end(_cluster: Cluster) -> None:
             self._events.close()

@@ -1,4 +1,4 @@
-"""Text files as people save them: UTF-8 with or without its mark, UTF-16 from Windows, any line ends."""
+"""Decodes user-written text files, allowing byte-order marks, UTF-16 and any line endings."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ __all__ = ["decode_text"]
 
 
 def decode_text(data: bytes) -> str:
-    r"""The text of a file that a user wrote, without a byte-order mark and with ``\n`` at its line ends.
+    r"""Decode a text file, remove its byte-order mark and convert line endings to ``\n``.
 
-    UTF-16 and UTF-32 are recognised, marked or not. Other encodings cannot be told apart and are refused.
+    UTF-8, UTF-16 and UTF-32 are detected with or without a mark. Other encodings are ambiguous.
 
     Raises:
-        ValueError: it is none of these; the text names the line and does not quote it.
+        ValueError: the encoding is invalid. The message never quotes the file.
     """
     encoding = detect_encoding(data)
     try:

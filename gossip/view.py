@@ -1,4 +1,4 @@
-"""PoolView: what a member sees of its pool, and waiting until something happens there."""
+"""Read access to a pool's state, and waiting for changes."""
 
 from __future__ import annotations
 
@@ -24,24 +24,20 @@ if TYPE_CHECKING:
 __all__ = ["UDP_UNREACHABLE", "PoolView"]
 
 UDP_UNREACHABLE = "UDP unreachable"
-"""What `PoolView.stats` calls degraded when members answer over TCP only."""
+"""The ``degraded`` value in `PoolView.stats` when members answer only over TCP."""
 NAMES_IN_STATS = 32
-"""Names of members in one value of the statistics; the others are counted."""
+"""Most member names listed in one statistic. The rest are counted."""
 
 _Kind = TypeVar("_Kind", bound="Event")
 _OtherKind = TypeVar("_OtherKind", bound="Event")
 
 
 class PoolView:
-    """The side of a `gossip.Cluster` that only looks.
-
-    Args:
-        config: the pool's settings.
-    """
+    """The read-only part of a `gossip.Cluster`."""
 
     def __init__(self, config: Config) -> None:
         self.config = config
-        self._stats: Counter[str] = Counter()  # of the driver, beside the node's own
+        self._stats: Counter[str] = Counter()  # the driver's counters; the node has its own
         self._node: Node | None = None
         self._members_changes = Changes(lambda: self.members_version)
         self._coordinates_changes = Changes(lambda: self.coordinates_version)
@@ -52,7 +48,7 @@ class PoolView:
         return f"<{type(self).__name__} {self.config.name} {self._state()}>"
 
     def _state(self) -> str:
-        """Where we are and with whom, in a few words."""
+        """Summarize the address and member count for `repr`."""
         if self._node is None:
             return "closed" if self._closed else "not started"
         address = join_host_port(*self.local_address)
@@ -63,7 +59,7 @@ class PoolView:
 
     @property
     def local_address(self) -> Address:
-        """The address that others are told, IP as text and port."""
+        """The advertised IP address and port."""
         return self.node.membership.own.info.address
 
     @property
@@ -74,24 +70,24 @@ class PoolView:
         return self._node
 
     def members(self) -> list[Member]:
-        """Everybody we know, failed and left members included."""
+        """Return all known members, including those that failed or left."""
         return self.node.members.views()
 
     def member(self, name: str) -> Member | None:
-        """Who is known by a name."""
+        """Return the member with this name, or None."""
         members = self.node.members
         member = members.get(name)
         return None if member is None else members.view(member)
 
     def local_member(self) -> Member:
-        """Ourselves."""
+        """Return this node's own member entry."""
         own = self.member(self.config.name)
         assert own is not None  # noqa: S101 - it is added at the start and never reaped
         return own
 
     @property
     def rejoining(self) -> bool:
-        """Nobody else is alive, and the snapshot knows of members that should be."""
+        """Whether this node is alone and its snapshot lists peers to rejoin."""
         return self.node.rejoining
 
     @property
@@ -100,7 +96,7 @@ class PoolView:
         return self.node.members.version
 
     async def members_changed(self, version: int) -> int:
-        """Wait until `members_version` is not `version`, or the cluster is closed; returns it."""
+        """Return `members_version` once it differs from `version` or the cluster closes."""
         return await self._members_changes.wait(version)
 
     @property
@@ -109,10 +105,10 @@ class PoolView:
         return self.coordinate_of(self.config.name)
 
     def coordinate_of(self, name: str) -> Coordinate | None:
-        """The coordinate that a member told when we probed it last, or our own.
+        """Return a member's coordinate as of our last probe, or our own coordinate.
 
-        `gossip.distance` estimates the round trip between any two. None: coordinates are off, here or
-        there, or the member is unknown or has not answered a probe yet.
+        `gossip.distance` estimates the round trip between two coordinates. The result is None if
+        either side has coordinates off, or the member is unknown or has not answered a probe yet.
         """
         coordinates = self.node.coordinates
         return coordinates.of(name) if coordinates else None
@@ -129,14 +125,14 @@ class PoolView:
         return coordinates.version if coordinates else self.members_version
 
     async def coordinates_changed(self, version: int) -> int:
-        """Wait until `coordinates_version` is not `version`, or the cluster is closed; returns it."""
+        """Return `coordinates_version` once it differs from `version` or the cluster closes."""
         return await self._coordinates_changes.wait(version)
 
     def stats(self) -> dict[str, str]:
         """Serf's statistics, what is degraded, and every counter that is not zero.
 
-        ``degraded`` is empty, or `UDP_UNREACHABLE`; then ``udp_unreachable_members`` names those that
-        answer over TCP only.
+        ``degraded`` is empty, or `UDP_UNREACHABLE`; then ``udp_unreachable_members`` names those
+        that answer over TCP only.
         """
         node = self.node
         membership, counts = node.membership, node.members.counts
@@ -194,12 +190,12 @@ class PoolView:
         on_missed: Callable[[], None] | None = None,
         kinds: tuple[type[Any], ...] | None = None,
     ) -> Subscription[Any]:
-        """Membership changes, user events and queries from now on; nothing once the cluster is closed.
+        """Subscribe to member events, user events and queries until the cluster closes.
 
         Args:
-            limit: events kept for a slow consumer; beyond, a `Gap` tells how many were lost.
-            on_missed: called for each that is lost, at once.
-            kinds: classes of those that are wanted; the others do not wake the consumer. None for all.
+            limit: events buffered for a slow consumer. A `Gap` reports any overflow.
+            on_missed: called each time an event is dropped.
+            kinds: event classes to deliver, or None for all. Others do not wake the consumer.
 
         Raises:
             LimitError: `limit` is below 1.
@@ -211,11 +207,9 @@ class PoolView:
         return subscription
 
     def _check_changes(self) -> None:
-        """Wake who waits for a change, if there was one."""
         self._members_changes.check()
         self._coordinates_changes.check()
 
     def _close_changes(self) -> None:
-        """Wake everybody who waits: nothing changes any more."""
         self._members_changes.close()
         self._coordinates_changes.close()

@@ -13,7 +13,7 @@ K = TypeVar("K", bound=Hashable)
 
 
 class Waiters(Generic[K]):
-    """Tasks that wait for a change, grouped by a key. A key takes no memory while nobody waits for it."""
+    """Tasks that wait for a change, grouped by key. A key without waiters uses no memory."""
 
     def __init__(self) -> None:
         self._waiting: dict[K, dict[asyncio.Future[bool], None]] = {}  # in order of arrival
@@ -32,7 +32,7 @@ class Waiters(Generic[K]):
     async def until(
         self, key: K, condition: Callable[[], bool], seconds: float | None = None
     ) -> bool:
-        """Wait until a condition holds, checking it at each `wake`. Return False after `seconds`."""
+        """Wait for a condition, checking it at each `wake`. Return False after `seconds`."""
         clock = asyncio.get_running_loop().time
         deadline = None if seconds is None else clock() + seconds
         while True:

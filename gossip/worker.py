@@ -1,4 +1,4 @@
-"""Worker: a thread that does one piece of work after the other, and tells the event loop of each."""
+"""A thread that runs jobs in order and reports each result to the event loop."""
 
 from __future__ import annotations
 
@@ -15,13 +15,9 @@ __all__ = ["Worker"]
 
 
 class Worker:
-    """One thread, started at once; made on the running loop.
+    """A worker thread that starts immediately. Create it on the running loop.
 
-    It is a daemon, because work that hangs, as on a disk that does not answer, must not keep the
-    process from ending.
-
-    Args:
-        name: of the thread.
+    It is a daemon thread, so that a hung disk cannot keep the process from exiting.
     """
 
     def __init__(self, name: str) -> None:
@@ -31,11 +27,11 @@ class Worker:
         self.thread.start()
 
     def submit(self, work: Callable[[], None], done: Callable[[OSError | None], object]) -> None:
-        """Have something done, and `done` called on the loop with the error that it ended with."""
+        """Queue `work`. `done` is then called on the loop with its OSError, or None."""
         self._work.put(lambda: self._do(work, done))
 
     def end(self, last: Callable[[], None]) -> None:
-        """Do one last thing when all else is done, then end; nobody is told."""
+        """Run `last` after the queued jobs and stop the thread, without reporting a result."""
         self._work.put(last)
         self._work.put(None)
 
@@ -49,7 +45,6 @@ class Worker:
             self._loop.call_soon_threadsafe(done, failure)
 
     def _run(self) -> None:
-        """The thread."""
         while (work := self._work.get()) is not None:
-            with contextlib.suppress(OSError):  # of the last thing
+            with contextlib.suppress(OSError):  # only the job given to end() can raise it
                 work()

@@ -1,8 +1,8 @@
-"""Link-local IPv6 addresses and the interfaces on which they live.
+"""Maps link-local IPv6 addresses to interfaces.
 
-``fe80::1`` may be somebody else on every link, so that a socket needs a zone to send there. Members do
-not tell theirs, because a zone means something on one machine only. Here it is what the socket was
-bound to, or what was seen where the address came from: in a packet, a connection, or typed by a user.
+``fe80::1`` can be a different host on each link, so sending to it requires a zone. Members do not
+advertise zones, which are only meaningful locally. We learn them from the bind address, incoming
+packets, connections and user input.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ __all__ = ["LINK_LOCAL", "Zones"]
 MAX_ZONES = 4096
 """Addresses whose zone is remembered; beyond, the one learned first is forgotten."""
 LINK_LOCAL = ("fe8", "fe9", "fea", "feb")
-"""What link-local addresses begin with, in their one spelling."""
+"""Prefixes of link-local addresses in canonical form."""
 
 
 class Zones:
@@ -38,9 +38,9 @@ class Zones:
         return self._known.get(ip, self.own) if ip.startswith(LINK_LOCAL) else 0
 
     def member_address(self, peer: tuple[Any, ...]) -> Address:
-        """The address by which members know the peer of a socket.
+        """Convert a socket's peer address to a member address.
 
-        It has no zone, which is learned instead, and IPv4 that came through an IPv6 socket is IPv4.
+        The zone is recorded and removed. An IPv4-mapped address becomes IPv4.
         """
         ip, port = peer[0], peer[1]
         if ":" not in ip:

@@ -1,4 +1,4 @@
-"""The settings of a cluster: each mistake is told by the constructor, with the setting and its value."""
+"""Config validation: the constructor's errors name the setting and its value."""
 
 from __future__ import annotations
 
@@ -44,22 +44,20 @@ if TYPE_CHECKING:
         ({"keys": (b"0123",)}, "an encryption key has 4 bytes, not 16, 24 or 32"),
     ],
 )
-def test_a_mistake_is_told_by_the_constructor_with_the_setting(
-    settings: dict[str, Any], message: str
-) -> None:
+def test_constructor_error_names_the_setting(settings: dict[str, Any], message: str) -> None:
     with pytest.raises(ConfigError) as caught:
         Config(**({"name": "one"} | settings))
 
     assert message in str(caught.value)
 
 
-def test_numbers_that_python_takes_for_one_another_are_taken() -> None:
+def test_compatible_numeric_types_are_accepted() -> None:
     config = Config.lan("one", probe_interval=2, advertise_port=None, advertise=None)
 
     assert config.probe_interval == 2
 
 
-def test_a_name_that_is_no_utf8_but_came_from_the_system_is_taken() -> None:
+def test_surrogate_escaped_name_is_accepted() -> None:
     assert Config.lan("host-\udc80").name == "host-\udc80"
 
 

@@ -25,7 +25,7 @@ TEXT = '{"node_name": "k\u00f6ln"}\n'
         TEXT.replace("\n", "\r").encode(),
     ],
 )
-def test_one_text_is_read_however_it_was_saved(data: bytes) -> None:
+def test_all_supported_encodings_give_the_same_text(data: bytes) -> None:
     assert decode_text(data) == TEXT
 
 
@@ -39,5 +39,5 @@ def test_half_a_character_of_utf_16_is_refused() -> None:
         decode_text(codecs.BOM_UTF16_LE + b"a\0b")
 
 
-def test_nothing_is_an_empty_text() -> None:
+def test_empty_file_gives_empty_text() -> None:
     assert decode_text(b"") == ""

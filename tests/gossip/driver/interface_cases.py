@@ -1,4 +1,4 @@
-"""What a node announces that is bound to all addresses; run by test_own_networks.py."""
+"""The address advertised under a wildcard bind. Run by test_own_networks.py."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ async def announced(bind: str = ALL) -> str:
         return cluster.local_address[0]
 
 
-async def test_without_a_default_route_it_is_the_address_of_the_interface() -> None:
+async def test_interface_address_is_used_without_a_default_route() -> None:
     ip(f"addr add {LAN}")
 
     assert await announced() == "172.18.0.5"
@@ -73,7 +73,7 @@ async def test_the_default_route_chooses_among_several_addresses() -> None:
     assert await announced() == "10.1.0.5"
 
 
-async def test_an_interface_that_is_down_has_no_say() -> None:
+async def test_interface_that_is_down_is_ignored() -> None:
     ip(f"addr add {LAN}", "addr add 10.1.0.5/24 dev eth1", "link set eth1 down")
     try:
         assert await announced() == "172.18.0.5"
@@ -111,8 +111,8 @@ async def test_the_address_of_a_network_that_comes_later_is_announced() -> None:
         assert cluster.local_address[0] == "10.1.0.5"
 
 
-async def test_an_address_that_others_know_stays(caplog: pytest.LogCaptureFixture) -> None:
-    """They would take a member that moves for a second one of its name."""
+async def test_address_does_not_change_once_peers_know_it(caplog: pytest.LogCaptureFixture) -> None:
+    """Peers would treat an address change as a name conflict."""
     async with Cluster(Config.lan("x", port=0)) as one, Cluster(Config.lan("y", port=0)) as two:
         await two.join([address(one)])
         await until_alive([one, two], {"x", "y"})

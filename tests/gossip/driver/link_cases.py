@@ -1,4 +1,4 @@
-"""What holds for members with link-local addresses (R-35); run by test_own_networks.py."""
+"""Members with link-local addresses (R-35). Run by test_own_networks.py."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def test_r35_a_pool_on_one_link_joins_hears_probes_and_leaves(
         await third.fire("deploy", b"v2")
         while not isinstance(await anext(heard), UserEvent):
             pass
-        # A coordinate comes with the ack of a ping by UDP: all have answered all.
+        # Coordinates arrive in UDP acks, so every pair has completed a probe.
         await until(lambda: all(len(cluster.coordinates()) == 3 for cluster in clusters))
         await third.close()
         await until(lambda: alive(first) == alive(second) == {"n0", "n1"})
@@ -82,7 +82,7 @@ async def test_r35_agents_on_one_link_answer_and_forward() -> None:
     ):
         await join_wan(two, one)
         await join(web, one)
-        named = {"Host": f"[fe80::3]:{web.port}"}  # no zone: it says nothing to anybody else
+        named = {"Host": f"[fe80::3]:{web.port}"}  # zones are only meaningful locally
 
         shown = await web.ask("GET", "/v1/agent/self", host="fe80::3%lo", headers=named)
         assert shown.json["Member"]["Addr"] == "fe80::3"

@@ -1,8 +1,8 @@
-"""What holds where a NAT renumbers every source port (R-08); run by test_own_networks.py.
+"""A NAT that rewrites every source port (R-08). Run by test_own_networks.py.
 
-A packet's port then tells how it was addressed. An answer to the port that a packet came from is handed
-back through the NAT, and seems to come from where that packet was sent to. Anything else is a flow of
-its own, and comes from a port of the NAT.
+The source port shows how a packet was addressed. A reply to a packet's source passes back through
+the NAT and appears to come from the original destination. Any other packet starts a new flow and
+comes from a NAT port.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def host(request: pytest.FixtureRequest) -> str:
 
 
 class Peer:
-    """A bare UDP socket that speaks as much as a test says."""
+    """A raw UDP socket controlled by the test."""
 
     def __init__(self, host: str) -> None:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
@@ -131,7 +131,7 @@ async def test_r08_the_pool_converges_stays_and_sees_a_failure(
         ltime = await clusters[3].fire("deploy", b"v2", coalesce=False)
         for subscription in subscriptions:
             assert await anext(subscription) == UserEvent(ltime, "deploy", b"v2", coalesce=False)
-        # A coordinate comes with the ack of a ping by UDP: all have answered all.
+        # Coordinates arrive in UDP acks, so every pair has completed a probe.
         await until(lambda: all(len(cluster.coordinates()) == 4 for cluster in clusters))
         await clusters[3].close()
         await until(lambda: all(alive(c) == {"n0", "n1", "n2"} for c in clusters[:3]))

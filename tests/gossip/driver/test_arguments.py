@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from tests.gossip.driver.conftest import StartNode
 
 LATER = 5.0
-"""Seconds until what would never end has failed."""
+"""Seconds after which a call counts as hung."""
 
 
 def one_node(**settings: Any) -> Config:
@@ -29,7 +29,7 @@ Call = Callable[[Cluster], object]
 
 
 async def outcome(call: Call, cluster: Cluster) -> object:
-    """What a call gives, coroutine or not."""
+    """Return a call's result, awaiting it if necessary."""
     async with asyncio.timeout(LATER):
         result = call(cluster)
         return await result if isinstance(result, Awaitable) else result
@@ -66,7 +66,7 @@ async def outcome(call: Call, cluster: Cluster) -> object:
         (lambda c: c.start(), GossipError, "has been started already"),
     ],
 )
-async def test_a_mistake_is_told_where_it_is_made_and_changes_nothing(
+async def test_invalid_argument_raises_immediately_and_changes_nothing(
     start_node: StartNode, call: Call, error: type[Exception], message: str
 ) -> None:
     cluster = await start_node("one", tags={"role": "web"})
@@ -83,7 +83,7 @@ async def test_a_mistake_is_told_where_it_is_made_and_changes_nothing(
         assert isinstance(await anext(events), UserEvent)
 
 
-async def test_what_holds_bytes_is_taken_for_bytes(start_node: StartNode) -> None:
+async def test_bytes_like_payloads_are_accepted(start_node: StartNode) -> None:
     cluster = await start_node("one")
     events = cluster.subscribe(kinds=(UserEvent,))
 
@@ -108,7 +108,7 @@ CHANGES = [
 
 
 @pytest.mark.parametrize("call", CHANGES)
-async def test_a_closed_cluster_refuses_what_it_would_never_do(call: Call) -> None:
+async def test_closed_cluster_rejects_operations(call: Call) -> None:
     async with Cluster(one_node()) as cluster:
         pass
 
@@ -116,7 +116,7 @@ async def test_a_closed_cluster_refuses_what_it_would_never_do(call: Call) -> No
         await outcome(call, cluster)
 
 
-async def test_a_subscription_to_a_closed_cluster_is_at_its_end() -> None:
+async def test_subscription_to_a_closed_cluster_ends_immediately() -> None:
     async with Cluster(one_node()) as cluster:
         pass
 
@@ -148,7 +148,7 @@ async def test_a_join_ends_when_the_cluster_is_closed_in_its_middle(
     assert ended == 1 or isinstance(ended, GossipError)
 
 
-async def test_a_member_that_left_joins_no_more(start_node: StartNode) -> None:
+async def test_node_cannot_join_after_leaving(start_node: StartNode) -> None:
     one, two = await start_node("one"), await start_node("two", leave_propagate_delay=0.01)
     await two.leave()
 
@@ -156,7 +156,7 @@ async def test_a_member_that_left_joins_no_more(start_node: StartNode) -> None:
         await two.join([f"127.0.0.1:{one.local_address[1]}"])
 
 
-async def test_a_subscriber_whose_callback_fails_costs_the_others_nothing(
+async def test_failing_subscriber_callback_does_not_affect_other_subscribers(
     start_node: StartNode, caplog: pytest.LogCaptureFixture
 ) -> None:
     cluster = await start_node("one")
@@ -179,7 +179,7 @@ async def test_a_subscriber_whose_callback_fails_costs_the_others_nothing(
 
 
 async def asynchronous(_members: object) -> None:
-    """A rule that is no plain function."""
+    """An admit callback that is not a plain function."""
 
 
 def failing(_members: object) -> None:
@@ -187,12 +187,12 @@ def failing(_members: object) -> None:
 
 
 @pytest.mark.parametrize("admit", [failing, asynchronous])
-async def test_a_rule_about_members_that_fails_refuses_them_and_is_logged_once(
+async def test_failing_admit_callback_rejects_members_and_is_logged_once(
     start_node: StartNode, caplog: pytest.LogCaptureFixture, admit: Any
 ) -> None:
     other = await start_node("other")
     async with Cluster(one_node(), admit=admit) as picky:
-        await other.join([f"127.0.0.1:{picky.local_address[1]}"])  # it is not told, as with Serf
+        await other.join([f"127.0.0.1:{picky.local_address[1]}"])  # no error, as in Serf
         with pytest.raises(JoinError, match="the rule about members failed"):
             await picky.join([f"127.0.0.1:{other.local_address[1]}"])
 
@@ -229,7 +229,7 @@ async def test_a_subscription_ends_with_its_block(start_node: StartNode) -> None
     assert [event async for event in events] == []
 
 
-async def test_files_may_be_named_by_text(tmp_path: Path) -> None:
+async def test_file_paths_may_be_strings(tmp_path: Path) -> None:
     snapshot, keyring = tmp_path / "pool", tmp_path / "keyring"
     config = one_node(keys=(bytes(16),))
     async with Cluster(config, snapshot=str(snapshot), keyring_file=str(keyring)):

@@ -140,7 +140,9 @@ async def test_admit_refuses_a_member_with_its_reason_on_both_sides(start_node: 
 
 
 @pytest.mark.parametrize("host", FAMILIES)
-async def test_leave_is_left_on_the_others_and_returns(start_node: StartNode, host: str) -> None:
+async def test_leave_returns_and_peers_see_the_node_as_left(
+    start_node: StartNode, host: str
+) -> None:
     clusters = await pool(start_node, 3, bind=host, leave_propagate_delay=0.05)
     subscription = clusters[0].subscribe()
 
@@ -192,7 +194,7 @@ async def test_r19_force_leave_of_an_unknown_member_changes_nothing(start_node: 
     assert alive(one) == {"n0", "n1"}
 
 
-async def test_r42_a_consumer_that_never_reads_costs_nobody_and_finds_a_gap(
+async def test_r42_stalled_consumer_gets_a_gap_and_does_not_block_others(
     start_node: StartNode,
 ) -> None:
     one, two = await pool(start_node, 2)
@@ -214,7 +216,7 @@ async def test_r42_a_consumer_that_never_reads_costs_nobody_and_finds_a_gap(
     assert after.name == "after"
 
 
-async def test_a_consumer_gets_the_kinds_that_it_wants_and_misses_none_of_others(
+async def test_filtered_out_events_do_not_count_as_missed(
     start_node: StartNode,
 ) -> None:
     one = await start_node("one")

@@ -43,7 +43,7 @@ async def test_probed_members_have_coordinates_and_loopback_is_near(start_node: 
     assert one.stats()["coordinate_resets"] == "0"
 
 
-async def test_members_with_coordinates_off_have_none_and_live_all_the_same(
+async def test_members_work_with_coordinates_disabled(
     start_node: StartNode,
 ) -> None:
     one, two = await pair(start_node, coordinates=False)
@@ -60,7 +60,7 @@ async def test_members_with_coordinates_off_have_none_and_live_all_the_same(
     assert [member.status.name for member in one.members()] == ["ALIVE", "ALIVE"]
 
 
-async def test_who_waits_for_members_sleeps_through_coordinates(start_node: StartNode) -> None:
+async def test_coordinate_changes_do_not_wake_member_waiters(start_node: StartNode) -> None:
     one, _ = await pair(start_node)
     await until_known(one, "two")
     waiting = asyncio.create_task(one.members_changed(one.members_version))

@@ -1,4 +1,4 @@
-"""The guard around asyncio-dgram: no address and no error closes the socket or costs a good packet."""
+"""The asyncio-dgram wrapper: errors never close the socket or drop a valid packet."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def sender() -> AsyncIterator[Datagrams]:
 
 
 async def received(datagrams: Datagrams, count: int = 1) -> list[bytes]:
-    """What arrives, until there are so many."""
+    """Receive until the expected number of packets has arrived."""
     packets: list[bytes] = []
     async with asyncio.timeout(5):
         while len(packets) < count:
@@ -82,7 +82,7 @@ async def test_h2_a_host_name_is_never_resolved_on_the_loop(
     assert sender._stats["sends_refused"] == 1
 
 
-async def test_h3_errors_of_one_peer_cost_no_packet_to_another(
+async def test_h3_send_error_for_one_peer_does_not_drop_packets_to_another(
     sender: Datagrams, receiver: Datagrams
 ) -> None:
     good = ("127.0.0.1", receiver.port)
@@ -149,7 +149,7 @@ def test_h4_an_inbox_of_urgent_packets_drops_the_oldest_too() -> None:
 
 @pytest.mark.parametrize("crc", [False, True])
 @pytest.mark.parametrize("compound", [False, True])
-def test_h4_what_keeps_members_alive_is_urgent(crc: bool, compound: bool) -> None:
+def test_h4_probe_and_alive_packets_are_urgent(crc: bool, compound: bool) -> None:
     codec = PacketCodec(new_nonce=lambda: bytes(12))
     alive = Alive(1, "a", bytes(4), 1, b"", bytes(6)).encode()
     dead = Dead(1, "a", "b").encode()
@@ -165,7 +165,7 @@ def test_h4_what_keeps_members_alive_is_urgent(crc: bool, compound: bool) -> Non
 
 
 @pytest.mark.parametrize("data", [b"", b"\x07", b"\x07\xff", b"\x0c", b"\x0c\x00\x00\x00\x00"])
-def test_a_cut_packet_is_not_urgent(data: bytes) -> None:
+def test_truncated_packet_is_not_urgent(data: bytes) -> None:
     assert not is_probe_traffic(data)
 
 
@@ -198,7 +198,7 @@ async def test_h5_packets_wait_for_a_congested_transport_and_leave_in_order(
     assert sender._stats == Counter()
 
 
-async def test_h5_a_transport_that_stays_congested_costs_packets_but_nobody_waits(
+async def test_h5_lasting_congestion_drops_packets_without_blocking(
     sender: Datagrams, receiver: Datagrams, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("gossip.datagrams.SEND_TIMEOUT", 0.01)

@@ -1,4 +1,4 @@
-"""Encryption is rolled out onto a running pool, step by step as documented, while a stranger is a member."""
+"""The documented encryption rollout on a running pool that contains an outsider."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class Wiretap(Trace):
         super().add(at, kind, source, target, data)
 
     def betrays(self, key: bytes) -> list[str]:
-        """Who got a key, in whatever spelling."""
+        """Return the machines that received a key in any encoding."""
         texts = [
             b64encode(key),
             urlsafe_b64encode(key),
@@ -75,7 +75,7 @@ class Pool:
         self.stranger = Cluster(Config.lan("stranger"))
 
     async def restart(self, name: str, **settings: Any) -> None:
-        """End a member without a word, and start it with other settings."""
+        """Stop a member without leaving and restart it with other settings."""
         if name in self.members:
             await self.members.pop(name).close()
         config = AgentConfig(node_name=name, data_dir="/unused", **settings)
@@ -113,7 +113,7 @@ class Pool:
         return results
 
     def forged_packets(self) -> list[bytes]:
-        """Key queries in the clear as no honest member sends them: with a key, and wrapped for relaying."""
+        """Unencrypted key queries that contain a key, both direct and wrapped in relays."""
         node = self.stranger.node
         own = node.membership.own.info
         queries = [
@@ -170,7 +170,8 @@ async def roll_out() -> None:
                 await pool.until_alive(*NAMES, "stranger")
             results = await pool.attack()
             if number == 0:
-                # Members with a key do not pass these queries on, so not every one reaches everybody.
+                # Members with a key do not pass these queries on, so not every one reaches
+                # everybody.
                 told = {text for result in results for text in [result.messages.get(name)] if text}
                 assert told <= {IN_THE_CLEAR}
             if number < 2:  # afterwards packets in plain text are refused as a whole

@@ -1,4 +1,4 @@
-"""IPv4, IPv6 and both at once under the driver: probes, push/pull and the ways in (R-35)."""
+"""Probes, push/pull and joins over IPv4, IPv6 and both (R-35)."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ async def tcp_only(host: str, port: int, onto: int) -> AsyncIterator[Counter[str
 async def test_r04_a_member_without_udp_is_kept_alive_by_pings_over_tcp(
     start_node: StartNode, host: str, keys: tuple[bytes, ...]
 ) -> None:
-    # The deaf one hears of no suspicion, so none may end while a busy machine delays a ping.
+    # The node without UDP cannot refute, so suspicions must outlast pings delayed by load.
     settings = FAST | {"bind": host, "keys": keys, "suspicion_mult": 100}
     with Ports() as ports:
         inside, outside = ports.take(), ports.take()
@@ -101,7 +101,7 @@ async def test_r04_a_member_without_udp_is_kept_alive_by_pings_over_tcp(
 
 @pytest.mark.parametrize("host", [V4, V6])
 @pytest.mark.parametrize("keys", [(), (KEY,)], ids=["plain", "encrypted"])
-async def test_push_pull_alone_tells_everything(
+async def test_push_pull_alone_propagates_all_state(
     start_node: StartNode, host: str, keys: tuple[bytes, ...]
 ) -> None:
     settings = SILENT | {"bind": host, "keys": keys}
@@ -117,7 +117,7 @@ async def test_push_pull_alone_tells_everything(
 
 
 @pytest.mark.parametrize("host", [V4, V6])
-async def test_a_failure_is_found_and_the_same_place_taken_again(
+async def test_failed_node_is_detected_and_can_restart_at_its_address(
     start_node: StartNode, host: str
 ) -> None:
     one = await start_node("one", bind=host, suspicion_mult=1, **FAST)
@@ -152,7 +152,7 @@ async def test_r35_a_pool_of_both_families_lives_when_all_are_bound_to_all_addre
     for cluster in clusters:
         assert {member.name: member.addr for member in cluster.members()} == shown
     async with asyncio.timeout(20):
-        # A coordinate comes with the ack of a ping by UDP: all have answered all.
+        # Coordinates arrive in UDP acks, so every pair has completed a probe.
         await until(lambda: all(len(cluster.coordinates()) == 4 for cluster in clusters))
         await others[0].leave()
         await others[0].close()
@@ -209,7 +209,7 @@ async def test_r35_a_node_is_joined_by_every_spelling_of_its_address(
     assert await two.join([spelling.format(one.local_address[1])]) >= 1
 
 
-async def test_r35_a_node_of_the_other_family_is_out_of_reach_and_said_to_be(
+async def test_r35_join_across_address_families_reports_an_error(
     start_node: StartNode,
 ) -> None:
     on_v6 = await start_node("v6", bind=V6)

@@ -44,12 +44,12 @@ def files(folder: Path) -> list[str]:
 
 @pytest.fixture
 async def start(tmp_path: Path) -> AsyncIterator[Start]:
-    """A function that starts one more node whose keys are in ``NAME.keyring``, closed with the test."""
+    """A factory for nodes that keep their keys in ``NAME.keyring`` and close with the test."""
     clusters: list[Cluster] = []
 
     async def start_one(name: str, **settings: Any) -> Cluster:
         values = {"bind": "127.0.0.1", "port": 0, "keys": (OLD,), "query_timeout_mult": 8}
-        values["retransmit_mult"] = 4  # both copies of a query may go to the one that is deaf
+        values["retransmit_mult"] = 4  # both copies might go to the unreachable node
         config = Config.local(name, **(values | settings))
         cluster = Cluster(config, keyring_file=tmp_path / f"{name}.keyring")
         clusters.append(cluster)
@@ -108,7 +108,7 @@ async def test_everybody_installs_uses_and_removes_and_keeps_it_in_the_file(
     await clusters[0].fire("still-talking")
 
 
-async def test_a_refusal_is_told_in_the_members_own_words(start: Start) -> None:
+async def test_refusal_includes_the_members_message(start: Start) -> None:
     clusters = await pool(start, 2)
 
     used = await clusters[0].keys.use(NEW)
@@ -132,18 +132,18 @@ async def test_a_pool_without_encryption_has_no_keys(start: Start, tmp_path: Pat
     assert files(tmp_path) == []
 
 
-async def test_who_does_not_answer_is_named_and_waited_for(start: Start) -> None:
+async def test_unresponsive_member_is_awaited_and_reported(start: Start) -> None:
     clusters = await pool(start, 3)
-    clusters[2]._driver._datagrams.close()  # deaf and mute, and not yet suspected
+    clusters[2]._driver._datagrams.close()  # unreachable, but not yet suspected
 
     result = await clusters[0].keys.list()
 
     assert not result.ok
     assert (result.num_nodes, result.num_responses, result.missing) == (3, 2, ["n2"])
-    assert result.problem == "no answer of n2"
+    assert result.problem == "no answer from n2"
 
 
-async def test_operations_take_their_turns(start: Start) -> None:
+async def test_key_operations_run_one_at_a_time(start: Start) -> None:
     clusters = await pool(start, 2)
     keys = clusters[0].keys
 
@@ -178,7 +178,7 @@ async def test_r47_nothing_is_removed_while_a_member_has_not_confirmed(start: St
     clusters[1].node.queries._internal["use-key"] = silent  # type: ignore[index]
     steps = await steps_of(clusters[0], NEW)
 
-    assert told(steps) == [("list", ""), ("install", ""), ("use", "no answer of n1")]
+    assert told(steps) == [("list", ""), ("install", ""), ("use", "no answer from n1")]
     assert ring(clusters[1]) == (OLD, NEW)
     assert ring(clusters[0]) == (NEW, OLD)
     await clusters[1].fire("understood")
@@ -226,7 +226,7 @@ def failed(cluster: Cluster) -> list[str]:
     return [m.name for m in cluster.members() if m.status is MemberStatus.FAILED]
 
 
-async def test_r47_nothing_is_removed_while_a_primary_key_is_another(start: Start) -> None:
+async def test_r47_no_key_is_removed_while_a_member_has_another_primary_key(start: Start) -> None:
     clusters = await pool(start, 3)
     original = clusters[0].keys.operate
 
@@ -244,7 +244,7 @@ async def test_r47_nothing_is_removed_while_a_primary_key_is_another(start: Star
     assert all(OLD in ring(cluster) for cluster in clusters)
 
 
-async def test_r47_who_joins_between_the_steps_is_noticed(start: Start) -> None:
+async def test_r47_member_joining_during_rotation_is_detected(start: Start) -> None:
     clusters = await pool(start, 2)
     late = await start("late")
 
@@ -295,7 +295,7 @@ async def test_the_file_is_made_from_the_configured_keys(start: Start, tmp_path:
     assert files(tmp_path) == ["one.keyring"]
 
 
-async def test_r46_an_existing_file_wins_and_says_so(
+async def test_r46_existing_file_overrides_configured_keys_with_a_warning(
     start: Start, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     write_keyring(tmp_path / "one.keyring", [NEW, THIRD])
@@ -411,7 +411,7 @@ async def test_r48_a_write_that_fails_leaves_file_and_ring_as_they_were(
     assert files(tmp_path) == ["one.keyring"]
 
 
-async def test_r40_a_slow_disk_holds_up_no_turn_and_closing_waits_for_it(
+async def test_r40_slow_disk_does_not_block_the_driver_but_delays_close(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster = await start("one")

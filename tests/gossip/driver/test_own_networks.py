@@ -1,4 +1,4 @@
-"""Behind a NAT that renumbers source ports (R-08), on link-local addresses (R-35), and without a default route."""
+"""Networks with NAT (R-08), link-local addresses (R-35) or no default route."""
 
 from __future__ import annotations
 

@@ -49,7 +49,7 @@ def test_roots_folders_are_fine_for_every_user(monkeypatch: pytest.MonkeyPatch) 
     assert problem_with(Path("/"), "data_dir") is None
 
 
-def test_a_link_is_judged_by_what_it_points_to(tmp_path: Path) -> None:
+def test_symlink_target_is_checked(tmp_path: Path) -> None:
     target, link = tmp_path / "target", tmp_path / "link"
     target.mkdir(mode=0o700)
     link.symlink_to(target)
@@ -59,7 +59,7 @@ def test_a_link_is_judged_by_what_it_points_to(tmp_path: Path) -> None:
 
 
 def account(monkeypatch: pytest.MonkeyPatch, folder: Path, name: str, *members: str) -> None:
-    """Have the user be called `me`, and its group, which the folder belongs to, as given."""
+    """Name the current user `me` and fake the folder's group as given."""
     found = folder.stat()
     user = pwd.struct_passwd(("me", "x", found.st_uid, found.st_gid, "", "/", "/bin/sh"))
     group = grp.struct_group((name, "x", found.st_gid, list(members)))
@@ -76,7 +76,7 @@ def test_the_private_group_of_the_user_may_write(
 
 
 @pytest.mark.parametrize(("name", "members"), [("staff", []), ("me", ["eve"])])
-def test_a_group_with_room_for_others_may_not_write(
+def test_shared_group_may_not_write(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, members: list[str]
 ) -> None:
     tmp_path.chmod(0o775)
@@ -109,7 +109,7 @@ def test_a_common_folder_may_hold_files_without_keys(
     assert f"the folder of keyring file {tmp_path} has mode 0775" in (problem or "")
 
 
-def test_the_folder_of_a_link_is_judged_and_that_of_its_target(tmp_path: Path) -> None:
+def test_folders_of_symlink_and_target_are_both_checked(tmp_path: Path) -> None:
     folders = [tmp_path / "a", tmp_path / "b"]
     for folder in folders:
         folder.mkdir(mode=0o700)
@@ -133,7 +133,7 @@ def test_a_private_file_may_not_be_read_by_others(tmp_path: Path) -> None:
     )
 
 
-def test_an_open_file_is_judged_and_not_what_took_its_place(tmp_path: Path) -> None:
+def test_open_descriptor_is_checked_instead_of_the_path(tmp_path: Path) -> None:
     file = tmp_path / "keys"
     file.touch(mode=0o600)
     file.chmod(0o666)
@@ -143,12 +143,12 @@ def test_an_open_file_is_judged_and_not_what_took_its_place(tmp_path: Path) -> N
         assert "mode 0666" in (problem_with(file, "keys", file=opened.fileno()) or "")
 
 
-def test_what_does_not_exist_is_fine(tmp_path: Path) -> None:
+def test_missing_path_is_accepted(tmp_path: Path) -> None:
     assert problem_with(tmp_path / "new", "data_dir") is None
     assert problem_with_file(tmp_path / "new" / "keys", "keyring file") is None
 
 
-def test_a_file_may_stand_where_nobody_can_replace_it(
+def test_file_in_a_sticky_folder_is_accepted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = tmp_path / "keys"
@@ -160,7 +160,7 @@ def test_a_file_may_stand_where_nobody_can_replace_it(
         problem_with_file(file, "keyring file") or ""
     )
     tmp_path.chmod(0o1777)
-    if os.geteuid() == 0:  # otherwise the folder is somebody else's too, which is refused likewise
+    if os.geteuid() == 0:  # otherwise the folder's owner is rejected too
         give_away(file, monkeypatch)
         assert "belongs to" in (problem_with_file(file, "keyring file") or "")
 

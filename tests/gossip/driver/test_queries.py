@@ -256,7 +256,7 @@ async def test_a_handler_that_is_too_slow_is_ended_at_the_deadline(
     assert "its handler is too slow" in caplog.text
 
 
-async def test_h8_a_plain_function_that_blocks_holds_up_nobody(start_node: StartNode) -> None:
+async def test_h8_blocking_handler_does_not_block_the_cluster(start_node: StartNode) -> None:
     clusters = await pool(start_node, 2)
     release = threading.Event()
 
@@ -274,7 +274,7 @@ async def test_h8_a_plain_function_that_blocks_holds_up_nobody(start_node: Start
     assert await replies_of(slow, 1) == [QueryAnswer("n0", b"slow")]
 
 
-async def test_s13_queries_in_hand_are_bounded(start_node: StartNode) -> None:
+async def test_s13_concurrent_handlers_are_bounded(start_node: StartNode) -> None:
     cluster = await start_node("one")
     go = asyncio.Event()
 
@@ -302,7 +302,7 @@ async def test_the_last_handler_of_a_name_counts(start_node: StartNode) -> None:
     assert await replies_of(cluster.query("who"), 1) == [QueryAnswer("one", b"new")]
 
 
-async def test_names_of_the_protocol_are_not_for_applications(start_node: StartNode) -> None:
+async def test_reserved_query_names_are_rejected(start_node: StartNode) -> None:
     cluster = await start_node("one")
 
     with pytest.raises(GossipError, match="_serf_conflict"):
@@ -325,7 +325,7 @@ async def test_a_handler_may_close_its_cluster(start_node: StartNode) -> None:
 # A lost name
 
 
-async def test_r14_of_two_pools_that_meet_the_holder_of_fewer_votes_ends(
+async def test_r14_name_conflict_loser_shuts_down_when_pools_merge(
     start_node: StartNode,
 ) -> None:
     # They learn of one another in exchanges of states.

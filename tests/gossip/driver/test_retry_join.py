@@ -41,7 +41,7 @@ async def test_a_seed_that_starts_later_is_joined(
     assert joined == f"joined nodes=1 attempt={len(failed) + 1}"
 
 
-async def test_it_can_be_bounded(gossip_cluster: VirtualCluster) -> None:
+async def test_retry_join_can_time_out(gossip_cluster: VirtualCluster) -> None:
     await gossip_cluster.kill("node1")
     async with Cluster(Config.lan("web")) as web:
         started = gossip_cluster.now
@@ -59,7 +59,7 @@ async def test_the_first_node_may_have_the_same_list_as_the_others(
         assert await web.retry_join(["node1", "web"]) == 1
 
 
-async def test_it_ends_with_the_cluster(gossip_cluster: VirtualCluster) -> None:
+async def test_retry_join_ends_when_the_cluster_closes(gossip_cluster: VirtualCluster) -> None:
     await gossip_cluster.kill("node1")
     async with Cluster(Config.lan("web")) as web:
         joining = asyncio.create_task(web.retry_join(["node1"]))
@@ -69,7 +69,7 @@ async def test_it_ends_with_the_cluster(gossip_cluster: VirtualCluster) -> None:
             await joining
 
 
-async def test_it_ends_when_the_node_has_left(gossip_cluster: VirtualCluster) -> None:
+async def test_retry_join_ends_after_leave(gossip_cluster: VirtualCluster) -> None:
     await gossip_cluster.kill("node1")
     async with Cluster(Config.lan("web")) as web:
         joining = asyncio.create_task(web.retry_join(["node1"]))
@@ -79,7 +79,7 @@ async def test_it_ends_when_the_node_has_left(gossip_cluster: VirtualCluster) ->
             await joining
 
 
-async def test_what_can_never_work_is_not_tried_again(gossip_cluster: VirtualCluster) -> None:
+async def test_permanent_errors_are_not_retried(gossip_cluster: VirtualCluster) -> None:
     node = gossip_cluster["node1"]
     async with asyncio.timeout(0.1):
         with pytest.raises(JoinError, match="no address to join"):

@@ -1,4 +1,4 @@
-"""Snapshot files on a real disk, on one that is full, broken or slow, and across restarts of nodes."""
+"""Snapshot files on working, full, broken and slow disks, and across restarts."""
 
 from __future__ import annotations
 
@@ -40,7 +40,8 @@ class FaultyOs:
         self.error = 0
         """Number that every write and fsync fails with; 0 for none."""
         self.room = 1 << 30
-        """Bytes that fit on the disk: a write that does not fit is cut short, the next one fails."""
+        """Bytes that fit on the disk: a write that does not fit is cut short, the next one
+        fails."""
         self.may_sync = threading.Event()
         self.may_sync.set()
         self.syncs = 0
@@ -140,7 +141,7 @@ async def test_r41_nobody_else_may_read_the_file_or_its_folder(rig: Rig) -> None
     assert [path.name for path in rig.path.parent.iterdir()] == [rig.path.name]
 
 
-async def test_r41_a_file_that_others_could_read_no_longer_is(tmp_path: Path) -> None:
+async def test_r41_readable_file_is_made_private(tmp_path: Path) -> None:
     path, compact = tmp_path / "snapshot", tmp_path / "snapshot.compact"
     for file in (path, compact):
         file.write_bytes(b"clock: 5\n")
@@ -243,7 +244,7 @@ async def test_s8_a_leap_of_the_event_clock_is_written_before_the_event_is_fired
     assert clock.upcoming > ltime
 
 
-async def test_r40_an_event_waits_for_a_disk_that_hangs_a_moment_only(
+async def test_r40_event_waits_only_briefly_for_a_hung_disk(
     disk: FaultyOs, tmp_path: Path, stack: AsyncExitStack
 ) -> None:
     disk.may_sync.clear()
@@ -269,7 +270,7 @@ async def test_what_was_recorded_is_in_the_file_after_closing(rig: Rig) -> None:
     assert not rig.writer._worker.thread.is_alive()
 
 
-async def test_r41_a_file_that_has_grown_is_written_anew(rig: Rig) -> None:
+async def test_r41_a_file_that_has_grown_is_rewritten(rig: Rig) -> None:
     sizes = []
     for number in range(20_000):
         rig.writer.snapshot.record(MemberJoined(member(1 + number % 2 * 10_000)))
@@ -285,7 +286,7 @@ async def test_r41_a_file_that_has_grown_is_written_anew(rig: Rig) -> None:
     assert rig.stats["snapshot_errors"] == 0
 
 
-async def test_s8_a_file_in_use_does_not_look_like_one_that_was_closed_in_order(
+async def test_s8_a_file_in_use_does_not_look_like_one_that_was_closed_cleanly(
     disk: FaultyOs, rig: Rig
 ) -> None:
     rig.join(1)
@@ -306,7 +307,7 @@ async def test_s8_a_file_in_use_does_not_look_like_one_that_was_closed_in_order(
 
 
 @pytest.mark.parametrize("number", [errno.ENOSPC, errno.EIO])
-async def test_r39_g26_after_an_error_the_file_is_written_anew_within_two_seconds(
+async def test_r39_g26_after_an_error_the_file_is_rewritten_within_two_seconds(
     disk: FaultyOs, rig: Rig, number: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     rig.join(1)
@@ -400,15 +401,13 @@ async def test_a_disk_that_hangs_does_not_keep_a_node_from_ending(
     async with asyncio.timeout(5):
         await writer.close()
 
-    assert "the disk of the snapshot does not answer" in caplog.text
+    assert "timed out writing the snapshot" in caplog.text
     disk.may_sync.set()
     await asyncio.to_thread(writer._worker.thread.join, 5)
     await (await Rig(rig.path).open()).close()
 
 
-async def test_closing_that_is_cancelled_gives_the_file_back_all_the_same(
-    disk: FaultyOs, tmp_path: Path
-) -> None:
+async def test_cancelled_close_still_releases_the_file(disk: FaultyOs, tmp_path: Path) -> None:
     disk.may_sync.clear()
     rig = Rig(tmp_path / "snapshot")
     writer = await rig.open()
@@ -490,9 +489,7 @@ async def test_a_leave_is_on_the_disk_before_the_others_have_heard_of_it(
     assert Snapshot.replay((tmp_path / "two").read_bytes()).alive == {}
 
 
-async def test_a_start_that_fails_gives_the_file_back(
-    tmp_path: Path, stack: AsyncExitStack
-) -> None:
+async def test_failed_start_releases_the_file(tmp_path: Path, stack: AsyncExitStack) -> None:
     one = await start(stack, "one", None)
     (tmp_path / "two").write_bytes(b"alive: x 10.0.0.1:1\nclock: 9\n")
     failing = Cluster(

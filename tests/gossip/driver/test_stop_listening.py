@@ -1,4 +1,4 @@
-"""A server that stops closes the connections that it has accepted, wherever they are on their way."""
+"""Stopping a server also closes connections that are still being accepted."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @pytest.mark.parametrize("turns", range(8))
 @pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
-def test_a_connection_on_its_way_in_is_closed(
+def test_connection_being_accepted_is_closed(
     turns: int, new_loop: Callable[[], asyncio.AbstractEventLoop]
 ) -> None:
     async def stop_while_a_client_connects() -> None:

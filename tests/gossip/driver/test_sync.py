@@ -44,7 +44,7 @@ def pair() -> Iterator[tuple[SyncCluster, SyncCluster]]:
         yield one, two
 
 
-def test_threads_join_fire_and_follow(pair: tuple[SyncCluster, SyncCluster]) -> None:
+def test_threads_can_join_fire_and_subscribe(pair: tuple[SyncCluster, SyncCluster]) -> None:
     one, two = pair
     with one.subscribe(kinds=(UserEvent,)) as events:
         with ThreadPoolExecutor(4) as threads:
@@ -101,7 +101,7 @@ def test_closing_ends_the_calls_of_other_threads() -> None:
     assert not [thread for thread in threading.enumerate() if thread.name == "gossip one"]
 
 
-def test_the_others_see_that_it_left(pair: tuple[SyncCluster, SyncCluster]) -> None:
+def test_peers_see_a_graceful_leave(pair: tuple[SyncCluster, SyncCluster]) -> None:
     one, two = pair
 
     two.leave()
@@ -168,7 +168,7 @@ cluster = SyncCluster(Config.local("one", bind="127.0.0.1", port=0))
 """
 
 
-def test_a_fork_is_told_to_make_its_own() -> None:
+def test_use_after_fork_raises_with_advice() -> None:
     program = (
         START
         + """
@@ -218,7 +218,7 @@ except Exception:
     assert output_of(program) == ""
 
 
-def test_it_does_not_hold_up_the_end_of_a_failing_block() -> None:
+def test_exception_in_with_block_exits_promptly() -> None:
     with contextlib.suppress(ZeroDivisionError), SyncCluster(config("one")) as cluster:
         raise ZeroDivisionError
 

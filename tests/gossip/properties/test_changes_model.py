@@ -1,4 +1,4 @@
-"""Blocking queries: the version they wait for, and whom a change wakes (S16, L10)."""
+"""Blocking queries: versions and wake-ups (S16, L10)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class ChangesMachine(RuleBasedStateMachine):
-    """Waiters come, give up, and are woken by what they wait for and by nothing else."""
+    """Waiters arrive, cancel, and wake only for the change that they wait for."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -42,7 +42,7 @@ class ChangesMachine(RuleBasedStateMachine):
 
     @rule(behind=st.integers(-1, 2))
     def wait(self, behind: int) -> None:
-        """An index that is not the present one, also one from before a restart, is answered at once."""
+        """Any index but the current one, even from before a restart, returns immediately."""
         seen = self.version - behind
         task = self._start(self.changes.wait(seen))
         if behind or self.closed:

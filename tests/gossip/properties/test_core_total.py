@@ -1,4 +1,4 @@
-"""Inputs are total: nothing from the network raises, every drop is counted, bounds hold (S13, S20)."""
+"""Network input never raises, every drop is counted, and bounds hold (S13, S20)."""
 
 from __future__ import annotations
 
@@ -132,7 +132,7 @@ def encoded(message: Message) -> bytes:
 
 
 def node_rig(**settings: Any) -> NodeRig:
-    """A node with two members, where every layer above is asked something."""
+    """A node with two members that exercises every upper layer."""
 
     def admit(members: Sequence[Member]) -> str | None:
         return "refused" if any(m.tags.get("dc") == "west" for m in members) else None
@@ -143,7 +143,7 @@ def node_rig(**settings: Any) -> NodeRig:
 
 
 def check_bounds(rig: NodeRig) -> None:
-    """S13: whatever can grow is within its bound; S6: we are still there."""
+    """S13: all collections are within their bounds. S6: this node is still a member."""
     node, membership = rig.node, rig.m
     assert len(node.intents.early) <= 16384
     assert node.ring._count <= MAX_BUFFERED_EVENTS
@@ -194,7 +194,7 @@ def test_s20_g24_well_formed_hostile_packets_are_survived(steps: list[Any]) -> N
     cuts=st.lists(st.integers(0, 400), max_size=4),
 )
 @FEW
-def test_s20_an_inbound_stream_of_anything_ends_well(message: bytes, cuts: list[int]) -> None:
+def test_s20_arbitrary_inbound_stream_ends_cleanly(message: bytes, cuts: list[int]) -> None:
     rig = node_rig()
     exchange = rig.node.accept(("192.0.2.1", 1), rig.now)
     assert exchange is not None
@@ -215,7 +215,7 @@ def test_s20_an_inbound_stream_of_anything_ends_well(message: bytes, cuts: list[
     message=st.one_of(stream_messages.map(encoded), st.binary(max_size=200)),
 )
 @FEW
-def test_s20_a_dialed_stream_answered_with_anything_ends_well(kind: str, message: bytes) -> None:
+def test_s20_arbitrary_reply_to_a_dialed_stream_ends_cleanly(kind: str, message: bytes) -> None:
     rig = node_rig()
     if kind == "join":
         (exchange,) = rig.node.join([address_of("ann")], rig.now)
@@ -259,7 +259,7 @@ def test_s13_a_flood_of_invented_members_intents_and_events_stays_within_bounds(
     check_bounds(rig)
 
 
-def test_s13_without_any_input_nothing_is_held_for_ever() -> None:
+def test_s13_all_state_expires_without_input() -> None:
     rig = node_rig()
     for number in range(50):
         rig.hear(UserMessage(LeaveIntent(5, f"node-{number}").encode()), IndirectPing(number, ip_of("x"), PORT, "x", True))  # fmt: skip

@@ -29,7 +29,7 @@ class TableMachine(RuleBasedStateMachine):
         self.model: dict[str, Status] = {"me": Status.ALIVE}
         self.condemned: set[str] = set()
         self.unprobed: set[str] | None = None
-        """Who is still to be probed in this round; None until one has begun."""
+        """Members not yet probed in this round; None before the first round."""
 
     def _record(self, name: str) -> Record:
         record = self.table.get(name)
@@ -56,7 +56,7 @@ class TableMachine(RuleBasedStateMachine):
 
     @rule(name=names)
     def condemn(self, name: str) -> None:
-        """Who is gone for long may be forgotten at the end of a round."""
+        """Long-departed members may be reaped at the end of a round."""
         if self.model.get(name) in {Status.DEAD, Status.LEFT}:
             self.condemned.add(name)
 

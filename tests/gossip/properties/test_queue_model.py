@@ -62,7 +62,7 @@ class QueueMachine(RuleBasedStateMachine):
         transmits=st.integers(0, 6),
     )
     def push(self, size: int, subject: str | None, source: Address | None, transmits: int) -> None:
-        """Queue something; it replaces what is there about the same subject."""
+        """Queue a broadcast, replacing any about the same subject."""
         message = self._place().to_bytes(4) + bytes(size - 4)
         self.queue.push(
             message,
@@ -75,7 +75,7 @@ class QueueMachine(RuleBasedStateMachine):
         for item in list(self.items):
             if subject is not None and item.subject == subject:
                 self._finish(item)
-        if subject is not None:  # what was told about it is news again
+        if subject is not None:  # its finished broadcasts are forgotten
             self.remembered = {m: s for m, s in self.remembered.items() if s != subject}
         self.items.append(
             Item(message, subject, min(transmits, self.queue.limit - 1), self._place())
@@ -105,7 +105,7 @@ class QueueMachine(RuleBasedStateMachine):
 
     @rule(room=st.integers(0, 200), receiver=targets)
     def take(self, room: int, receiver: Address) -> None:
-        """Fill a packet: least told first, then oldest; larger ones and known ones are passed over."""
+        """Fill a packet, least transmitted and oldest first, skipping large and known messages."""
         out: list[bytes] = []
         left = self.queue.take(out, room, receiver, 0.0)
         taken, known = self._choose(room, receiver)
@@ -143,7 +143,7 @@ class QueueMachine(RuleBasedStateMachine):
 
     @rule(most=st.integers(0, 12))
     def prune(self, most: int) -> None:
-        """Drop the most told, and among those the newest."""
+        """Drop the most transmitted, newest first."""
         dropped = self.queue.prune(most, 0.0)
         surplus = max(len(self.items) - most, 0)
         for item in sorted(self.items, key=lambda item: (-item.transmits, -item.order))[:surplus]:
@@ -157,12 +157,12 @@ class QueueMachine(RuleBasedStateMachine):
 
     @rule(member=targets)
     def depart_or_return(self, member: Address) -> None:
-        """Somebody is no target any more, or again."""
+        """Remove or restore a gossip target."""
         self.members ^= {member}
 
     @invariant()
     def same(self) -> None:
-        """Both hold the same, finished the same in the same order, and count the same."""
+        """Queue and model agree on contents, finishing order and counts."""
         queued = {item.message for item in self.items}
         assert len(self.queue) == len(self.items)
         assert {message for message, b in self.index.items() if not b.finished} == queued

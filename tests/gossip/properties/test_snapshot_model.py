@@ -1,4 +1,4 @@
-"""The snapshot file against a model: whatever happens, in whatever state the file is, it replays."""
+"""Model test: the snapshot file replays after any history and any damage."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class SnapshotMachine(RuleBasedStateMachine):
         self.check_clocks()
 
     def check_clocks(self) -> None:
-        """S8: none is behind what was used or delivered."""
+        """S8: no clock is behind a time that was used or delivered."""
         assert not self.snapshot.unsaved
         seen = Snapshot.replay(self.file)
         assert seen.event_clock == self.event_clock

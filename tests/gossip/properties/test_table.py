@@ -1,4 +1,4 @@
-"""What holds for every member table, whatever news comes in whatever order (S1 to S4, S7, S17, L3)."""
+"""Member table invariants under any message order (S1 to S4, S7, S17, L3)."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def test_s5_s6_we_are_alive_and_a_meta_belongs_to_its_incarnation(steps: list[An
 
 @given(steps=steps)
 @settings(max_examples=120, deadline=None)
-def test_s17_the_events_told_add_up_to_the_table(steps: list[Any]) -> None:
+def test_s17_emitted_events_match_the_table(steps: list[Any]) -> None:
     rig = SwimRig(gossip_to_the_dead_time=2.0)
     there: set[str] = set()
     for step in steps:
@@ -164,6 +164,6 @@ def test_l3_two_views_agree_after_they_exchanged_states(
         if Status.ALIVE in states:
             assert len(held) == 2  # the alive are learned
         if len(held) == 2 and held[0] != held[1]:
-            # Nobody's word about a death is taken: it is suspected instead. And a suspicion keeps
-            # the incarnation at which it began. But who is alive to one is so to both.
+            # A reported death only causes suspicion, which keeps its initial incarnation. Both
+            # sides must still agree on the alive members.
             assert Status.ALIVE not in states

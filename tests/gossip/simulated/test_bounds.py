@@ -1,4 +1,4 @@
-"""R-51, R-52, R-54: what a node holds and does is bounded, whatever the cluster's size and the peers."""
+"""R-51, R-52, R-54: a node's memory and work are bounded at any cluster size."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def test_sixty_nodes_of_one_address_join_at_once() -> None:
     assert in_virtual_time(work()) == ([1] * 60, 0)
 
 
-def test_r52_a_thousand_connections_that_say_nothing_leave_64_and_those_end_in_time() -> None:
+def test_r52_silent_connections_are_capped_at_64_and_time_out() -> None:
     rig = NodeRig(tcp_timeout=10.0)
 
     accepted = [rig.node.accept(STRANGER, rig.now) for _ in range(1_000)]

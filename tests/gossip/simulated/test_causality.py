@@ -95,7 +95,7 @@ HOSTILE: dict[str, Callable[[list[Host]], Message]] = {
 
 
 class Sounding(Watch):
-    """Notes for each packet that is sent how long the chain is that it ends."""
+    """Records the length of the causal chain behind each packet."""
 
     def __init__(self) -> None:
         super().__init__([])
@@ -121,7 +121,7 @@ def chains() -> dict[str, tuple[int, int, int]]:
             pool.inject(hosts[0], make(hosts).encode(), source)
         pool.run(6)
         depths = sounding.depths[before:]
-        for _ in range(40):  # a member that does not exist is found out, and that is news in turn
+        for _ in range(40):  # detecting a nonexistent member causes further broadcasts
             queued = sum(len(host.node.membership.dissemination) for host in hosts)
             if queued:
                 pool.run(0.5)
@@ -142,8 +142,8 @@ def test_r56_no_message_sets_off_an_endless_chain(
     assert queued == 0
 
 
-def test_a_chain_is_one_of_messages_and_what_had_waited_begins_anew() -> None:
-    """Seed 1296 of the campaign of 15 minutes: in turmoil one piece of news after the other took a ride."""
+def test_queued_messages_start_a_new_chain() -> None:
+    """Successive piggybacked broadcasts must not count as one chain."""
     pool = Pool(seed=1)
     host, other, _ = pool.joined(3)
     pool.run(6)
@@ -183,7 +183,7 @@ def test_s14_answers_to_a_stranger_are_not_much_larger_than_its_question(name: s
 def test_s14_probes_that_begin_when_a_late_ack_comes_are_no_chain(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Seed 3 of the campaign of 15 minutes: a node in doubt of itself waits longer than an interval."""
+    """A node with a poor health score waits longer than one probe interval."""
     monkeypatch.setattr(Awareness, "apply", lambda _self, _delta: None)
     watch = Watch(CHECKERS)
     world = World(3, watch=watch)

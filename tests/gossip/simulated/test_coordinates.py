@@ -1,4 +1,4 @@
-"""Estimated round trips approach those of the network, between members that never probed each other too."""
+"""Estimated round trips converge, even between members that never probed each other."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who is accused and who is not: crashes, blackouts, loss, stalls and pauses."""
+"""Failure detection under crashes, blackouts, loss, stalls and pauses."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def all_alive(pool: Pool) -> bool:
     return all(pool.sees_all_alive(host) for host in pool.running())
 
 
-# Those who are gone
+# Crashes
 
 
 @pytest.mark.parametrize(("size", "within"), [(2, 7.0), (3, 8.0), (10, 15.0), (30, 20.0)])
@@ -56,7 +56,7 @@ def test_g08_a_machine_that_is_gone_is_failed_everywhere(size: int, within: floa
     assert {accused for _, accused in failures(others)} == {victim.name}
 
 
-def test_g08_a_process_that_is_gone_is_found_faster_as_its_machine_says_so() -> None:
+def test_g08_refused_connection_speeds_up_failure_detection() -> None:
     pool = Pool(seed=4)
     hosts = pool.joined(10)
 
@@ -97,7 +97,7 @@ def test_r03_a_blackout_shorter_than_the_suspicion_never_makes_a_failure(seed: i
     assert all_alive(pool)
 
 
-def test_r03_a_blackout_longer_than_the_suspicion_always_does_and_heals() -> None:
+def test_r03_blackout_longer_than_the_suspicion_causes_a_failure_and_heals() -> None:
     pool = Pool(seed=6)
     hosts = pool.joined(8)
     victim = hosts[2]
@@ -226,7 +226,7 @@ def packets_of(pool: Pool, hosts: list[Host], apart: Host, seconds: float) -> in
     return sum(source != apart.name for _, source, _, _ in pool.packets[before:])
 
 
-# H8, R-01, R-09: those who do not run
+# H8, R-01, R-09: stalled nodes
 
 
 def test_h8_stalls_of_the_event_loop_accuse_nobody() -> None:
@@ -291,18 +291,20 @@ def test_r01_g12_observers_without_cpu_time_accuse_no_healthy_member() -> None:
     assert [accused_by_throttled(seed) for seed in (1, 2, 3)] == [[], [], []]
 
 
-def test_r01_without_lifeguard_and_local_time_they_do(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_r01_starved_observers_accuse_healthy_members_without_lifeguard_and_local_time(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(clock, "STALL_THRESHOLD", inf)
 
     assert accused_by_throttled(1, awareness_max=1, suspicion_max_timeout_mult=1)
 
 
-# R-02: one who was cut off does not bury the living when it is back
+# R-02: a node returning from a partition does not declare healthy members dead
 
 
 @pytest.mark.parametrize("length", [2.0, 8.0, 18.0])
 @pytest.mark.parametrize("size", [8, 20])
-def test_r02_accusations_from_a_blackout_are_refuted_before_they_are_believed(
+def test_r02_accusations_from_a_blackout_are_refuted_before_they_are_accepted(
     size: int, length: float
 ) -> None:
     pool = Pool(seed=3)

@@ -14,7 +14,7 @@ from tests.support.pools import Host, Pool
 
 
 def quiet_pool(size: int, seed: int, **settings: float) -> tuple[Pool, list[Host]]:
-    """A pool in which the news of its own start is over."""
+    """A pool whose startup broadcasts have finished."""
     pool = Pool(seed=seed, **settings)
     hosts = pool.joined(size)
     pool.run(4)

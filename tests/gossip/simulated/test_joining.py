@@ -1,4 +1,4 @@
-"""Joining, restarting and moving: pools that grow at once, names that come back, pools that must not mix."""
+"""Mass joins, restarts, address changes and pools that must not mix."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_g14_a_storm_of_sixty_joins_leaves_no_holes() -> None:
     assert max(len(host.node.membership.dissemination) for host in hosts) == 0  # L7
 
 
-def test_a_join_through_somebody_who_is_gone_fails_and_through_another_works() -> None:
+def test_a_join_through_a_member_who_is_gone_fails_and_through_another_works() -> None:
     pool = Pool(seed=3)
     ann, bob, cat = pool.add("ann"), pool.add("bob"), pool.add("cat")
     pool.kill(ann)
@@ -163,7 +163,7 @@ def told_about(host: Host, name: str) -> list[type[Any]]:
         ("left", False, 0.0, True),
     ],
 )
-def test_r11_who_may_come_back_from_another_address(
+def test_r11_rules_for_returning_from_another_address(
     status: str, reclaim: float, *, moves: bool, back: bool
 ) -> None:
     pool = Pool(seed=8, dead_node_reclaim_time=reclaim)

@@ -1,4 +1,4 @@
-"""What a poisoned member said counts as said by it, also when its process has ended."""
+"""Forged messages stay attributed to their sender after its process ends."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from simulations.world.watch import Watch
 from simulations.world.world import World
 
 
-def test_s4_whoever_left_by_a_lie_of_a_process_that_has_ended_since_breaks_no_promise() -> None:
+def test_s4_leave_forged_by_an_ended_process_violates_no_invariant() -> None:
     watch = Watch(CHECKERS, honest=False)
     world = World(1, watch=watch)
     hosts = [world.add(name) for name in ("one", "two", "three")]
@@ -33,7 +33,7 @@ def test_s4_whoever_left_by_a_lie_of_a_process_that_has_ended_since_breaks_no_pr
     assert watch.violations == []
 
 
-def test_s4_whoever_left_by_no_lie_does() -> None:
+def test_s4_unexplained_leave_violates_the_invariant() -> None:
     watch = Watch(CHECKERS)
     world = World(1, watch=watch)
     one, two = world.add("one"), world.add("two")

@@ -1,4 +1,4 @@
-"""S8 as it is checked: what a process may lose with its last moment, and what it may not."""
+"""The S8 checker: which clock updates a killed process may lose."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ FAR = 10**6
 
 
 def leaping_pool() -> tuple[World, Watch, Host]:
-    """Two nodes, the second of which has just been told of an event far ahead, and has a snapshot."""
+    """Two nodes. The second has a snapshot and just received an event far ahead."""
     watch = Watch(CHECKERS)
     world = World(1, watch=watch)
     one, two = world.add("one"), world.add("two", disk=Disk())
@@ -31,13 +31,13 @@ def leaping_pool() -> tuple[World, Watch, Host]:
     return world, watch, two
 
 
-def test_a_leap_that_was_not_written_when_the_process_was_killed_may_be_forgotten() -> None:
+def test_unsaved_clock_jump_may_be_lost_in_a_kill() -> None:
     world, watch, two = leaping_pool()
     assert two.disk is not None
     before = two.disk.data
 
     world.kill(two)
-    two.disk.data = before  # nothing of what came last, instead of a part as chance has it
+    two.disk.data = before  # lose the whole last write, not a random part
     again = world.restart(two, with_memory=True)
 
     assert again.node.event_clock.time < FAR
@@ -45,7 +45,7 @@ def test_a_leap_that_was_not_written_when_the_process_was_killed_may_be_forgotte
 
 
 @pytest.mark.parametrize("forgetful", [False, True])
-def test_a_leap_that_had_its_time_to_be_written_may_not(*, forgetful: bool) -> None:
+def test_clock_jump_must_persist_once_there_was_time_to_save_it(*, forgetful: bool) -> None:
     world, watch, two = leaping_pool()
     assert two.disk is not None
     before = two.disk.data

@@ -1,4 +1,4 @@
-"""Partitions: short ones and long ones heal by themselves, in the smallest pools too (R-16, R-57)."""
+"""Short and long partitions heal, even in the smallest pools (R-16, R-57)."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def test_r16_members_forgotten_by_everybody_come_back_when_one_of_them_joins() -
     pool.run_until(lambda: whole(pool), 35, every=0.2)
 
 
-def test_a_one_way_cut_does_not_kill_whom_others_can_reach() -> None:
+def test_one_way_cut_does_not_fail_an_indirectly_reachable_member() -> None:
     pool = Pool(seed=4)
     hosts = pool.joined(8)
 

@@ -1,4 +1,4 @@
-"""Queries in pools: who hears them, whose replies come back, and whose name it is."""
+"""Query delivery, replies and name conflicts in simulated pools."""
 
 from __future__ import annotations
 
@@ -111,7 +111,7 @@ def merged(pool: Pool, intruder: Host, friends: list[Host], hosts: list[Host]) -
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_r14_of_two_nodes_with_one_name_the_one_that_most_hold_survives(seed: int) -> None:
+def test_r14_majority_holder_of_a_duplicate_name_survives(seed: int) -> None:
     pool = Pool(seed=seed, dead_node_reclaim_time=30.0)
     hosts = pool.joined(9)
     owner = hosts[0]
@@ -153,7 +153,7 @@ def test_r14_in_a_tie_one_survives_and_no_third_party_is_harmed(seed: int) -> No
         assert set(host.statuses()) == {*names(hosts), "friend", "friend-2"}
 
 
-def test_r14_two_of_one_name_and_nobody_to_judge_both_stay() -> None:
+def test_r14_duplicate_names_both_stay_without_voters() -> None:
     pool = Pool(seed=9)
     ann, other = pool.add("ann"), pool.add("ann")
 

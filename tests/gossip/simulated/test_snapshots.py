@@ -26,7 +26,7 @@ class Disks:
         self._open: dict[str, Snapshot] = {}
 
     def start(self, name: str, **settings: Any) -> Host:
-        """A new process with what the one before left."""
+        """Start a new process from the previous one's snapshot."""
         snapshot = Snapshot.replay(self.files.get(name, b""))
         self._open[name] = snapshot
         if name in self.pool.hosts:
@@ -93,7 +93,7 @@ def test_r15_g19_a_pool_killed_over_ten_minutes_is_one_pool_again_after_a_cold_s
     assert took <= 60
 
 
-def test_r15_who_finds_nobody_at_first_is_found_by_those_who_come_later() -> None:
+def test_r15_first_node_to_restart_is_found_by_later_ones() -> None:
     pool = Pool(31)
     disks = Disks(pool)
     hosts = started(pool, disks, 4)

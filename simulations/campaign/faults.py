@@ -49,7 +49,6 @@ class Faults:
         self.world = world
         self.plan = plan
         self.pool = pool
-        self.actions = 0
         self._rng = rng
         self._key = FIRST_KEY
         self._keys = 0
@@ -110,7 +109,6 @@ class Faults:
 
     def do(self, step: Step) -> None:
         """Carry out one step now."""
-        self.actions += 1
         self.world.covered[f"did_{step.do}"] += 1
         self.world.note("plan", step.nodes, step.to, text=step.do)
         self._steps[step.do](step)

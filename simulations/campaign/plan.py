@@ -198,10 +198,6 @@ class Plan:
         """The same experiment with so many nodes; raises PlanError for too many."""
         return replace(self, nodes=nodes)
 
-    def with_steps(self, steps: Sequence[Step]) -> Plan:
-        """The same experiment with other steps."""
-        return replace(self, steps=tuple(steps))
-
     @classmethod
     def find(cls, text: str) -> Plan:
         """Read the plan of a file, or of one in ``simulations/plans`` by its name alone.

@@ -1,1 +1,1 @@
-"""Processes on this machine: start and end them, their ports, HTTP to them, waiting for them."""
+"""Helpers for local processes: starting and stopping, ports, HTTP requests and polling."""

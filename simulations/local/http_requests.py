@@ -22,8 +22,7 @@ __all__ = ["HttpError", "Response", "request"]
 class HttpError(OSError):
     """The peer answered with a status of 400 or above, or with something that is not HTTP.
 
-    Attributes:
-        status: of the answer, 0 when there was none to read.
+    `status` is 0 if no status line could be read.
     """
 
     def __init__(self, message: str, status: int = 0) -> None:
@@ -33,7 +32,7 @@ class HttpError(OSError):
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """A complete answer."""
+    """A complete HTTP response."""
 
     status: int
     headers: Message
@@ -45,12 +44,12 @@ class Response:
 
     @property
     def index(self) -> int:
-        """``X-Consul-Index``, 0 when absent: what the next blocking query passes as ``index``."""
+        """The ``X-Consul-Index`` header for the next blocking query, or 0 if absent."""
         return int(self.headers.get("X-Consul-Index", "0"))
 
 
 class _Received:
-    """What http.client wants of a socket: a file to read the answer from."""
+    """A fake socket that lets http.client parse bytes already received."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -68,19 +67,14 @@ async def request(
     within: float = 10.0,
     check: bool = True,
 ) -> Response:
-    """Send one request and read the whole answer.
+    """Send one request to a TCP address or Unix socket and read the whole response.
 
-    Args:
-        address: host and port, or a Unix socket.
-        method: such as ``GET``.
-        path: with query, already quoted.
-        body: sent with its length when not empty.
-        within: seconds for everything from the connect on.
-        check: turn a status of 400 or above into an error.
+    `path` includes the query string and must already be quoted.
 
     Raises:
-        HttpError: bad status or not HTTP; the message carries status and body.
-        OSError: no connection; TimeoutError after `within`.
+        HttpError: the response is not HTTP, or `check` is set and the status is 400 or above.
+        OSError: the connection failed.
+        TimeoutError: the whole exchange took more than `within` seconds.
     """
     where = f"port {address[1]}" if isinstance(address, tuple) else f"{address}"
     host = join_host_port(*address) if isinstance(address, tuple) else "localhost"
@@ -103,7 +97,7 @@ async def request(
                     await writer.wait_closed()
     except TimeoutError:
         raise TimeoutError(f"{method} {path} at {where}: no answer in {within:g} s") from None
-    response = http.client.HTTPResponse(_Received(data), method=method)  # type: ignore[arg-type]  # a file is all it takes
+    response = http.client.HTTPResponse(_Received(data), method=method)  # type: ignore[arg-type]
     try:
         response.begin()
         answer = Response(response.status, response.headers, response.read())

@@ -1,7 +1,6 @@
-"""A network of our own: a namespace with only loopback, so that every packet in it is the experiment's.
+"""A private network namespace, so that all loopback traffic belongs to the experiment.
 
-The namespace belongs to this process and its children and disappears with the last of them; nothing
-is left to clean up, however the run ends.
+The kernel removes the namespace when its last process exits, so it needs no cleanup.
 """
 
 from __future__ import annotations
@@ -21,10 +20,10 @@ _SIOCSIFFLAGS, _IFF_UP, _IFF_RUNNING = 0x8914, 0x1, 0x40
 
 
 def isolate() -> bool:
-    """Move this process, before it has threads, into a network namespace of its own.
+    """Move this process into a new network namespace. Call this before starting threads.
 
-    Without root a user namespace is tried. Returns False where the system allows neither: the
-    experiment then shares the machine's loopback and packets cannot be told apart.
+    Without root, fall back to a user namespace. Return False if the system allows neither. The
+    experiment's packets then cannot be distinguished from other loopback traffic.
     """
     if sys.platform != "linux":
         return False

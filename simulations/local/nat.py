@@ -1,8 +1,7 @@
-"""A NAT that renumbers source ports, in a network namespace of our own.
+"""A NAT that rewrites source ports, built from one nftables rule.
 
-It is the kernel's: one rule of nftables. Every flow that is opened gets another source port; what comes
-back to that port is handed to the one who opened the flow, and then seems to come from where it was sent
-to, as behind any home router.
+Each new flow gets a random source port. Replies to that port are translated back, as on a home
+router.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ if TYPE_CHECKING:
 __all__ = ["FIRST_PORT", "LAST_PORT", "rewrite_source_ports"]
 
 FIRST_PORT, LAST_PORT = 61_000, 65_000
-"""The source ports that flows get; above those that Linux hands out by itself."""
+"""The range of rewritten source ports. It lies above Linux's ephemeral range."""
 _POSTROUTING, _SRCNAT_PRIORITY = 4, 100
 _SNAT = 0
 _PROTO_SPECIFIED, _PROTO_RANDOM_FULLY = 0x2, 0x10
@@ -39,12 +38,12 @@ _TABLE, _CHAIN = b"renumber\0", b"postrouting\0"
 
 
 def rewrite_source_ports(family: socket.AddressFamily) -> None:
-    """From now on every flow of this network namespace leaves from another port than it was bound to.
+    """Rewrite the source port of every new flow in this network namespace.
 
-    Call it only in a namespace of our own, see `simulations.local.namespace.isolate`.
+    Call this only in a private namespace; see `simulations.local.namespace.isolate`.
 
     Raises:
-        OSError: the kernel has no NAT, or we may not set it up.
+        OSError: the kernel lacks NAT support, or permission is denied.
     """
     changes = Transaction(family)
     table = attribute(1, _TABLE)

@@ -1,7 +1,6 @@
-"""The kernel's nftables, spoken to over netlink, since its ``nft`` command is often not installed.
+"""A netlink client for nftables, because the ``nft`` command is often not installed.
 
-Changes are made in transactions: what was in force before stays so until all of the new is. What they are
-made of are attributes, numbered and named as in ``linux/netfilter/nf_tables.h``.
+Attribute names and numbers follow ``linux/netfilter/nf_tables.h``.
 """
 
 from __future__ import annotations
@@ -28,18 +27,14 @@ _NESTED = 0x8000
 
 
 class Transaction:
-    """Changes to the rules of this network namespace that are made all together or not at all.
-
-    Args:
-        family: whose packets they are about, IPv4's or IPv6's.
-    """
+    """An atomic batch of rule changes for one address family in this network namespace."""
 
     def __init__(self, family: int) -> None:
         self._family = family
         self._messages = [_message(_BEGIN, 0, group=_SUBSYSTEM)]
 
     def add(self, kind: int, *attributes: bytes, flags: int = CREATE) -> None:
-        """One more change."""
+        """Append a change to the batch."""
         self._messages.append(
             _message(
                 _SUBSYSTEM << 8 | kind,
@@ -51,7 +46,7 @@ class Transaction:
         )
 
     def commit(self) -> None:
-        """Make the changes; raises OSError when the kernel refuses, and then nothing has changed."""
+        """Apply the batch. If the kernel rejects it, raise OSError and change nothing."""
         last = len(self._messages) - 1
         end = _message(_END, len(self._messages), group=_SUBSYSTEM)
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as kernel:
@@ -63,7 +58,7 @@ class Transaction:
 
 
 def confirms(answer: bytes, last: int) -> bool:
-    """Whether the kernel says that the message of this number is done; an OSError when it refuses any."""
+    """Return whether `answer` acknowledges message `last`. Raise OSError if any message failed."""
     while len(answer) >= 20:
         size, kind, _, numbered, _, error = struct.unpack_from("=IHHIIi", answer)
         if kind == _ERROR and error:
@@ -75,22 +70,22 @@ def confirms(answer: bytes, last: int) -> bool:
 
 
 def attribute(kind: int, data: bytes) -> bytes:
-    """An attribute of bytes."""
+    """Encode a netlink attribute."""
     return struct.pack("=HH", 4 + len(data), kind) + data + bytes(-len(data) % 4)
 
 
 def nest(kind: int, *attributes: bytes) -> bytes:
-    """An attribute of attributes."""
+    """Encode a nested attribute."""
     return attribute(kind | _NESTED, b"".join(attributes))
 
 
 def number(kind: int, value: int) -> bytes:
-    """An attribute that is a number of 32 bits."""
+    """Encode a 32-bit integer attribute."""
     return attribute(kind, struct.pack(">I", value))
 
 
 def expression(name: bytes, *data: bytes) -> bytes:
-    """A step of a rule, which reads into a register, compares it, changes a packet or gives a verdict."""
+    """Encode one expression of a rule: a load, comparison, packet change or verdict."""
     return nest(1, attribute(1, name + b"\0"), nest(2, *data))
 
 

@@ -1,4 +1,4 @@
-"""Ports on loopback that are free for UDP and TCP and that nobody else on this machine picks meanwhile."""
+"""Reserve loopback ports that are free for both UDP and TCP."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 __all__ = ["Ports", "is_free"]
 
 _FIRST, _LAST = 20_000, 31_999
-"""Below the range that Linux hands to outgoing connections (from 32,768), so none takes our ports."""
+"""Below Linux's ephemeral range (from 32,768), so outgoing connections never take these ports."""
 
 
 def is_free(port: int, host: str = "127.0.0.1") -> bool:
@@ -22,7 +22,7 @@ def is_free(port: int, host: str = "127.0.0.1") -> bool:
     for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
         with socket.socket(socket.AF_INET, kind) as probe:
             if kind == socket.SOCK_STREAM:
-                # As servers bind: connections of a predecessor that linger do not count.
+                # Bind as a server does, so that connections in TIME_WAIT are ignored.
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
                 probe.bind((host, port))
@@ -32,11 +32,11 @@ def is_free(port: int, host: str = "127.0.0.1") -> bool:
 
 
 class Ports:
-    """Hands out ports; each stays ours until `close`, also before its user binds it and after it dies.
+    """Reserves ports until `close`, whether or not a process is bound to them.
 
-    Between looking for a free port and a child binding it lies the start of a process. Two test runs
-    that pick at the same time would collide there, so every port is leased through a name in Linux's
-    abstract socket namespace, which the kernel takes back when the owner ends, however it ends.
+    A child binds its port some time after the port was picked, so concurrent test runs could pick
+    the same one. Each port is therefore leased through a name in Linux's abstract socket namespace.
+    The kernel releases the name when its owner exits.
     """
 
     def __init__(self) -> None:
@@ -55,7 +55,7 @@ class Ports:
         self.close()
 
     def take(self, preferred: int | None = None) -> int:
-        """A port free for UDP and TCP on 127.0.0.1: `preferred` if it is free, else any.
+        """Reserve a port on 127.0.0.1: `preferred` if it is free, otherwise a random one.
 
         Raises:
             OSError: when none of 200 random ports is free.
@@ -67,7 +67,7 @@ class Ports:
         raise OSError(f"no free port found between {_FIRST} and {_LAST}")
 
     def take_exactly(self, port: int) -> int:
-        """`port` itself; raises OSError when it is taken."""
+        """Reserve `port`, or raise OSError if it is taken."""
         if not self._claim(port):
             raise OSError(f"port {port} on 127.0.0.1 is taken by another process")
         return port
@@ -88,7 +88,7 @@ class Ports:
         return True
 
     def close(self) -> None:
-        """Give every port back."""
+        """Release all ports."""
         for lease in self._leases:
             with contextlib.suppress(OSError):
                 lease.close()

@@ -1,9 +1,8 @@
-"""One child process that never outlives us.
+"""A child process that never outlives its parent.
 
-Three things end it: `Process.stop` or `Process.kill`; leaving the `async with` of whoever owns it,
-which an exception and Ctrl-C do too; and, when we are killed outright, the kernel (Linux's parent
-death signal). Each child leads a session of its own, so a Ctrl-C at the terminal reaches only us and
-whatever the child starts is ended with it.
+The child ends on `Process.stop`, `Process.kill` or exit from ``async with``. If the parent is
+killed, Linux's parent death signal kills the child too. Each child leads its own session, so Ctrl-C
+reaches only the parent, and `Process.kill` also kills the child's descendants.
 """
 
 from __future__ import annotations
@@ -28,14 +27,14 @@ _PR_SET_PDEATHSIG = 1
 _libc = ctypes.CDLL(None) if sys.platform == "linux" else None
 
 Output = bytes
-"""What a child wrote since the last time, not necessarily whole lines."""
+"""A chunk of a child's output. It may end in the middle of a line."""
 
 
 class Process:
-    """A child started from an argument list, with its standard output and error in one log file.
+    """A child process whose standard output and error go to one log file.
 
-    Driven by its owner: ``await start()``, then any of the verbs, and always ``await close()`` (or
-    ``async with``). It may be started again after it ended; the log goes on in the same file.
+    Always call `close` after `start`, or use ``async with``. A child that has exited can be started
+    again, and appends to the same log.
     """
 
     def __init__(
@@ -52,14 +51,14 @@ class Process:
         """Describe the child without starting it.
 
         Args:
-            name: how messages call it.
+            name: identifies the child in error messages.
             command: program and arguments.
-            log: file that its output is appended to.
-            environment: variables added to ours.
-            watch: called with the monotonic time and what the child just wrote. The output then
-                passes through a pipe and us, instead of going straight into the file.
-            commanded: give it a standard input that `send` writes to; otherwise it has none.
-            enter: called in the child before it becomes the program, to put it into a namespace.
+            log: the file that output is appended to.
+            environment: variables added to the parent's.
+            watch: called with the monotonic time and each chunk of output. Output then passes
+                through a pipe instead of going straight to the log.
+            commanded: open a pipe to standard input for `send`.
+            enter: called in the child before exec, for example to enter a namespace.
         """
         self.name = name
         self.command = [str(part) for part in command]
@@ -94,7 +93,7 @@ class Process:
 
     @property
     def running(self) -> bool:
-        """Started and not known to have ended; a paused process is running."""
+        """Whether the child has started and not yet exited. A paused child counts as running."""
         return self._child is not None and self._child.returncode is None
 
     @property
@@ -103,7 +102,7 @@ class Process:
         return None if self._child is None else self._child.returncode
 
     async def start(self) -> None:
-        """Start it; raises RuntimeError when it runs already and OSError when it cannot be run."""
+        """Start the child. Raise RuntimeError if it is running, or OSError if exec fails."""
         if self.running:
             raise RuntimeError(f"{self.name} runs already as process {self.pid}")
         self._close_output()
@@ -134,27 +133,27 @@ class Process:
         self._group_ended = False
 
     def send(self, line: str) -> None:
-        """Write one line to its standard input; a child that has just ended does not read it."""
+        """Write a line to the child's standard input. The line is lost if the child has exited."""
         if self._child is None or self._child.stdin is None:
             raise RuntimeError(f"{self.name} was not started with a standard input")
         self._child.stdin.write(line.encode() + b"\n")
 
     def signal(self, number: int) -> None:
-        """Send a signal to it alone; one that has ended gets none."""
+        """Signal the child, but not its process group. Do nothing if it has exited."""
         if self.running:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.pid, number)
 
     def pause(self) -> None:
-        """Stop it in its tracks (SIGSTOP) until `resume`."""
+        """Suspend the child with SIGSTOP."""
         self.signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """Let it run again after `pause`."""
+        """Resume the child with SIGCONT."""
         self.signal(signal.SIGCONT)
 
     async def wait(self, within: float) -> int:
-        """Wait for its end and return the exit status; raises TimeoutError after `within` seconds."""
+        """Wait for the exit status. Raise TimeoutError after `within` seconds."""
         if self._child is None:
             raise RuntimeError(f"{self.name} has not been started")
         try:
@@ -166,8 +165,8 @@ class Process:
             ) from None
 
     async def kill(self) -> int:
-        """End it and all it started at once (SIGKILL); returns the exit status when it is gone."""
-        if not self._group_ended:  # once only: later the number may be somebody else's
+        """Send SIGKILL to the child's process group and wait for the exit status."""
+        if not self._group_ended:  # only once, because the id may be reused
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.killpg(self.pid, signal.SIGKILL)
             self._group_ended = True
@@ -180,7 +179,7 @@ class Process:
         return status
 
     async def stop(self, within: float = 5.0) -> int:
-        """Ask it to end (SIGTERM), kill it after `within` seconds; returns the exit status."""
+        """Send SIGTERM, then SIGKILL after `within` seconds. Return the exit status."""
         self.signal(signal.SIGTERM)
         self.resume()
         if self.running:
@@ -189,7 +188,7 @@ class Process:
         return await self.kill()
 
     async def close(self) -> None:
-        """Kill it if it runs and release what it held; safe to call again."""
+        """Kill the child and close its files. Safe to call twice."""
         try:
             if self._child is not None:
                 await self.kill()
@@ -197,7 +196,7 @@ class Process:
             self._close_output()
 
     def tail(self, lines: int = 15) -> str:
-        """The end of its log for an error message, each line on its own and indented."""
+        """Return the last lines of the log, indented for an error message."""
         try:
             with self.log.open("rb") as log:
                 log.seek(max(0, log.seek(0, os.SEEK_END) - 16384))
@@ -208,7 +207,7 @@ class Process:
         return f"\n  end of {self.name}'s log:{shown}"
 
     def _read_output(self) -> bool:
-        """Take what it wrote; tells whether there may be more."""
+        """Read a chunk of output. Return whether more may be available."""
         if self._pipe is None or self._watch is None:
             return False
         now = time.monotonic()
@@ -232,10 +231,10 @@ class Process:
 
 
 def _become(parent: int, enter: Callable[[], None] | None) -> None:
-    """Runs in the child between fork and exec: have the kernel kill it when the parent is gone."""
+    """Ask the kernel to kill the child when the parent dies. Runs between fork and exec."""
     if _libc is not None:
         _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
-    if os.getppid() != parent:  # it died before we asked
+    if os.getppid() != parent:  # the parent died before prctl
         os._exit(1)
     if enter is not None:
         enter()

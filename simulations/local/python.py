@@ -1,4 +1,4 @@
-"""Running our own modules as programs, whatever the current folder has."""
+"""Run this project's modules as programs from any working directory."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ PACKAGES = ("agent", "gossip", "simulations")
 
 
 def python_module(name: str) -> tuple[str, ...]:
-    """The command for a module of ours.
+    """Return the command that runs module `name`.
 
-    ``python -m`` looks into the current folder first. A project that has a folder or file ``agent`` of
-    its own would run that one; then the option ``-P`` leaves the current folder out.
+    ``python -m`` searches the working directory first, where another project's ``agent`` could
+    shadow ours. In that case, add ``-P`` to skip the directory.
     """
     foreign = any(
         Path(f"{package}.py").exists()

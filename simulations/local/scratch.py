@@ -1,4 +1,4 @@
-"""A temporary folder that goes with its owner, however that ends."""
+"""A temporary folder that is removed even if its owner is killed."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ for _ in 1 2 3 4 5 6 7 8 9 10; do
   sleep 0.1
 done
 """
-"""Children of an owner that was killed are killed too, and may write one last time meanwhile."""
+"""Retries because the children of a killed owner may still write before they die."""
 
 
 class ScratchFolder:
-    """``with`` gives a new folder and removes it; a shell does so where we are killed.
+    """A context manager that creates a temporary folder.
 
-    That shell waits for the end of a pipe whose other end only this process has.
+    A helper shell removes the folder when its pipe from this process closes.
     """
 
     def __init__(self, prefix: str) -> None:
@@ -40,7 +40,7 @@ class ScratchFolder:
                 stdin=subprocess.PIPE,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
-                start_new_session=True,  # Ctrl-C at the terminal is not for it
+                start_new_session=True,  # keep Ctrl-C away from the shell
                 cwd="/",
             )
         except OSError:

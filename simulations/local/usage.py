@@ -1,4 +1,4 @@
-"""CPU time and memory of another process, from Linux; and what the processes we start find prepared."""
+"""Measure the CPU time and memory of other processes on Linux."""
 
 from __future__ import annotations
 
@@ -20,22 +20,22 @@ _BYTECODE = ("PYTHONPYCACHEPREFIX", "PYTHONDONTWRITEBYTECODE")
 
 
 def cpu_seconds(pid: int) -> float:
-    """CPU time, user and system, of all its threads so far, to the nanosecond."""
-    # The id of the kernel's CPU clock of a process, as clock_getcpuclockid(3) builds it; the sum in
-    # /proc/PID/stat is the same in steps of 10 ms, which is a third of what an idle agent uses.
+    """Return the user and system CPU time of all threads, with nanosecond resolution."""
+    # Build the clock id as clock_getcpuclockid(3) does. /proc/PID/stat is too coarse: its 10 ms
+    # step is a third of what an idle agent uses.
     return time.clock_gettime_ns((~pid << 3) | 2) / 1e9
 
 
 @dataclass(frozen=True, slots=True)
 class Memory:
-    """In bytes: resident, and resident with shared pages divided among their users."""
+    """Resident and proportional set size, in bytes."""
 
     rss: int
     pss: int
 
 
 def memory(pid: int) -> Memory:
-    """What a process holds now."""
+    """Return the current memory use of a process."""
     fields = {}
     for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()[1:]:
         name, _, rest = line.partition(":")
@@ -45,10 +45,10 @@ def memory(pid: int) -> Memory:
 
 @contextlib.contextmanager
 def python_compiled() -> Iterator[None]:
-    """Let the Python processes started meanwhile keep what they compile, as an installed package has it.
+    """Let Python processes started in this block cache bytecode, as an installed package does.
 
-    Where PYTHONDONTWRITEBYTECODE is set, or the sources cannot be written beside, every process would
-    compile all of its modules again, and that would be measured.
+    Otherwise, with PYTHONDONTWRITEBYTECODE or read-only sources, measurements would include
+    compiling every module.
     """
     before = {name: os.environ.get(name) for name in _BYTECODE}
     with tempfile.TemporaryDirectory(prefix="gossip-bytecode-") as folder:

@@ -1,4 +1,4 @@
-"""Waiting for something to become true, with a deadline and a message that tells what was missing."""
+"""Poll a condition until a deadline."""
 
 from __future__ import annotations
 
@@ -44,10 +44,10 @@ async def eventually(
     """Evaluate `condition` until it is truthy and return that value.
 
     Args:
-        condition: plain or coroutine function; an OSError or TimeoutError of its counts as "not yet".
-        within: seconds of the loop's time until giving up.
-        what: the thing waited for, or a function that describes how far it got.
-        every: seconds between two looks.
+        condition: a plain or coroutine function. OSError and TimeoutError count as false.
+        within: the timeout, in seconds of loop time.
+        what: a description for the error message, or a function that returns one.
+        every: the polling interval, in seconds.
 
     Raises:
         TimeoutError: naming what was waited for, the bound and the last error.
@@ -63,7 +63,7 @@ async def eventually(
             if result:
                 return result
             error = None
-        except OSError as caught:  # TimeoutError is one of them
+        except OSError as caught:  # includes TimeoutError
             error = caught
         if now() >= deadline:
             text = what if isinstance(what, str) else what()

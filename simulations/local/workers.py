@@ -1,4 +1,4 @@
-"""Work for many processes: tasks with what came of them as they end, and an end at once when nobody listens."""
+"""Run tasks in worker processes that stop promptly when interrupted."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ __all__ = ["in_processes"]
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
 TICK = 1.0
-"""Seconds between two signs that work goes on."""
+"""Seconds between progress callbacks."""
 PATIENCE = 5.0
-"""Seconds for a worker that was told to end."""
+"""Seconds to wait for a terminated worker to exit."""
 Task = TypeVar("Task")
 Result = TypeVar("Result")
 
@@ -29,17 +29,17 @@ def in_processes(
     tick: Callable[[], object] = lambda: None,
     fresh: bool = False,
 ) -> Iterator[tuple[Task, Result]]:
-    """Do something with each of some tasks; gives each task and its result, in the order they end.
+    """Run `work` on each task and yield (task, result) pairs in order of completion.
 
-    Ctrl-C and SIGTERM end the workers where they are, and are a KeyboardInterrupt here. Whoever stops
-    listening waits for the tasks that have begun, and for no others. Has to run in the main thread.
+    Call this from the main thread. Ctrl-C and SIGTERM terminate the workers and raise
+    KeyboardInterrupt. Closing the iterator waits for running tasks and cancels the rest.
 
     Args:
-        work: a function of a module, or a `functools.partial` of one; what it raises is raised here.
-        tasks: what it is called with.
-        jobs: how many at a time; one does everything in this process.
-        tick: called every second and at every result, to show that it goes on.
-        fresh: each task has a process of its own that did nothing before, whatever `jobs` is.
+        work: a picklable function. Its exceptions are re-raised here.
+        tasks: one argument per call.
+        jobs: the number of workers. With 1, tasks run in this process.
+        tick: a progress callback, called every second and when results arrive.
+        fresh: run each task in a new process, even if `jobs` is 1.
     """
     if jobs == 1 and not fresh:
         for task in tasks:
@@ -54,9 +54,9 @@ def in_processes(
     ended: list[int] = []
 
     def end_workers(number: int, _frame: object) -> None:
-        """By default a signal to this process alone would leave the workers at their tasks, for minutes.
+        """Terminate the workers, which could otherwise keep running for minutes.
 
-        It may come while a result is used, far from `in_processes`, so they are ended here.
+        The handler must do this itself: the signal may arrive while the generator is suspended.
         """
         ended.append(number)
         workers = active_children()
@@ -79,11 +79,11 @@ def in_processes(
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
-        # One that was ended in the middle of a result leaves the executor waiting for the rest of it.
+        # If a worker was killed while sending a result, the executor would wait forever.
         executor.shutdown(wait=not ended, cancel_futures=True)
 
 
 def _end_at_signals() -> None:
-    """A terminal tells the workers of Ctrl-C too. Python's own handler would only end the task at hand."""
+    """Make a worker exit on Ctrl-C. Python's handler would abort only the current task."""
     for number in SIGNALS:
         signal.signal(number, signal.SIG_DFL)

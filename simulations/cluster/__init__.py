@@ -1,4 +1,4 @@
-"""A cluster of our agents as processes on this machine: ``async with LocalCluster(3) as cluster``."""
+"""Clusters of local agent processes: ``async with LocalCluster(3) as cluster``."""
 
 from simulations.cluster.agent import LocalAgent
 from simulations.cluster.cluster import LocalCluster

@@ -1,4 +1,4 @@
-"""One of our agents as a process on loopback, and what its HTTP API says."""
+"""A local agent process and a client for its HTTP API."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ STATUS = {0: "none", ALIVE: "alive", LEAVING: "leaving", LEFT: "left", FAILED: "
 
 
 class LocalAgent:
-    """An agent process with its own ports at `host`, data folder and log below `folder`.
+    """An agent process with its own ports, data folder and log.
 
-    Start, stop and the like go through `process`; a restart keeps name, ports and data.
+    Use `process` to stop, pause or kill it. A restart keeps the name, ports and data.
     """
 
     def __init__(
@@ -47,18 +47,9 @@ class LocalAgent:
     ) -> None:
         """Describe the agent without starting it.
 
-        Args:
-            name: of its node.
-            command: what starts an agent, without arguments.
-            http_port: where its HTTP API listens on `host`; or
-            http_socket: the Unix socket where it does, which the configuration in `arguments` names.
-            gossip_port: of the LAN pool.
-            wan_port: of the WAN pool; None is no server.
-            folder: has its data and log.
-            host: its address.
-            arguments: given to it besides these.
-            watch: see `Process`.
-            enter: see `Process`.
+        `command` starts an agent, and `arguments` follow the generated flags. If `http_socket` is
+        given, requests use that Unix socket, which `arguments` must configure. Only servers have a
+        `wan_port`. See `Process` for `watch` and `enter`.
         """
         self.name = name
         self.http = (host, http_port)
@@ -86,21 +77,22 @@ class LocalAgent:
 
     @property
     def url(self) -> str:
-        """Where its HTTP API answers."""
+        """The base URL of the HTTP API."""
         if self.socket is not None:
             return f"unix://{self.socket}"
         return f"http://{join_host_port(*self.http)}"
 
     async def start(self) -> None:
-        """Start the process; `ready` waits for its answer."""
+        """Start the process. Use `ready` to wait for the HTTP API."""
         (self.folder / "data").mkdir(parents=True, exist_ok=True)
         await self.process.start()
 
     async def ready(self, within: float = 10.0) -> None:
-        """Wait until HTTP answers.
+        """Wait until the HTTP API responds. Errors include the end of the log.
 
         Raises:
-            RuntimeError: it ended instead; TimeoutError: it did not answer. Both show the log's end.
+            RuntimeError: the process exited.
+            TimeoutError: the agent did not respond in time.
         """
 
         async def answers() -> bool:
@@ -119,27 +111,27 @@ class LocalAgent:
         )
 
     async def restart(self, within: float = 10.0) -> None:
-        """Start it again, after ending it if it runs, and wait until it answers."""
+        """Stop the agent if it is running, start it again and wait until it is ready."""
         if self.process.running:
             await self.process.stop()
         await self.start()
         await self.ready(within)
 
     async def leave(self, within: float = 15.0) -> int:
-        """Leave the cluster gracefully; returns the exit status of the process, which then ends."""
+        """Leave the cluster gracefully and wait for the exit status."""
         await self.call("PUT", "/v1/agent/leave", within=within)
         return await self.process.wait(within)
 
     async def call(
         self, method: str, path: str, body: bytes = b"", *, within: float = 10.0, check: bool = True
     ) -> Response:
-        """One HTTP request; raises `HttpError` for a status of 400 or above unless `check` is off."""
+        """Send a request. With `check`, a status of 400 or above raises `HttpError`."""
         return await request(
             self.socket or self.http, method, path, body, within=within, check=check
         )
 
     async def members(self, *, wan: bool = False) -> dict[str, int]:
-        """Status by name of every member that this agent lists, of the WAN pool if so."""
+        """Return the status of each LAN or WAN member, by name."""
         return {member["Name"]: member["Status"] for member in await self.member_table(wan=wan)}
 
     async def member_table(self, *, wan: bool = False) -> list[dict[str, Any]]:
@@ -154,7 +146,7 @@ class LocalAgent:
         return {name for name, status in members.items() if status == ALIVE}
 
     async def join(self, addresses: Sequence[tuple[str, int]], *, wan: bool = False) -> None:
-        """Join by each of the gossip addresses; raises `HttpError` when one fails."""
+        """Join through each gossip address. Raise `HttpError` if one fails."""
         for address in addresses:
             path = f"/v1/agent/join/{join_host_port(*address)}"
             await self.call("PUT", f"{path}{WAN if wan else ''}")
@@ -165,7 +157,7 @@ class LocalAgent:
         return names
 
     async def force_leave(self, name: str) -> None:
-        """Declare a failed member left."""
+        """Mark a failed member as left."""
         await self.call("PUT", f"/v1/agent/force-leave/{quote(name, safe='')}")
 
     async def fire(self, name: str, payload: bytes = b"", **filters: str) -> str:

@@ -1,4 +1,4 @@
-"""Several of our agents as processes on loopback, started, joined and ended together."""
+"""A cluster of agent processes on loopback."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ DEFAULT_COMMAND = python_module("agent")
 
 
 class LocalCluster:
-    """`size` agents named node1 to nodeN, of one datacenter.
+    """One datacenter of `size` agents, named node1 to nodeN.
 
-    ``async with`` starts and joins them, and ends them.
+    ``async with`` starts and joins the agents.
 
-    Whatever happens inside, no process outlives the ``async with``: see `simulations.local.process`.
+    No process outlives the block; see `simulations.local.process`.
 
     Example:
         async with LocalCluster(3) as cluster:
             await cluster.agents[0].fire("deploy", b"v2")
             await cluster.agents[2].process.kill()
-            await cluster.complete(within=20)  # the two others agree that they are two
+            await cluster.complete(within=20)  # wait until the failure is detected
     """
 
     def __init__(
@@ -55,19 +55,19 @@ class LocalCluster:
         """Describe the cluster without starting it.
 
         Args:
-            size: number of agents started by entering.
-            join: also join them into one cluster and wait until every view is complete.
-            servers: how many of them are servers; the first ones.
-            bootstrap: the first server leads at once, so that catalog and health answer.
-            datacenter: name of their datacenter.
-            prefix: what the names of agents and folders begin with.
-            http_port: HTTP port of the first agent (OSError when taken); the others follow it where
-                free. None: any free ports.
-            arguments: given to every agent besides names, addresses and folders.
-            host: loopback address of all of them, ``::1`` for IPv6.
-            folder: where data and logs go and stay; None: a temporary folder, removed at the end.
-            command: what starts one agent.
-            start_within: seconds for all agents to answer, and again for their views to be complete.
+            size: the number of agents to start.
+            join: join the agents and wait until every view is complete.
+            servers: the number of agents, from the first, that are servers.
+            bootstrap: make the first server leader at once, so that catalog and health work.
+            datacenter: the datacenter's name.
+            prefix: the prefix of agent and folder names.
+            http_port: the first agent's HTTP port (OSError if taken). The others use the next ports
+                if free. None picks free ports.
+            arguments: extra arguments for every agent.
+            host: the loopback address, ``::1`` for IPv6.
+            folder: where to keep data and logs. None uses a temporary folder.
+            command: the command that starts an agent.
+            start_within: the timeout in seconds for starting, and again for joining.
         """
         self.agents: list[LocalAgent] = []
         self.folder = folder or Path()
@@ -109,12 +109,12 @@ class LocalCluster:
         await self.close()
 
     def add(self, *arguments: str) -> LocalAgent:
-        """Describe one more agent (the caller starts it), with `arguments` of its own."""
+        """Add an agent with extra `arguments`, without starting it."""
         number = len(self.agents) + 1
         if self._http_port is not None and number == 1:
             http_port = self._ports.take_exactly(self._http_port)
         else:
-            # Following the first one is easy to remember; where taken, anything free does.
+            # Prefer consecutive ports, which are easy to remember.
             near = None if self._http_port is None else self._http_port + number - 1
             http_port = self._ports.take(near)
         server = number <= self._servers
@@ -142,12 +142,12 @@ class LocalCluster:
         await asyncio.gather(*(agent.ready(self._start_within) for agent in starting))
 
     async def join(self) -> None:
-        """Join every running agent by the first one's gossip address."""
+        """Join all running agents through the first one."""
         first, *others = self.running()
         await asyncio.gather(*(agent.join([first.gossip]) for agent in others))
 
     def servers(self) -> list[LocalAgent]:
-        """The agents that are in the WAN pool too and run."""
+        """Return the running agents that have a WAN address."""
         return [agent for agent in self.running() if agent.wan is not None]
 
     def running(self) -> list[LocalAgent]:
@@ -168,9 +168,9 @@ class LocalCluster:
         return "".join(agent.process.tail(lines) for agent in self.agents)
 
     async def close(self) -> None:
-        """Kill every agent, release the ports and remove a temporary folder; safe to call again.
+        """Kill all agents, release the ports and remove a temporary folder. Safe to call twice.
 
-        There is no farewell: nobody remains to hear it. `LocalAgent.leave` is the graceful way.
+        Use `LocalAgent.leave` for a graceful exit.
         """
         try:
             await asyncio.gather(*(agent.process.close() for agent in self.agents))
@@ -183,7 +183,7 @@ class LocalCluster:
 async def all_see(
     agents: Sequence[LocalAgent], expected: set[str], *, within: float, wan: bool = False
 ) -> None:
-    """Wait until each of some agents sees exactly these members alive, in the WAN pool if so.
+    """Wait until each agent sees exactly the `expected` members alive in the LAN or WAN pool.
 
     Raises:
         TimeoutError: showing what each agent saw instead.

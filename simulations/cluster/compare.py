@@ -1,4 +1,4 @@
-"""The simulator against reality: one plan both ways, the same figures of both, and why they differ."""
+"""Run one plan on real processes and in the simulator, and compare the figures."""
 
 from __future__ import annotations
 
@@ -20,27 +20,22 @@ if TYPE_CHECKING:
 __all__ = ["COMPARED", "TOLERANCE", "WITHIN", "Comparison", "compare_with_virtual"]
 
 TOLERANCE = 0.15
-"""By what part of the real figure the simulator's may differ."""
+"""The largest accepted difference, as a fraction of the real figure."""
 WITHIN = f"{100 * TOLERANCE:g} %"
-"""The same for people."""
 COMPARED: Final = (
     "event at a node, s", "event at all, s", "kill noticed first, s", "kill noticed by a node, s",
     "kill noticed by all, s",
 )  # fmt: skip
-"""The figures that have to be close; the others are shown."""
+"""The figures that must be within the tolerance. The rest are only reported."""
 IDLE = 15.0
-"""Seconds before the plan in which probes measure the way from one process to another."""
+"""Seconds before the plan starts, during which probes measure the latency between processes."""
 
 
 @dataclass(frozen=True)
 class Comparison:
-    """One run of processes and some in virtual time.
+    """One run of a plan on processes and several in virtual time.
 
-    Attributes:
-        plan: what both did.
-        real: the run of processes.
-        virtual: those of the simulator with the seeds 1, 2, ..., which assumed the way between processes
-            that was measured.
+    The virtual runs use seeds 1, 2, ... and the latency measured in the real run.
     """
 
     plan: Plan
@@ -48,7 +43,7 @@ class Comparison:
     virtual: Sequence[Record]
 
     def rows(self) -> list[tuple[str, float | None, float | None, float | None]]:
-        """For each figure the real one, the simulator's, and by what part that differs where compared."""
+        """Return each figure's name, real value, simulated value and relative difference."""
         real, virtual = figures([self.real]), figures(self.virtual)
         return [
             (
@@ -71,14 +66,14 @@ class Comparison:
 
     @property
     def problems(self) -> list[str]:
-        """What went wrong in any of the runs, and in which."""
+        """The problems of all runs, each labelled with its run."""
         found = [f"processes: {problem}" for problem in self.real.problems]
         for seed, record in enumerate(self.virtual, 1):
             found += [f"simulator, seed {seed}: {problem}" for problem in record.problems]
         return found
 
     def reasons(self) -> list[str]:
-        """What is in the real figures and not in the simulator's, with what was measured of it."""
+        """Describe the measured overheads that affect only the real figures."""
         cores, load = os.cpu_count() or 1, os.getloadavg()[0]
         api, way = 1000 * self.real.overhead(), 1000 * self.real.facts.get(ONE_WAY, 0.0)
         found = []
@@ -88,8 +83,8 @@ class Comparison:
                 "in every real time of an event."
             )
         found.append(
-            f"Processes that wait for a core: {self.plan.nodes} agents and what watches them share {cores} "
-            f"cores with whatever else runs, at a load of {load:.1f} in the end. Probes, one at a time, "
+            f"Processes that wait for a core: {self.plan.nodes} agents and the observer share {cores} "
+            f"cores with other processes, at a final load of {load:.1f}. Probes, one at a time, "
             f"found {way:.2f} ms from one process to another, which the simulator was given; news wakes "
             "all of them at once and takes longer."
         )
@@ -101,7 +96,7 @@ class Comparison:
         return found
 
     def to_dict(self) -> dict[str, Any]:
-        """For JSON."""
+        """Return a JSON-serialisable dict."""
         return {
             "plan": self.plan.to_dict(),
             "figures": [
@@ -128,17 +123,13 @@ def compare_with_virtual(
     save: Callable[[Record], None],
     done: Callable[[int], None],
 ) -> Comparison:
-    """Run a plan on processes, then as often as wanted in virtual time.
+    """Run a plan once on processes, then `seeds` times in virtual time.
 
-    Args:
-        plan: what to do.
-        seeds: runs in virtual time.
-        tell: see `run_processes`, whose errors this raises too.
-        save: gets the run of processes when it is over, and virtual time begins.
-        done: hears how many runs in virtual time have ended.
+    `save` receives the real run before the virtual runs start. `done` receives the number of
+    finished virtual runs. See `run_processes` for `tell` and for further errors.
 
     Raises:
-        NotReachedError: simulated nodes do not find together.
+        NotReachedError: the simulated nodes did not form a cluster.
     """
     real = run_processes(plan, tell, idle=IDLE)
     save(real)

@@ -17,9 +17,9 @@ __all__ = ["LocalDatacenters"]
 
 
 class LocalDatacenters:
-    """`count` datacenters dc1, dc2 and so on, each of `size` agents of which the first is a server.
+    """`count` datacenters (dc1, dc2, ...) of `size` agents. The first agent of each is a server.
 
-    ``async with`` starts the agents; `LocalCluster.join` of each cluster and `join` join them.
+    ``async with`` starts the agents. `LocalCluster.join` forms a LAN pool, `join` the WAN pool.
     """
 
     def __init__(
@@ -31,15 +31,10 @@ class LocalDatacenters:
         folder: Path | None = None,
         **settings: Any,
     ) -> None:
-        """Describe them without starting them.
+        """Describe the datacenters without starting them.
 
-        Args:
-            count: number of datacenters.
-            size: agents in each.
-            http_port: HTTP port of the first agent; the first one of each datacenter follows the
-                agents of the one before (OSError when taken). None: any free ports.
-            folder: where data and logs go and stay; None: temporary folders.
-            settings: further ones of `LocalCluster`.
+        HTTP ports count up from `http_port` across datacenters. Starting raises OSError if a
+        datacenter's first port is taken. `folder` and `settings` are passed to `LocalCluster`.
         """
         self.clusters = [
             LocalCluster(
@@ -86,7 +81,7 @@ class LocalDatacenters:
             await other.join([first.wan], wan=True)
 
     async def complete(self, *, within: float) -> None:
-        """Wait until every server sees all of them alive in the WAN pool, and no other.
+        """Wait until every server sees exactly the running servers alive in the WAN pool.
 
         Raises:
             TimeoutError: showing what each server saw instead.

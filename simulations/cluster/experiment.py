@@ -1,4 +1,4 @@
-"""One plan on real processes, from nothing to nothing: start, join, do the steps, settle, end everything."""
+"""Run a plan on real processes: start, join, run the steps, settle and clean up."""
 
 from __future__ import annotations
 
@@ -32,10 +32,11 @@ __all__ = ["ONE_WAY", "Interrupted", "Row", "run_processes"]
 JOIN_WITHIN = 120.0
 """Seconds from the start of the first process until every view is complete."""
 SETTLE_WITHIN = 90.0
-"""Seconds from the end of the plan until every view is right and every event everywhere.
+"""Seconds allowed after the plan for views to converge and all events to arrive.
 
-Lost members are tried every 30; an event that loss kept from a node and that no later one follows is found
-by the next exchange of states, every 30 in pools of up to 32 and every 60 in those of up to 64."""
+Failed members are retried every 30 s. A lost event with no successor is recovered by the next
+push/pull: every 30 s with up to 32 members, every 60 s with up to 64.
+"""
 ONE_WAY = "seconds from one process to another"
 TELL_EVERY = 5.0
 """Seconds between two rows of the live table."""
@@ -43,7 +44,7 @@ TELL_EVERY = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """How an experiment stands, for the live table."""
+    """One row of the live progress table."""
 
     at: float | None
     """Seconds since the plan began; None before."""
@@ -56,7 +57,7 @@ class Row:
 
 
 class Interrupted(KeyboardInterrupt):
-    """Ctrl-C or SIGTERM ended a run; `record` has what happened until then, None before the plan began."""
+    """Ctrl-C or SIGTERM stopped a run. `record` is partial, or None if the plan had not begun."""
 
     def __init__(self, record: Record | None) -> None:
         super().__init__()
@@ -64,21 +65,20 @@ class Interrupted(KeyboardInterrupt):
 
 
 def run_processes(plan: Plan, tell: Callable[[Row], None], *, idle: float = 0.0) -> Record:
-    """Run a plan on processes; nothing of it is left afterwards, however it ends.
+    """Run a plan on processes and clean up afterwards, even on failure.
 
-    This process moves into namespaces of its own where the plan needs some, so it has to be called
-    before there are threads, and what it does to the network afterwards concerns nobody else.
+    Call this before starting threads: it moves the process into private namespaces if the plan
+    needs them.
 
     Args:
-        plan: what to do.
-        tell: gets a row whenever something was done, and every five seconds.
-        idle: seconds between the join and the beginning, in which probes tell what the way from one
-            process to another takes.
+        plan: the plan to run.
+        tell: receives a progress row after each step and every five seconds.
+        idle: seconds to wait after joining, while probes measure the latency.
 
     Raises:
-        PlanError: it has steps that cannot be done here; nothing was started.
-        OSError, RuntimeError, TimeoutError: it could not be started.
-        Interrupted: somebody ended it.
+        PlanError: a step is not supported here. Nothing was started.
+        OSError, RuntimeError, TimeoutError: the cluster failed to start.
+        Interrupted: Ctrl-C or SIGTERM stopped the run.
     """
     check(plan)
     with ScratchFolder("gossip-") as folder:
@@ -88,7 +88,7 @@ def run_processes(plan: Plan, tell: Callable[[Row], None], *, idle: float = 0.0)
 
 
 def _router_for(plan: Plan) -> Router | None:
-    """The network of a plan that needs one of its own; raises PlanError where there can be none."""
+    """Create a router if the plan needs one. Raise PlanError if the system forbids it."""
     if not (needed := needs_machines(plan)):
         return None
     if needs_relay(plan) and not os.access(TUN, os.R_OK | os.W_OK):
@@ -107,7 +107,7 @@ def _router_for(plan: Plan) -> Router | None:
 
 
 async def _interruptible(experiment: _Experiment, idle: float) -> Record:
-    """SIGTERM ends it as Ctrl-C does."""
+    """Run the experiment, treating SIGTERM like Ctrl-C."""
     task = asyncio.current_task()
     assert task is not None  # noqa: S101 - we run in it
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
@@ -120,7 +120,7 @@ async def _interruptible(experiment: _Experiment, idle: float) -> Record:
 
 
 class _Experiment:
-    """Everything that one run needs; see `run_processes` for the arguments."""
+    """The state of one run. See `run_processes` for the arguments."""
 
     def __init__(
         self, plan: Plan, folder: Path, router: Router | None, tell: Callable[[Row], None]
@@ -137,7 +137,7 @@ class _Experiment:
 
     @contextlib.asynccontextmanager
     async def started(self) -> AsyncIterator[None]:
-        """Start the nodes and wait until each sees all; end everything afterwards."""
+        """Start the nodes and wait for complete views. Stop everything on exit."""
         async with contextlib.AsyncExitStack() as stack:
             stack.callback(self._ports.close)
             stack.push_async_callback(self._pool.close)
@@ -155,7 +155,7 @@ class _Experiment:
             yield
 
     def so_far(self) -> Record | None:
-        """What has happened since the plan began."""
+        """Return the partial record, or None if the plan has not begun."""
         return self._observer.record
 
     async def look_around(self, idle: float) -> None:
@@ -167,7 +167,7 @@ class _Experiment:
             self._record.facts[ONE_WAY] = took
 
     async def run(self) -> Record:
-        """Do the steps at their times, then heal and wait until all views are right."""
+        """Run the steps on schedule, then heal and wait until all views are correct."""
         record, observer = self._record, self._observer
         record.begin(host.name for host in self._pool.running())
         observer.begin(record)
@@ -177,7 +177,7 @@ class _Experiment:
         try:
             for step in sorted(self._plan.steps, key=lambda step: step.at):
                 await asyncio.sleep(step.at - observer.now)
-                # A step may take a while, such as a start, and the next one does not wait for it.
+                # A slow step, such as a restart, must not delay the next one.
                 steps.add(asyncio.create_task(self._faults.do(step)))
                 await asyncio.sleep(0)
                 self._say(f"{step.do} {step.nodes}".strip())
@@ -202,7 +202,7 @@ class _Experiment:
         """How much processor time was used, in percent of one core."""
         now, seconds = self._pool.cpu_seconds(), self._observer.now
         used = [now[pid] - before[pid] for pid in now.keys() & before.keys()]
-        if used:  # by those that ran all the time
+        if used:  # only processes that ran throughout
             self._record.facts["CPU of an agent, %"] = 100 * fmean(used) / seconds
         self._record.facts["CPU of observing, %"] = 100 * self._observer.cpu_seconds / seconds
 

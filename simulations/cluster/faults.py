@@ -1,8 +1,8 @@
-"""Carries out the steps of a plan on real processes: what `simulations.campaign.faults` does in virtual time.
+"""Run plan steps on real processes, as `simulations.campaign.faults` does in virtual time.
 
-Processes are stopped, resumed, killed and started by signals; what applications do goes through the HTTP
-API; loss and cuts are rules of the kernel, see `nftables`; delay, reordering and duplication are done by
-the `relay`. What cannot be done to a real process is refused before anything starts.
+Process faults use signals, and application actions use the HTTP API. Loss and cuts are `nftables`
+rules. The `relay` delays, reorders and duplicates packets. Unsupported steps are rejected before
+anything starts.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ if TYPE_CHECKING:
 __all__ = ["RealFaults", "check", "needs_machines", "needs_mounts", "needs_relay"]
 
 MAX_PROCESSES = 500
-"""Nodes of a plan: what a large machine can start within the time that the join may take."""
+"""The most agents that a large machine can start within the join timeout."""
 _IMPOSSIBLE: Final = {
     "slow": "a process cannot be made to take longer over each input",
     "jump": "the clock of a running machine cannot be moved",
-    "poison": "a member that lies is no process of ours",
+    "poison": "a real agent cannot be made to send false messages",
 }
 _ON_THE_NETWORK = frozenset({"loss", "duplicate", "reorder", "delay", "cut", "partition"})
 _BY_THE_RELAY = frozenset({"duplicate", "reorder", "delay"})
@@ -47,7 +47,7 @@ _REORDER_DELAY = 0.05
 
 
 def check(plan: Plan) -> None:
-    """Raises PlanError naming the first step or setting that cannot be done to processes."""
+    """Raise PlanError for the first step or setting that real processes do not support."""
     if plan.nodes > MAX_PROCESSES:
         raise PlanError(
             f"nodes {plan.nodes} are more than the {MAX_PROCESSES} that can be processes"
@@ -81,14 +81,7 @@ def needs_mounts(plan: Plan) -> bool:
 
 
 class RealFaults:
-    """Does steps of a checked plan, one by one.
-
-    Args:
-        pool: the nodes.
-        network: between them.
-        observer: tells the time.
-        record: gets what was done to whom.
-    """
+    """Runs the steps of a validated plan and logs them in `record`."""
 
     def __init__(self, pool: Pool, network: Network, observer: Observer, record: Record) -> None:
         self._pool = pool
@@ -107,13 +100,13 @@ class RealFaults:
         }
 
     async def close(self) -> None:
-        """Drop whatever was to end later."""
+        """Cancel the timers that end faults."""
         for task in self._ends:
             task.cancel()
         await asyncio.gather(*self._ends, return_exceptions=True)
 
     async def do(self, step: Step) -> None:
-        """Carry out one step now; one that does not work is recorded, since others may depend on it."""
+        """Run one step now. Record a failure, since later steps may depend on this one."""
         at = self._observer.now
         try:
             whom = list(await self._steps[step.do](step))
@@ -122,7 +115,7 @@ class RealFaults:
             return
         self._record.did(at, at + step.lasting, step.do, [host.name for host in whom])
 
-    # Whom and when
+    # Selection and timing
 
     def _chosen(self, selector: str) -> list[Host]:
         hosts = self._pool.hosts
@@ -134,7 +127,7 @@ class RealFaults:
         return [host for host in self._chosen(selector) if host.running]
 
     def _later(self, seconds: float, action: Callable[[], Awaitable[None]]) -> None:
-        """End a fault after its time, unless all faults have been ended before."""
+        """Schedule the end of a fault. A `heal` in the meantime cancels it."""
         heals = self._heals
 
         async def end() -> None:
@@ -214,7 +207,7 @@ class RealFaults:
             host.paused_until = max(host.paused_until, loop.time() + step.seconds)
             now = self._observer.now
             self._record.paused(host.name, now, now + step.seconds)
-            self._later(step.seconds, lambda host=host: self._resume(host))  # type: ignore[misc]  # a bound default
+            self._later(step.seconds, lambda host=host: self._resume(host))  # type: ignore[misc]
         return hosts
 
     async def _resume(self, host: Host) -> None:
@@ -244,7 +237,7 @@ class RealFaults:
                 path.write_bytes(damaged(path.read_bytes(), self._rng))
         return hosts
 
-    # What applications do
+    # Application actions
 
     async def _do_ask(self, step: Step) -> list[Host]:
         hosts = self._chosen_running(step.nodes)
@@ -308,7 +301,7 @@ class RealFaults:
         return []
 
     async def heal(self) -> None:
-        """End all faults of the network and of the machines; whoever is dead stays dead."""
+        """End all network and machine faults. Killed nodes are not restarted."""
         self._heals += 1
         await self._network.heal()
         await self._empty_disks(self._pool.hosts.values())
@@ -344,7 +337,7 @@ class RealFaults:
         self._later(seconds, lambda: self._network.calm(*fields))
         return []
 
-    # Keys and enemies
+    # Keys and attacks
 
     async def _do_rotate_key(self, _step: Step) -> list[Host]:
         """Install a key everywhere, use it, remove the old one; each is confirmed by every node."""
@@ -357,11 +350,11 @@ class RealFaults:
 
     async def _keyring(self, method: str, key: bytes) -> None:
         body = json.dumps({"Key": base64.b64encode(key).decode()}).encode()
-        for host in self._pool.running()[:1]:  # nobody may be left
+        for host in self._pool.running()[:1]:  # there may be no running node
             await host.agent.call(method, "/v1/operator/keyring", body, within=60)
 
     async def _do_plaintext(self, step: Step) -> list[Host]:
-        """A stranger sends pings, and what would be news."""
+        """Send unencrypted pings and dead messages from a non-member."""
         hosts = self._chosen_running(step.nodes)
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
             for host in hosts:

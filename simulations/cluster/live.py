@@ -1,4 +1,4 @@
-"""The live table of an experiment and what is printed at its end."""
+"""The live table and final summary of an experiment."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ __all__ = ["comparison_lines", "live_table", "record_lines"]
 
 
 def live_table(plan: Plan, say: Callable[[str], None]) -> Callable[[Row], None]:
-    """Starts a table about a plan; what is returned adds a row to it.
+    """Announce the plan and return a function that prints one table row.
 
-    Seconds are those of the plan, as its steps and the report have them: there are none while agents start.
+    Times count from the start of the plan, so rows printed during startup have none.
     """
     say(
         f"{plan.name}: starting {plan.nodes} agents, then {len(plan.steps)} steps in {plan.seconds:g} s"
@@ -47,7 +47,7 @@ def live_table(plan: Plan, say: Callable[[str], None]) -> Callable[[Row], None]:
 
 
 def record_lines(record: Record) -> Iterator[str]:
-    """What came of a run of processes, for people."""
+    """Yield the text summary of a run on processes."""
     if record.deeds:
         yield ""
         rows = [
@@ -70,7 +70,7 @@ def record_lines(record: Record) -> Iterator[str]:
 
 
 def comparison_lines(comparison: Comparison) -> Iterator[str]:
-    """How close the simulator is, for people."""
+    """Yield the text summary of a comparison."""
     for section, differences in compared(comparison):
         yield ""
         both = [
@@ -83,7 +83,7 @@ def comparison_lines(comparison: Comparison) -> Iterator[str]:
     yield verdict(comparison)
     for problem in comparison.problems:
         yield f"PROBLEM: {problem}"
-    yield "What is in the figures of the agents and not in the simulator's:"
+    yield "Overheads that affect the agents but not the simulator:"
     for reason in comparison.reasons():
         yield f"* {reason}"
 

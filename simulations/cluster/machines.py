@@ -1,15 +1,15 @@
-"""Machines of an experiment: a network namespace for each agent, and this process's as their router.
+"""One network namespace per agent, with this process's namespace as the router.
 
 ::
 
     namespace of agent 1                 namespace of this process
-    eth0 10.77.0.1 ------ veth pair ------ m1 --+         rules of `nftables` on all that is forwarded
+    eth0 10.77.0.1 ------ veth pair ------ m1 --+         `nftables` filters forwarded packets
     namespace of agent 2                        +-- router
     eth0 10.77.0.2 ------ veth pair ------ m2 --+-- faults0, the relay's, while packets are to be
                                                     delayed, reordered or duplicated
 
-A namespace lives as long as a process or an open file holds it, its interfaces as long as the namespace.
-So there is nothing to clean up, however the experiment ends.
+The kernel removes a namespace and its interfaces once no process or open file refers to it, so no
+cleanup is needed.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ __all__ = ["RELAY_DEVICE", "TUN", "Machine", "Router", "private_mounts"]
 
 RELAY_DEVICE = "faults0"
 TUN = "/dev/net/tun"
-"""Through which the relay gets packets."""
+"""The device from which the relay reads packets."""
 MAX_MACHINES = 250 * 250
 _GATEWAY = "10.77.255.254"
 _NETWORK = "10.77.0.0/16"
@@ -39,13 +39,13 @@ _libc = ctypes.CDLL(None, use_errno=True) if sys.platform == "linux" else None
 
 
 def private_mounts() -> None:
-    """Have this process, root in its user namespace, mount what nobody else sees; raises OSError."""
+    """Enter a private mount namespace. Raise OSError unless root in the user namespace."""
     _call("unshare", _NEW_MOUNTS)
     _call("mount", b"none", b"/", None, _PRIVATE_AND_BELOW, None)
 
 
 def mount_memory(folder: Path, size: int) -> None:
-    """Mount a file system of so many bytes, in memory, at a folder; raises OSError."""
+    """Mount a tmpfs of `size` bytes at `folder`, or raise OSError."""
     _call("mount", b"none", bytes(folder), b"tmpfs", 0, b"size=%d" % size)
 
 
@@ -58,20 +58,20 @@ class Router:
 
     @staticmethod
     def open() -> Router | None:
-        """Become the router, before this process has threads; None where the system forbids that."""
+        """Become the router, or return None if not permitted. Call before starting threads."""
         try:
             if not isolate():
                 return None
-        except OSError:  # a namespace, but not one in which we may do anything
+        except OSError:  # the namespace was created, but cannot be configured
             return None
-        # Packets of one machine come in by its interface or, after the relay, by another one.
+        # Disable rp_filter, because relayed packets arrive on another interface.
         for switch in ("ip_forward=1", "conf/all/rp_filter=0", "conf/default/rp_filter=0"):
             name, _, value = switch.partition("=")
             Path(f"/proc/sys/net/ipv4/{name}").write_text(value)
         return Router()
 
     async def new_machine(self) -> Machine:
-        """A machine with an address that none had before.
+        """Create a machine with a new address.
 
         Raises:
             OSError: the system refuses, or there is no ``ip`` command.
@@ -96,7 +96,7 @@ class Router:
 
 
 class Machine:
-    """One machine: a network namespace with an address. Blocks for some milliseconds when made."""
+    """A network namespace with an address. The constructor blocks for a few milliseconds."""
 
     def __init__(self, number: int) -> None:
         if not 0 < number <= MAX_MACHINES:
@@ -126,16 +126,16 @@ class Machine:
         )
 
     def enter(self) -> None:
-        """Move the calling thread, or the child that is about to become a program, onto this machine."""
+        """Move the calling thread, or a child before exec, into this namespace."""
         _call("setns", self._namespace, _NEW_NETWORK)
 
     def close(self) -> None:
-        """Give it up; it is gone with the last process on it."""
+        """Release the namespace. It disappears when its last process exits."""
         os.close(self._namespace)
 
 
 def _new_namespace() -> int:
-    """Open a new network namespace and return to ours; concerns this thread alone."""
+    """Create a network namespace and return its descriptor. Other threads are unaffected."""
     ours = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
         _call("unshare", _NEW_NETWORK)
@@ -162,7 +162,7 @@ def _ip(*commands: str, inside: Machine | None = None) -> None:
 
 
 def _call(name: str, *arguments: object) -> None:
-    """A system call by the C library; raises OSError as the kernel says."""
+    """Make a system call through libc. Raise OSError if it fails."""
     if _libc is None:
         raise OSError(f"{name} needs Linux")
     if getattr(_libc, name)(*arguments) != 0:

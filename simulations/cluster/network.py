@@ -1,6 +1,6 @@
-"""The network between the machines of an experiment: what is cut or lost, and what the relay does.
+"""Network faults between the machines of an experiment.
 
-Faults are named and speak of nodes; the kernel's rules speak of addresses and are made anew whenever a
+Faults refer to node names, but kernel rules refer to addresses. The rules are rebuilt whenever a
 fault or an address changes.
 """
 
@@ -26,17 +26,15 @@ _DEAD = "dead "
 
 
 def among(names: Iterable[str], *, all_but: bool = False) -> Among:
-    """Some nodes by their names, for a rule."""
+    """Select nodes by name for a rule."""
     return Among(frozenset(names), all_but=all_but)
 
 
 class Network:
-    """Faults of the network.
+    """The active network faults.
 
-    Args:
-        router: connects the machines; None for a network that is not ours, which has no faults.
-        addresses: gives the address of every node.
-        folder: for the log of the relay.
+    Without a `router`, the network is shared and faults have no effect. `addresses` returns each
+    node's address. The relay logs to `folder`.
     """
 
     def __init__(
@@ -50,7 +48,7 @@ class Network:
         self._relay: Process | None = None
 
     async def start_relay(self) -> None:
-        """Be ready to delay, reorder and duplicate packets."""
+        """Start the process that delays, reorders and duplicates packets."""
         assert self._router is not None  # noqa: S101 - checked with the plan
         self._router.make_relay_device()
         command = [sys.executable, "-m", "simulations.cluster.relay", RELAY_DEVICE]
@@ -65,7 +63,7 @@ class Network:
     # Loss and cuts
 
     def put(self, fault: str, *rules: Rule) -> None:
-        """A fault begins; the rules speak of names. One of the same name is replaced.
+        """Add or replace the named fault. Its rules refer to node names.
 
         Raises:
             OSError: the kernel refuses.
@@ -74,23 +72,23 @@ class Network:
         self.apply()
 
     def remove(self, *faults: str) -> None:
-        """Some faults end; those that ended before do not matter."""
+        """End these faults, ignoring any that are not active."""
         for fault in faults:
             self._rules.pop(fault, None)
         self.apply()
 
     def bury(self, names: Iterable[str]) -> None:
-        """The machines of these nodes are dead: nothing gets in or out, until `revive`."""
+        """Drop all traffic to and from these nodes until `revive`."""
         for name in names:
             self._rules[_DEAD + name] = [Rule(source=among([name])), Rule(target=among([name]))]
         self.apply()
 
     def revive(self, names: Iterable[str]) -> None:
-        """These machines are on the network."""
+        """Reconnect nodes that `bury` disconnected."""
         self.remove(*(_DEAD + name for name in names))
 
     def apply(self) -> None:
-        """Have the kernel's rules say what the faults are now, with the addresses of now."""
+        """Rebuild the kernel rules from the current faults and addresses."""
         if self._router is not None:
             addresses = self._addresses()
             rules = [_resolved(rule, addresses) for rules in self._rules.values() for rule in rules]
@@ -105,15 +103,15 @@ class Network:
     # Delay, reordering and duplication
 
     async def change_weather(self, **fields: float) -> None:
-        """Some fields of `simulations.world.network.Weather` change."""
+        """Set fields of the relay's `simulations.world.network.Weather`."""
         await self._set_weather(self._weather | fields)
 
     async def calm(self, *fields: str) -> None:
-        """Those fields go back to nothing."""
+        """Reset these weather fields."""
         await self._set_weather({k: v for k, v in self._weather.items() if k not in fields})
 
     def relay_counts(self) -> dict[str, Any]:
-        """What the relay did until the last change of the weather."""
+        """Return the relay's counters as of the last weather change."""
         if self._relay is None:
             return {}
         lines = self._relay.log.read_text().splitlines()

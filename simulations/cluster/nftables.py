@@ -1,7 +1,6 @@
-"""Packet loss and cuts by the kernel's nftables.
+"""Packet loss and cuts, implemented with nftables.
 
-The rules of a namespace are one table, replaced as a whole in one transaction: what was in force before
-stays so until the new rules are.
+All rules of a namespace are in one table, which is replaced atomically.
 """
 
 from __future__ import annotations
@@ -37,16 +36,16 @@ _FORWARD = 2
 _TABLE, _CHAIN = b"experiment\0", b"forward\0"
 _REGISTER: Final = 1
 _SOURCE_OFFSET, _TARGET_OFFSET = 12, 16
-"""Of the addresses in an IPv4 header."""
+"""Offsets of the addresses in an IPv4 header."""
 _OUT_INTERFACE, _L4_PROTOCOL = 5, 16
 """Keys of ``meta``."""
 _CHANCES = 1_000_000
-"""A rate is rounded to so many parts."""
+"""The resolution of loss rates."""
 
 
 @dataclass(frozen=True, slots=True)
 class Among:
-    """Some IPv4 addresses, or all but some."""
+    """A set of IPv4 addresses, or its complement."""
 
     addresses: frozenset[str]
     all_but: bool = False
@@ -54,14 +53,7 @@ class Among:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """Packets that are dropped.
-
-    Attributes:
-        source: where they come from; None is anywhere.
-        target: where they go; None is anywhere.
-        udp_only: streams pass.
-        rate: the probability that one is dropped.
-    """
+    """Drops packets from `source` to `target` with probability `rate`. None matches any address."""
 
     source: Among | None = None
     target: Among | None = None
@@ -70,14 +62,12 @@ class Rule:
 
 
 def replace_rules(rules: Sequence[Rule], *, passing: str = "") -> None:
-    """Let these rules, and no others, hold for packets that this network namespace forwards.
+    """Replace the rules for packets that this network namespace forwards.
 
-    Args:
-        rules: each packet is judged by all of them.
-        passing: an interface; what leaves by it is not judged, since it comes back.
+    Packets leaving through interface `passing` are exempt, since they are filtered on return.
 
     Raises:
-        OSError: the kernel refuses; the rules before are then still in force.
+        OSError: the kernel rejected the change. The previous rules stay in force.
     """
     changes = Transaction(socket.AF_INET)
     table = attribute(1, _TABLE)
@@ -166,7 +156,7 @@ def _judged(rule: Rule, sets: dict[frozenset[str], int]) -> Iterator[bytes]:
         yield expression(
             b"numgen", number(1, _REGISTER), number(2, _CHANCES), number(3, 1), number(4, 0)
         )
-        # The number is in the order of the machine, comparison goes byte by byte.
+        # The number is in host byte order, but cmp compares byte by byte.
         yield expression(
             b"byteorder",
             number(1, _REGISTER),

@@ -1,8 +1,8 @@
-"""Watches agents over their HTTP API: who sees whom how, and which events are where.
+"""Observe agents' members and events through their HTTP API.
 
-Two blocking queries per agent, ``/v1/agent/members`` and ``/v1/event/list``, wait until there is news; so
-an idle cluster is not disturbed, and news is noted when the answer arrives. What observing costs is part
-of the report: `cpu_seconds` is this process's share, the agents' own appears in theirs.
+Each agent gets two blocking queries, ``/v1/agent/members`` and ``/v1/event/list``, so an idle
+cluster is not disturbed. Changes are timestamped when the response arrives. `cpu_seconds` reports
+the observer's cost; the cost of responding counts towards the agents' CPU time.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ class Observer:
     """Follows agents from `follow` to `forget`.
 
     Attributes:
-        views: by agent, the status of every member that it shows.
-        record: gets what is seen, once there is one.
-        begun: the monotonic time that is second 0: of the record, before that of starting.
+        views: member statuses, by observing agent.
+        record: receives the observations after `begin`.
+        begun: the monotonic time of `begin`, or of construction until then.
     """
 
     def __init__(self) -> None:
@@ -46,7 +46,7 @@ class Observer:
         self._cpu = time.process_time()
 
     def begin(self, record: Record) -> None:
-        """From now on what is seen is recorded."""
+        """Reset the clocks and start recording."""
         self.begun = time.monotonic()
         self.record = record
         self._cpu = time.process_time()
@@ -72,13 +72,13 @@ class Observer:
             task.add_done_callback(self._ended)
 
     def forget(self, agent: LocalAgent) -> None:
-        """Watch an agent no more."""
+        """Stop watching an agent."""
         for task in self._tasks.pop(agent.name, ()):
             task.cancel()
         self.views.pop(agent.name, None)
 
     async def close(self) -> None:
-        """Watch nobody any more."""
+        """Stop watching all agents."""
         tasks = [task for tasks in self._tasks.values() for task in tasks]
         self._tasks.clear()
         for task in tasks:
@@ -86,11 +86,11 @@ class Observer:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def complete(self, names: set[str]) -> bool:
-        """Whether the view of each of these agents shows exactly these alive."""
+        """Return whether each named agent sees exactly `names` alive."""
         return all(self.alive(name) == names for name in names)
 
     def alive(self, name: str) -> set[str]:
-        """Whom an agent shows alive."""
+        """Return the members that an agent sees alive."""
         return {about for about, status in self.views.get(name, {}).items() if status == ALIVE}
 
     async def _follow(self, agent: LocalAgent, path: str, take: Any) -> None:
@@ -106,12 +106,12 @@ class Observer:
             except (
                 OSError,
                 ValueError,
-            ):  # it starts, ends, or was killed in the middle of an answer
+            ):  # the agent is starting, stopping or was killed mid-response
                 index = 0
                 await asyncio.sleep(RETRY)
 
     def _ended(self, task: asyncio.Task[None]) -> None:
-        """Nobody waits for these tasks; an answer that makes no sense is a problem of the record."""
+        """Record a task's exception as a problem, since nothing awaits these tasks."""
         if not task.cancelled() and (error := task.exception()) is not None and self.record:
             self.record.problems.append(f"observing ended: {error!r}")
 
@@ -131,10 +131,10 @@ class Observer:
 
 
 async def one_way_time(agent: LocalAgent) -> float:
-    """How long a packet takes from one process into another, as the pool's network coordinates have it.
+    """Return the median one-way latency over all pairs, in seconds, or 0 if unknown.
 
-    The median over all pairs, seconds. They come from the probes, so the time in which a process wakes up
-    and reads is part of it. 0 when nothing is known yet.
+    The estimate comes from network coordinates, so it includes the time a process takes to wake up
+    and read a probe.
 
     Raises:
         OSError: the agent does not answer.

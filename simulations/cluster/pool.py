@@ -1,4 +1,4 @@
-"""The nodes of an experiment: agents as processes, each on a machine of its own where a router is there."""
+"""The agent processes of an experiment. With a router, each has its own network namespace."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ if TYPE_CHECKING:
 __all__ = ["Host", "Pool", "check_settings"]
 
 GOSSIP_PORT = 7946
-"""Of machines with an address of their own."""
+"""The port for nodes that have their own address."""
 DISK = 4 << 20
-"""Bytes of the disk of a node, in a plan that fills it."""
+"""A node's disk size in bytes, for plans with a disk_full step."""
 START_WITHIN = 60.0
-"""Seconds until a process answers; fifty that start at once on two cores take twenty."""
+"""The startup timeout in seconds. Fifty agents starting together on two cores take 20 s."""
 LEAVE_WITHIN = 30.0
-"""Seconds until a process that leaves has ended."""
+"""Seconds allowed for a leaving agent to exit."""
 _TUNING: Final = {
     "gossip_interval": True, "gossip_nodes": False, "probe_interval": True, "probe_timeout": True,
     "suspicion_mult": False, "retransmit_mult": False,
@@ -55,12 +55,10 @@ class Host:
     """One node.
 
     Attributes:
-        agent: its process.
-        machine: where it runs; None is this machine, with ports of its own.
-        running: its process is up, or paused; it has not begun to leave.
-        leaving: it was asked to leave, and not killed since.
-        paused_until: monotonic time until which it is stopped.
-        tags: its own ones.
+        machine: the node's namespace, or None if it shares this process's network.
+        running: the process is up or paused, and has not begun to leave.
+        leaving: the node was asked to leave and has not been killed since.
+        paused_until: the monotonic time at which the pause ends.
     """
 
     def __init__(self, agent: LocalAgent, machine: Machine | None, tags: dict[str, str]) -> None:
@@ -73,29 +71,25 @@ class Host:
 
     @property
     def name(self) -> str:
-        """Its name."""
+        """The node name."""
         return self.agent.name
 
     @property
     def address(self) -> str:
-        """Its IP address."""
+        """The node's IP address."""
         return self.agent.gossip[0]
 
     @property
     def data(self) -> Path:
-        """Its data folder."""
+        """The node's data folder."""
         return self.agent.folder / "data"
 
 
 class Pool:
-    """Starts and ends the nodes of a plan.
+    """Starts and stops the nodes of a plan.
 
-    Args:
-        plan: says how many, and their settings.
-        folder: where data, logs and sockets go; a short path, since sockets have no long ones.
-        ports: for nodes that share this machine.
-        router: makes machines; None has all nodes share this one.
-        observer: follows every node that runs.
+    `folder` holds data, logs and Unix sockets, so its path must be short. Without a `router`, the
+    nodes share loopback and use `ports`.
     """
 
     def __init__(
@@ -152,15 +146,15 @@ class Pool:
         await self._start(host, [seed for seed in self.running()[:SEEDS] if seed is not host])
 
     async def kill(self, host: Host) -> None:
-        """End a node's process without a word; one that is about to leave does not get that far."""
+        """Kill a node's process, even if it is in the middle of leaving."""
         host.running = host.leaving = False
-        host.paused_until = 0.0  # the next process of this node is not this one
+        host.paused_until = 0.0  # a pause does not carry over to the next process
         self._observer.forget(host.agent)
         if host.agent.process.running:
             await host.agent.process.kill()
 
     async def leave(self, host: Host) -> None:
-        """Have a node leave; its process ends. It may be killed or started again meanwhile."""
+        """Make a node leave and exit. It may be killed or restarted in the meantime."""
         host.running, host.leaving = False, True
         self._observer.forget(host.agent)
         try:
@@ -172,7 +166,7 @@ class Pool:
             raise
 
     async def set_tags(self, host: Host, tags: dict[str, str]) -> None:
-        """Change a node's tags by its configuration; raises `HttpError` when they are refused."""
+        """Change a node's tags with a reload. Raise `HttpError` if they are rejected."""
         before, host.tags = host.tags, tags
         self._write_configuration(host, ())
         try:
@@ -182,7 +176,7 @@ class Pool:
             raise
 
     async def close(self) -> None:
-        """End all processes and give the machines up."""
+        """Kill all processes and release their namespaces."""
         await asyncio.gather(*(host.agent.process.close() for host in self.hosts.values()))
         for host in self.hosts.values():
             if host.machine is not None:
@@ -190,7 +184,7 @@ class Pool:
         self.hosts.clear()
 
     def cpu_seconds(self) -> dict[int, float]:
-        """Processor time since their start of the processes that run, by process id."""
+        """Return the total CPU time of each running process, by pid."""
         found = {}
         for host in self.running():
             pid = host.agent.process.pid

@@ -1,4 +1,4 @@
-"""What happened in an experiment, the same for processes and for virtual time, and the figures made of it."""
+"""The history of a real or simulated experiment, and the figures derived from it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _NEVER = float("inf")
 _STARTS = frozenset({"restart", "join"})
 _CUTS = frozenset({"partition", "cut"})
 _STEP = 1.0
-"""Seconds within which a step has ended or started the processes it is about."""
+"""A process start or exit within this many seconds of a step is attributed to that step."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +28,7 @@ class Deed:
     at: float
     """Seconds since the start."""
     until: float
-    """When the fault ended; `at` for those that do not last."""
+    """When the fault ended. Equals `at` for instantaneous steps."""
     what: str
     """The action."""
     whom: tuple[str, ...]
@@ -43,7 +43,7 @@ class Fired:
     name: str
     by: str
     arrived: dict[str, float] = field(default_factory=dict)
-    """When it was at each node, seconds since the start of the experiment."""
+    """The arrival time at each node, in seconds since the start."""
 
 
 @dataclass(slots=True)
@@ -54,7 +54,7 @@ class _Life:
 
 
 class Record:
-    """The history of one experiment; all times are seconds since its start, when all nodes were joined.
+    """The history of one experiment. Times are seconds since all nodes had joined.
 
     Args:
         origin: ``processes`` or ``simulator``.
@@ -63,66 +63,66 @@ class Record:
     def __init__(self, origin: str) -> None:
         self.origin = origin
         self.length = 0.0
-        """Seconds until the end, the time it took to settle included."""
+        """The duration in seconds, including the time to settle."""
         self.deeds: list[Deed] = []
         self.events: dict[str, Fired] = {}
         self.changes: list[tuple[float, str, str, int]] = []
-        """When, who, about whom, and the status it then showed; 0 for a member that it forgot."""
+        """Tuples of (time, observer, member, status). Status 0 means the member was reaped."""
         self.lives: dict[str, list[_Life]] = {}
         self.pauses: list[tuple[float, float, str]] = []
         self.facts: dict[str, Any] = {}
-        """What else the one who ran it has to say, such as CPU time."""
+        """Additional measurements, such as CPU time."""
         self.problems: list[str] = []
         """Steps that did not work, and why."""
 
-    # Written while it happens
+    # Recording
 
     def begin(self, nodes: Iterable[str]) -> None:
-        """These nodes run, and each sees all of them alive."""
+        """Record the initial nodes, which all see each other alive."""
         self.lives = {name: [_Life(0.0)] for name in nodes}
 
     def did(self, at: float, until: float, what: str, whom: Iterable[str]) -> None:
-        """A step was carried out."""
+        """Record a completed step."""
         self.deeds.append(Deed(at, until, what, tuple(whom)))
 
     def began(self, name: str, at: float) -> None:
-        """A process was started after the beginning; it knows nobody."""
+        """Record a later process start. The new process has an empty view."""
         self.lives.setdefault(name, []).append(_Life(at))
 
     def ended(self, name: str, at: float, how: str) -> None:
-        """A process ended by ``kill`` or ``leave``."""
+        """Record that a process ended by ``kill``, ``leave`` or ``restart``."""
         life = self.lives[name][-1]
         life.ended, life.how = at, how
 
     def paused(self, name: str, at: float, until: float) -> None:
-        """A process did not run for a while."""
+        """Record a pause."""
         self.pauses.append((at, until, name))
 
     def fired(self, key: str, name: str, by: str, at: float) -> None:
-        """A user event was fired; `key` tells it from all others."""
+        """Record a fired user event under its unique `key`."""
         known = self.events.get(key)
         self.events[key] = Fired(at, name, by, known.arrived if known else {})
 
     def arrived(self, key: str, at_node: str, at: float) -> None:
-        """A user event was seen at a node; only the first time counts, and it may come before `fired`."""
+        """Record an event's first arrival at a node. May be called before `fired`."""
         event = self.events.setdefault(key, Fired(at, "", ""))
         event.arrived.setdefault(at_node, at)
 
     def saw(self, by: str, about: str, status: int, at: float) -> None:
-        """A node shows a new status of a member."""
+        """Record a status change in one node's view."""
         self.changes.append((at, by, about, status))
 
     # Figures
 
     def running(self, name: str, at: float) -> bool:
-        """Whether a process of that name ran then."""
+        """Return whether the node was running at time `at`."""
         return any(
             life.began <= at and (life.ended is None or at < life.ended)
             for life in self.lives.get(name, ())
         )
 
     def ran_on(self, name: str, since: float) -> bool:
-        """Whether the process that ran then was not ended any more."""
+        """Return whether one process of the node ran from `since` to the end."""
         return (
             self.running(name, since)
             and self.lives[name][-1].began <= since
@@ -130,7 +130,7 @@ class Record:
         )
 
     def spreads(self) -> dict[str, list[float]]:
-        """For each event, after how many seconds each other node that ran from then on showed it."""
+        """Return each event's delivery delays at the other nodes that kept running."""
         return {
             key: sorted(
                 at - event.at
@@ -142,16 +142,16 @@ class Record:
         }
 
     def overhead(self) -> float:
-        """How long the HTTP API takes: median time until the node that fired an event shows it itself."""
+        """Estimate API overhead as the median delay until a node lists its own event."""
         return (
             _median([e.arrived[e.by] - e.at for e in self.events.values() if e.by in e.arrived])
             or 0.0
         )
 
     def undelivered(self) -> int:
-        """How many deliveries are missing: per event, nodes that ran from then on without getting it.
+        """Count the missing event deliveries at nodes that kept running.
 
-        Nothing is missing of an event that ended with the node that fired it.
+        An event is skipped if its sender stopped before any other node received it.
         """
         return sum(
             name not in event.arrived
@@ -162,10 +162,9 @@ class Record:
         )
 
     def detections(self) -> dict[str, list[float]]:
-        """For each kill, after how many seconds each node that ran on said failed, in order.
+        """Return each kill's sorted detection delays at the nodes that kept running.
 
-        Nodes that ran into a pause meanwhile count; a kill whose node was started again before is left
-        out where nobody noticed it.
+        Paused observers are included. Kills that no node detected before a restart are omitted.
         """
         found: dict[str, list[float]] = {}
         for name, lives in self.lives.items():
@@ -183,7 +182,7 @@ class Record:
         return found
 
     def witnesses(self) -> dict[str, int]:
-        """For each kill in `detections`, how many nodes ran on and had to notice it."""
+        """Count the nodes that should have detected each kill in `detections`."""
         noticed = self.detections()
         return {
             key: sum(self.ran_on(other, life.ended) for other in self.lives if other != name)
@@ -193,7 +192,7 @@ class Record:
         }
 
     def false_alarms(self) -> int:
-        """How often somebody said failed about a member whose process ran and was not paused."""
+        """Count how often a running, unpaused member was reported as failed."""
         return sum(
             status == FAILED
             and self.running(about, at)
@@ -204,9 +203,10 @@ class Record:
         )
 
     def recoveries(self) -> list[tuple[Deed, float | None]]:
-        """For each deed, how many seconds after its end every view was right; None if not before the next.
+        """Return the seconds from the end of each step until all views were correct.
 
-        Right is a view of a running node that shows exactly the running nodes alive.
+        A view is correct if it shows exactly the running nodes alive. The value is None if the next
+        step came first.
         """
         right = self._right_spans()
         ends = [end for _, end in right]
@@ -221,7 +221,7 @@ class Record:
         return found
 
     def _done_at(self, deed: Deed) -> float:
-        """When a deed was over: processes end and start a little after their step began."""
+        """Return when a step finished, including the process starts and exits it caused."""
         turns = [
             turn
             for name in deed.whom
@@ -237,7 +237,7 @@ class Record:
         return bool(spans) and spans[-1][1] == _NEVER
 
     def _right_spans(self) -> list[tuple[float, float]]:
-        """From when to when all views were right."""
+        """Return the intervals in which all views were correct."""
         spans: list[tuple[float, float]] = []
         right_since: float | None = None
         for at, wrong in self.wrong_entries():
@@ -249,7 +249,7 @@ class Record:
         return spans if right_since is None else [*spans, (right_since, _NEVER)]
 
     def wrong_entries(self) -> Iterator[tuple[float, int]]:
-        """How many entries are wrong in all views together, from when on."""
+        """Yield (time, number of wrong entries in all views) after each change."""
         running = {name for name, lives in self.lives.items() if not lives[0].began}
         views = {name: set(running) for name in running}
         wrong = 0
@@ -270,7 +270,7 @@ class Record:
             yield at, wrong
 
     def _history(self) -> list[tuple[float, str, str | None, int]]:
-        """What was seen, and (about nobody) whose process began or ended, in the order of time."""
+        """Return view changes and process starts and exits (with member None), by time."""
         turns: list[tuple[float, str, str | None, int]] = []
         for name, lives in self.lives.items():
             for life in lives:
@@ -281,7 +281,7 @@ class Record:
         return sorted([*turns, *self.changes], key=lambda item: item[0])
 
     def to_dict(self) -> dict[str, Any]:
-        """For JSON."""
+        """Return a JSON-serialisable dict."""
         return {
             "origin": self.origin,
             "figures": figures([self]),
@@ -312,7 +312,7 @@ class Record:
 
 
 def figures(records: Sequence[Record]) -> dict[str, float | None]:
-    """What one or more runs of a plan showed, in numbers; None where there is nothing to count."""
+    """Summarise one or more runs of a plan. A figure without samples is None."""
     spreads = [times for record in records for times in record.spreads().values() if times]
     detections = [times for record in records for times in record.detections().values()]
     recoveries = [found for record in records for found in record.recoveries()]

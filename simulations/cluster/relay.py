@@ -1,13 +1,13 @@
-"""The relay: delays, reorders and duplicates the packets between machines, as a process of its own.
+"""A process that delays, reorders and duplicates packets between machines.
 
-It reads whole IP packets from an interface, lets `simulations.world.network.Network` decide when each arrives,
-the same code and so the same distributions as in virtual time, and writes them back then, unchanged:
-addresses, ports and checksums are the sender's. Segments of one connection keep their order.
+It reads IP packets from a tun interface and writes them back unchanged when they are due. Delays
+come from `simulations.world.network.Network`, as in virtual time. Segments of one TCP connection
+keep their order.
 
     python -m simulations.cluster.relay DEVICE
 
-Each line on standard input is a JSON object of `Weather` fields that holds from then on; each is answered
-by a line of JSON with the counts so far. It ends with its standard input.
+Each input line is a JSON object of new `Weather` fields. The relay replies with a JSON line of its
+counters. It exits when standard input closes.
 """
 
 from __future__ import annotations
@@ -35,21 +35,17 @@ if TYPE_CHECKING:
 __all__ = ["MAX_HELD", "Relay"]
 
 MAX_HELD = 20_000
-"""Packets on their way at once; further ones are lost and counted."""
+"""The limit on packets in flight. Further packets are dropped and counted."""
 MAX_FLOWS = 10_000
 """Connections whose order is remembered."""
 _TUNSETIFF, _IFF_TUN, _IFF_NO_PI = 0x400454CA, 0x1, 0x1000
 _TCP = 6
 _ANYBODY = cast("Host", SimpleNamespace(loss_in=0.0, loss_out=0.0, delay=0.0))
-"""All that the network asks about a host; what single machines suffer is up to nftables."""
+"""A stand-in host without faults. nftables handles per-machine faults."""
 
 
 class Relay:
-    """Holds packets until they arrive.
-
-    Args:
-        rng: the dice.
-    """
+    """Queues packets until they are due."""
 
     def __init__(self, rng: random.Random) -> None:
         self.counts: Counter[str] = Counter()
@@ -60,12 +56,12 @@ class Relay:
         self._sequence = 0
 
     def set_weather(self, **fields: float) -> None:
-        """From now on the network is so; fields that are not given go back to none."""
+        """Replace the weather. Omitted fields are reset."""
         for name, value in (asdict(Weather(latency=0.0)) | fields).items():
             setattr(self._weather, name, value)
 
     def take(self, packet: bytes, now: float) -> None:
-        """A packet was sent."""
+        """Schedule a packet for delivery."""
         if len(packet) < 20 or packet[0] >> 4 != 4:
             return
         if len(self._held) >= MAX_HELD:
@@ -94,7 +90,7 @@ class Relay:
         return self._held[0][0] if self._held else None
 
     def arrived(self, now: float) -> list[bytes]:
-        """The packets that arrive until now."""
+        """Remove and return the packets that are due."""
         packets = []
         while self._held and self._held[0][0] <= now:
             packets.append(heappop(self._held)[2])
@@ -135,7 +131,7 @@ def main(device: str) -> None:
 def _read_all(tun: int) -> list[bytes]:
     packets: list[bytes] = []
     try:
-        while len(packets) < 64:  # then those that are due
+        while len(packets) < 64:  # bounded, so that due packets are not held up
             packets.append(os.read(tun, 1 << 16))
     except BlockingIOError:
         pass
@@ -145,7 +141,7 @@ def _read_all(tun: int) -> list[bytes]:
 def _write(tun: int, packet: bytes, counts: Counter[str]) -> None:
     try:
         os.write(tun, packet)
-    except OSError:  # the machine it goes to is gone
+    except OSError:  # the destination machine is gone
         counts["packets_unwritten"] += 1
 
 

@@ -1,4 +1,4 @@
-"""Reports of experiments on processes, for people and for scripts."""
+"""Markdown and JSON reports of experiments on processes."""
 
 from __future__ import annotations
 
@@ -44,15 +44,15 @@ TIMES: Final = {
     "From the start of the first process": {
         "seconds to start and join": "until every node showed all others alive, and the plan began",
     },
-    "Between processes": {ONE_WAY: "a packet's way, as probes of the idle pool measured it"},
+    "Between processes": {ONE_WAY: "one-way latency, measured by probes in the idle pool"},
 }
-"""Figures that are times, by what they have in common: each table has a unit that fits it."""
+"""Labels of the time figures, grouped into tables that share a unit."""
 COUNTS: Final = {
     "events": "user events fired",
     "deliveries missing": "user events that a running node never showed, summed over all nodes",
     "kills noticed": "killed processes that a node showed as failed before they were started again",
-    "running members said failed": "times that a node showed another as failed that ran and was not paused "
-    "(across a partition it has to: it cannot know better)",
+    "running members said failed": "failure reports about a running, unpaused node "
+    "(expected during a partition)",
 }
 COST: Final = {
     "CPU of an agent, %": "an agent, mean of those that ran all the time",
@@ -61,18 +61,12 @@ COST: Final = {
 MEANINGS: Final = {
     **COUNTS, **COST, **{key: text for part in TIMES.values() for key, text in part.items()}
 }  # fmt: skip
-"""What each figure is, in the words of a report."""
+"""The report label of each figure."""
 
 
 @dataclass(frozen=True)
 class Section:
-    """Figures of one kind, with the unit that fits all of them.
-
-    Attributes:
-        title: what they have in common.
-        unit: of the numbers.
-        rows: what was measured, and the number in each run or kind of runs.
-    """
+    """A table of figures with a common unit. Each row has a label and one value per column."""
 
     title: str
     unit: str
@@ -80,7 +74,7 @@ class Section:
 
 
 def sections(*columns: Mapping[str, float | None]) -> Iterator[Section]:
-    """The figures that any of the columns has, by kind."""
+    """Group the figures into sections, omitting those that no column has."""
     for title, names in TIMES.items():
         found = _found(names, columns)
         unit, factor = unit_of(value for _, values in found for value in values)
@@ -107,7 +101,7 @@ def _found(
 
 
 def record_document(plan: Plan, record: Record, again: str) -> Document:
-    """What came of one run, and the command that does it again."""
+    """Build the report of one run. `again` is the command that repeats it."""
     story = lanes(record, f"{plan.name}, {plan.nodes} agents: what the others said of each member")
     return _document(
         {"plan": plan.to_dict(), **record.to_dict()},
@@ -117,7 +111,7 @@ def record_document(plan: Plan, record: Record, again: str) -> Document:
 
 
 def comparison_document(comparison: Comparison, again: str) -> Document:
-    """How close the simulator is, and the command that finds it out again."""
+    """Build the report of a comparison. `again` is the command that repeats it."""
     plan, real = comparison.plan, comparison.real
     both = {"agents as processes": [real], "simulated nodes": comparison.virtual}
     story = lanes(real, f"{plan.name}, {plan.nodes} agents: what the others said of each member")
@@ -141,9 +135,9 @@ def _document(data: dict[str, Any], drawn: Sequence[Plot], text: Iterable[str]) 
 
 
 MESSAGES: Final = frozenset({"fire", "ask", "tags", "plaintext", "rotate_key"})
-"""Steps that are not about who is alive."""
+"""Steps that do not affect membership."""
 PLOTS = "<plots>"
-"""Stands for them in the lines of a report."""
+"""The placeholder line that is replaced by the plots."""
 
 
 def _record_lines(plan: Plan, record: Record, again: str) -> Iterator[str]:
@@ -161,7 +155,7 @@ def _record_lines(plan: Plan, record: Record, again: str) -> Iterator[str]:
     if record.problems:
         yield ""
     yield (
-        "Agents did what a plan says, and were watched through their HTTP API with blocking queries. "
+        "The agents ran a plan and were observed through their HTTP API with blocking queries. "
         "Seconds are counted from the start of the plan, when all agents had joined."
     )
     yield ""
@@ -179,7 +173,7 @@ def _record_lines(plan: Plan, record: Record, again: str) -> Iterator[str]:
 
 
 def until_right(deed: Deed, took: float | None) -> str:
-    """How long after a step all nodes were right again, for people."""
+    """Format the recovery time of a step."""
     if deed.what in MESSAGES:
         return ""
     return "-" if took is None else f"{took:.2f}"
@@ -201,7 +195,7 @@ def _steps_table(record: Record) -> Iterator[str]:
     yield ""
     yield (
         "The last column counts from the end of a step until every node showed exactly the running nodes alive. A "
-        "dash stands where the next step came first, and nothing beside steps that are not about who is alive."
+        "dash means that the next step came first. Steps that do not affect membership are blank."
     )
 
 
@@ -237,14 +231,14 @@ def _comparison_lines(comparison: Comparison, again: str) -> Iterator[str]:
         yield f"* did not work: {problem}"
     if comparison.problems:
         yield ""
-    yield "What is in the figures of the agents and not in the simulator's:"
+    yield "Overheads that affect the agents but not the simulator:"
     yield ""
     for reason in comparison.reasons():
         yield f"* {reason}"
 
 
 def verdict(comparison: Comparison) -> str:
-    """Whether the simulator is close, and where it is not."""
+    """Summarise which figures, if any, are outside the tolerance."""
     far = comparison.far()
     if not far and all(apart is None for *_, apart in comparison.rows()):
         return "Nothing was compared: no event was fired, and no kill noticed."
@@ -258,7 +252,7 @@ def verdict(comparison: Comparison) -> str:
 
 
 def compared(comparison: Comparison) -> Iterator[tuple[Section, list[str]]]:
-    """Figures of both sides, and how far the simulator is from the agents where that is compared."""
+    """Yield each section with its formatted relative differences."""
     rows = comparison.rows()
     apart = {MEANINGS[name]: difference for name, _, _, difference in rows}
     columns = (

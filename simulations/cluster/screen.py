@@ -1,4 +1,4 @@
-"""What a cluster to look at prints: lines and tables for people, JSON for scripts."""
+"""Text and JSON output of the ``agents`` command."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ __all__ = ["Screen", "clock", "table_of"]
 
 
 class Screen:
-    """Where progress goes: lines for people, or one JSON object each for scripts."""
+    """Prints progress as text or as one JSON object per line."""
 
     def __init__(self, style: str) -> None:
         self._json = style == "json"
 
     def say(self, step: str, text: str, **facts: object) -> None:
-        """Report one step; `facts` are what scripts get."""
+        """Report one step: `text` in text mode, `facts` in JSON mode."""
         line = json.dumps({"step": step, **facts}) if self._json else text
         print(line, flush=True)
 
     @contextlib.asynccontextmanager
     async def waiting(self, text: str) -> AsyncIterator[None]:
-        """Say on standard error every two seconds that something still goes on."""
+        """Print a progress line to standard error every two seconds while the block runs."""
 
         async def remind() -> None:
             started = time.monotonic()
@@ -48,7 +48,7 @@ class Screen:
 
 
 def clock() -> str:
-    """The time of day, for people."""
+    """Format the time of day."""
     return time.strftime("%H:%M:%S")
 
 

@@ -1,4 +1,4 @@
-"""Plots of how soon nodes know: the share of them that shows an event, or a killed node as failed, over time."""
+"""Plots of the share of nodes that have seen an event or detected a kill, over time."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 __all__ = ["compared_plots", "record_plots"]
 
 MOST_CURVES = 6
-"""More events or kills share one curve."""
+"""Above this many events or kills, their curves are merged into one."""
 
 
 def record_plots(plan: Plan, record: Record) -> Iterator[Lines]:
-    """Of one run: a curve for each event or kill, or one for all where these are many."""
+    """Plot one run, with a curve per event or kill up to `MOST_CURVES`."""
     where = f"{plan.name}, {plan.nodes} agents"
     for kind in (EVENTS, KILLS):
         known = kind.of(record)
@@ -34,7 +34,7 @@ def record_plots(plan: Plan, record: Record) -> Iterator[Lines]:
 
 
 def compared_plots(plan: Plan, runs: Mapping[str, Sequence[Record]]) -> Iterator[Lines]:
-    """Of several kinds of runs: a curve for each."""
+    """Plot one curve per group of runs."""
     for kind in (EVENTS, KILLS):
         known = {
             side: [notices for record in records for notices in kind.of(record).values()]
@@ -50,7 +50,7 @@ def compared_plots(plan: Plan, runs: Mapping[str, Sequence[Record]]) -> Iterator
 
 @dataclass(frozen=True)
 class _Notices:
-    """When nodes got to know of something, seconds after it, and how many had to."""
+    """The delays in seconds until nodes noticed a change, and how many nodes should have."""
 
     times: Sequence[float]
     of: int
@@ -62,7 +62,6 @@ def _together(some: Iterable[_Notices]) -> _Notices:
 
 
 def _events(record: Record) -> dict[str, _Notices]:
-    """By event."""
     found = {}
     same = Counter[str]()
     for key, times in record.spreads().items():
@@ -77,7 +76,6 @@ def _events(record: Record) -> dict[str, _Notices]:
 
 
 def _kills(record: Record) -> dict[str, _Notices]:
-    """By kill."""
     of = record.witnesses()
     return {
         f"kill of {key}": _Notices(times, of[key]) for key, times in record.detections().items()
@@ -86,7 +84,7 @@ def _kills(record: Record) -> dict[str, _Notices]:
 
 @dataclass(frozen=True)
 class _Kind:
-    """Something that nodes get to know: the words for its plot, and how it is found in a record."""
+    """The plot labels for events or kills, and the function that extracts their data."""
 
     name: str
     title: str
@@ -112,7 +110,7 @@ def _counted(kind: _Kind, known: Iterable[_Notices]) -> str:
 
 
 def _shares(kind: _Kind, where: str, curves: Mapping[str, _Notices], note: str) -> Lines:
-    """How many percent knew by when: a step for each node that got to know."""
+    """Plot the cumulative percentage of informed nodes."""
     longest = max(time for notices in curves.values() for time in notices.times)
     unit, factor = unit_of([longest])
     end = 1.05 * longest * factor
@@ -129,7 +127,7 @@ def _shares(kind: _Kind, where: str, curves: Mapping[str, _Notices], note: str) 
 
 
 def _staircase(notices: _Notices, factor: float, end: float) -> list[tuple[float, float]]:
-    """From nobody at 0 to the end of the axis; one point for nodes that knew at the same time."""
+    """Return a step curve from 0 to `end`, with one point per distinct time."""
     points = {0.0: 0.0}
     for count, time in enumerate(sorted(notices.times), 1):
         points[factor * time] = 100 * count / max(notices.of, count)

@@ -1,4 +1,4 @@
-"""The story of a run as plots tell it: what was done when, and what the members said of each other then."""
+"""A timeline plot of a run: its steps, and each member's status as the others saw it."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ if TYPE_CHECKING:
 __all__ = ["lanes", "steps"]
 
 MOST_LANES = 40
-"""In larger pools only members about whom something was said have a lane, and no more than these."""
+"""The lane limit. Larger pools show only members that stopped or changed status."""
 NAMED = 3
-"""A step that concerns more nodes has their number beside it."""
+"""A step that affects more nodes than this is labelled with a count instead of names."""
 STATES: Final = {
     "alive": "alive, say all others",
     "disputed": "the others disagree",
@@ -29,7 +29,7 @@ STATES: Final = {
 
 
 def steps(record: Record) -> list[Timed]:
-    """What was done, by whom or to whom."""
+    """Return the steps as plot annotations."""
     return [
         Timed(deed.at, deed.until, deed.what.replace("_", " "), _names(deed.whom))
         for deed in sorted(record.deeds, key=lambda deed: deed.at)
@@ -41,7 +41,7 @@ def _names(names: tuple[str, ...]) -> str:
 
 
 def lanes(record: Record, title: str) -> Lanes:
-    """Every member in a lane, coloured by what the others that run say of it."""
+    """Plot one lane per member, coloured by its status in the other running nodes' views."""
     found = [
         Lane(name, list(_opinions(record, name)), _stopped(record, name)) for name in record.lives
     ]
@@ -59,7 +59,7 @@ def lanes(record: Record, title: str) -> Lanes:
 
 
 def _opinions(record: Record, about: str) -> Iterator[tuple[float, float, str]]:
-    """From when to when the others agreed on which status of a member."""
+    """Yield (start, end, state) intervals for one member."""
     running = {name for name, lives in record.lives.items() if not lives[0].began}
     said = dict.fromkeys(running, ALIVE if about in running else 0)
     turns: list[tuple[float, str, int | None]] = [
@@ -85,7 +85,7 @@ def _opinions(record: Record, about: str) -> Iterator[tuple[float, float, str]]:
 
 
 def _agreed(said: dict[str, int], about: str) -> str:
-    """What those who know a member say of it."""
+    """Combine the other nodes' views of a member into a key of `STATES`."""
     found = {status for name, status in said.items() if name != about and status}
     if not found:
         return "unknown"
@@ -97,7 +97,7 @@ def _agreed(said: dict[str, int], about: str) -> str:
 
 
 def _stopped(record: Record, name: str) -> list[tuple[float, float]]:
-    """From when to when a member's process did not run, or was paused."""
+    """Return the intervals in which a member was down or paused."""
     lives = record.lives[name]
     ends = [(0.0, lives[0].began)] if lives[0].began else []
     for number, life in enumerate(lives):

@@ -1,4 +1,4 @@
-"""The same plan in virtual time, recorded as the one of processes is, so that the two can be compared."""
+"""Run a plan in virtual time and produce a `Record` comparable to that of a real run."""
 
 from __future__ import annotations
 
@@ -26,14 +26,11 @@ __all__ = ["run_virtual"]
 def run_virtual(plan: Plan, seed: int, *, one_way: float | None = None) -> Record:
     """Run a plan in virtual time.
 
-    Args:
-        plan: what to do.
-        seed: decides everything that is left to chance.
-        one_way: seconds from one process into another besides what the plan's delays cost; None is
-            what the simulator assumes of a local network.
+    `one_way` is the latency between processes in seconds, excluding the plan's delays. None uses
+    the simulator's LAN default.
 
     Raises:
-        NotReachedError: the nodes do not find together.
+        NotReachedError: the nodes did not form a cluster.
     """
     weather = Weather()
     card = 0.0
@@ -57,13 +54,7 @@ def run_virtual(plan: Plan, seed: int, *, one_way: float | None = None) -> Recor
 
 
 class _RecordedWorld(World):
-    """A world that writes down what `Record` wants to know.
-
-    Args:
-        seed: see `World`.
-        weather: see `World`.
-        card: seconds that every packet takes at its sender, and again at its receiver.
-    """
+    """A world that fills a `Record`. Every packet is delayed by `card` seconds at each end."""
 
     def __init__(self, seed: int, weather: Weather, card: float) -> None:
         self._card = card
@@ -79,7 +70,7 @@ class _RecordedWorld(World):
         return self.now - (self._begun or 0.0)
 
     def begin(self) -> None:
-        """From now on everything is recorded."""
+        """Start recording."""
         self._begun = self.now
         self.record.begin(host.name for host in self.running())
 
@@ -127,7 +118,7 @@ class _RecordedWorld(World):
         super().pause(host, seconds)
 
     def fire(self, host: Host, name: str, payload: bytes = b"", **options: Any) -> int:
-        """As an agent fires it: with an identity, so that no two events are the same."""
+        """Fire an event with a unique ID, as an agent does."""
         self._events += 1
         key = f"{self._events:036}"
         wrapped = json.dumps({"ID": key, "Name": name, "Payload": payload.decode(), "Version": 1})
@@ -135,7 +126,7 @@ class _RecordedWorld(World):
         return super().fire(host, name, wrapped.encode(), **options)
 
     def slow_cards(self) -> None:
-        """Have every packet take its time again, after `Faults.heal` made the machines perfect."""
+        """Restore the per-host delay, which `Faults.heal` resets."""
         for host in self.hosts.values():
             host.delay = self._card
 
@@ -168,7 +159,7 @@ class _RecordedWorld(World):
 
 
 class _RecordedFaults(Faults):
-    """Notes whom each step chose."""
+    """Records which nodes each step selected."""
 
     world: _RecordedWorld
 
@@ -177,7 +168,7 @@ class _RecordedFaults(Faults):
         self._whom: list[str] = []
         at = self.world.second
         super().do(step)
-        whom = step.names() if step.do == "join" else self._whom  # and not its peers
+        whom = step.names() if step.do == "join" else self._whom  # omit the join targets
         self.world.record.did(at, at + step.lasting, step.do, whom)
 
     def heal(self) -> None:

@@ -1,5 +1,5 @@
-"""What ``python -m simulations`` can do: one module per subcommand, or per few that belong together.
+"""The subcommands of ``python -m simulations``.
 
-Each has ``add_to(commands)``, which adds its parsers and sets ``do``: a function of the parsed options
-that gives the exit status. The table of modules is in `simulations.__main__`.
+Each module has ``add_to(commands)``, which adds its parsers and sets ``do`` to a function that
+takes the parsed options and returns the exit status. `simulations.__main__` lists the modules.
 """

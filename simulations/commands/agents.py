@@ -1,10 +1,11 @@
-"""``agents``: a cluster to look at, which is what ``make run`` starts.
+"""``agents``: the demo cluster that ``make run`` starts.
 
-It starts the agents, of which the first is a server, joins them, fires an event, prints the member table
-and follows membership and events until Ctrl-C. With ``--datacenters`` it does so in several, and joins
-their servers in the WAN pool. With ``--exit`` it stops by itself: status 0 only if every member was seen
-alive by every agent of its datacenter, the event arrived on all of them, the catalog had all of them, and
-every server saw those of all datacenters.
+The command starts one server and some clients, joins them, fires an event and prints the members.
+It then follows membership and events until Ctrl-C. With ``--datacenters`` it starts several
+clusters and joins their servers over the WAN.
+
+With ``--exit`` it stops after the demo. The status is 0 only if all LAN and WAN views were
+complete, every agent received the event, and the catalog listed every agent.
 """
 
 from __future__ import annotations
@@ -49,14 +50,14 @@ meanwhile, in another terminal:
   curl http://127.0.0.1:8500/v1/agent/members
   curl http://127.0.0.1:8500/v1/catalog/nodes
   curl -X PUT -d v2 http://127.0.0.1:8500/v1/event/fire/deploy
-  kill -9 PID                                     of one of the agents shown: see it detected
+  kill -9 PID                                     kill an agent and watch the others detect it
 """
 
 
 def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
-        commands, "agents", "agents on this machine to look at, until Ctrl-C",
+        commands, "agents", "run a local demo cluster until Ctrl-C",
         "Start agents on this machine, join them and follow what happens, until Ctrl-C.", EXAMPLES,
     )  # fmt: skip
     command.add_argument(
@@ -70,14 +71,14 @@ def add_to(commands: Subparsers) -> None:
         type=between(1, MAX_AGENTS, int),
         default=1,
         metavar="D",
-        help="how many (1), each with one server",
+        help="number of datacenters (1), each with one server",
     )
     command.add_argument(
         "--http-port",
         type=between(1, 65535, int),
         default=8500,
         metavar="PORT",
-        help="HTTP of the first agent (8500)",
+        help="HTTP port of the first agent (8500)",
     )
     command.add_argument("--exit", action="store_true", help="stop after showing the cluster")
     command.add_argument("--json", action="store_true", help="print one JSON object per line")
@@ -85,7 +86,7 @@ def add_to(commands: Subparsers) -> None:
         "--keep",
         type=Path,
         metavar="DIR",
-        help="put data and logs here, in place of those of the last run, and leave them",
+        help="keep data and logs here, replacing those of the last run",
     )
     command.add_argument("--encrypt", metavar="KEY", help="base64 gossip key for all agents")
     command.add_argument(
@@ -93,13 +94,13 @@ def add_to(commands: Subparsers) -> None:
         dest="program",
         type=shlex.split,
         metavar="COMMAND",
-        help="what starts an agent (this Python with -m agent)",
+        help="command that starts an agent (this Python with -m agent)",
     )
     command.set_defaults(do=agents)
 
 
 async def show(cluster: LocalCluster, screen: Screen) -> None:
-    """Join, fire an event and print the member table; raises TimeoutError when that falls short."""
+    """Join, fire an event and print the members. Raise TimeoutError if a step stalls."""
     agents = cluster.agents
     for agent in agents:
         screen.say(
@@ -149,9 +150,9 @@ async def show(cluster: LocalCluster, screen: Screen) -> None:
 
 
 async def show_wan(datacenters: LocalDatacenters, screen: Screen) -> None:
-    """Join the servers and print what they see; raises TimeoutError when that falls short.
+    """Join the servers and print the WAN members.
 
-    The LAN pools have to be what they were.
+    Raise TimeoutError unless the WAN views become complete and the LAN pools stay unchanged.
     """
     started = time.monotonic()
     async with screen.waiting("joining the WAN pool"):
@@ -208,7 +209,7 @@ async def registered(agents: Sequence[LocalAgent]) -> None:
 
 
 async def follow(clusters: Sequence[LocalCluster], screen: Screen) -> None:
-    """Print every change of membership and every event, until cancelled or nobody runs any more."""
+    """Print membership changes and events until cancelled or all agents have exited."""
     first, last = clusters[0], clusters[-1]
     pools = [(cluster.running, False) for cluster in clusters]
     pools += [(cluster.servers, True) for cluster in clusters if len(clusters) > 1]
@@ -240,10 +241,7 @@ async def follow_members(
     *,
     wan: bool,
 ) -> None:
-    """Print what the agents of a pool say about each other when any of them changes its mind.
-
-    `views` is what each of them said before.
-    """
+    """Poll a pool's agents and print changes from their previous `views`."""
     while running():
         await asyncio.sleep(0.5)
         changes: dict[tuple[str, int], list[str]] = {}
@@ -265,7 +263,7 @@ async def follow_members(
 
 
 async def follow_events(cluster: LocalCluster, screen: Screen) -> None:
-    """Print events as the first agent that runs lists them."""
+    """Print new events from the first running agent."""
     seen: set[str] = set()
     index = 0
     watched = None
@@ -319,7 +317,7 @@ async def run(options: argparse.Namespace) -> None:
 async def run_cluster(
     options: argparse.Namespace, settings: dict[str, Any], screen: Screen
 ) -> None:
-    """One datacenter."""
+    """Run the demo with one datacenter."""
     screen.say("starting", f"Starting {options.n} agents", agents=options.n)
     async with contextlib.AsyncExitStack() as stack:
         async with screen.waiting("starting"):
@@ -334,7 +332,7 @@ async def run_cluster(
 async def run_datacenters(
     options: argparse.Namespace, settings: dict[str, Any], screen: Screen
 ) -> None:
-    """Several datacenters, one server each."""
+    """Run the demo with several datacenters of one server each."""
     count = options.datacenters
     screen.say(
         "starting",
@@ -357,7 +355,7 @@ async def run_datacenters(
 
 
 def agents(options: argparse.Namespace) -> int:
-    """Run the command; without ``--exit`` Ctrl-C is how it is meant to end."""
+    """Run the command. Without ``--exit``, Ctrl-C is the normal way to stop."""
     options.n = options.n or (5 if options.datacenters == 1 else 3)
     if options.n * options.datacenters > MAX_AGENTS:
         sys.stderr.write(
@@ -368,7 +366,7 @@ def agents(options: argparse.Namespace) -> int:
     try:
         asyncio.run(run(options))
     except KeyboardInterrupt:
-        if options.exit:  # not everything was seen
+        if options.exit:  # the checks did not finish
             raise
         sys.stderr.write("\nAll agents ended.\n")
         return 0

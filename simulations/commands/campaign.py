@@ -1,4 +1,4 @@
-"""``campaign``, ``run`` and ``plan``: pools under faults, drawn from a seed or written in a file."""
+"""``campaign``, ``run`` and ``plan``: fault plans generated from a seed or read from a file."""
 
 from __future__ import annotations
 
@@ -61,14 +61,14 @@ def add_to(commands: Subparsers) -> None:
   python -m simulations campaign                             60 seeds of five virtual minutes: some minutes
   python -m simulations campaign --seeds 4                   a first look: half a minute
   python -m simulations campaign --seeds 2000 --minutes 15   for a night
-  python -m simulations campaign --replay 17 --minutes 5     a seed again, with the trace of what failed
+  python -m simulations campaign --replay 17 --minutes 5     replay a seed and trace its failure
 
 exit status: 1 when an invariant broke, or when some kind of fault never happened in a campaign that is
 long enough for all of them, which the default one is. A shorter one says what it did not cover.
 """,
         parents=[json_option(), jobs_option(), minutes],
     )  # fmt: skip
-    command.add_argument("--seeds", type=positive, default=60, help="how many (60)")
+    command.add_argument("--seeds", type=positive, default=60, help="number of seeds (60)")
     command.add_argument("--first", type=int, default=0, help="the first seed (0)")
     command.add_argument("--replay", type=int, metavar="SEED", help="run this seed only")
     command.set_defaults(do=campaign)
@@ -78,7 +78,7 @@ long enough for all of them, which the default one is. A shorter one says what i
         "Run a plan in virtual time while every invariant is checked, then let the pool calm down.",
         f"""examples:
   python -m simulations run partition-and-heal               one of simulations/plans: some seconds
-  python -m simulations run faults.toml --seeds 20           of your own, with other dice each time
+  python -m simulations run faults.toml --seeds 20           your own plan, with 20 seeds
 
 {PLAN_FORMAT}
 exit status: 1 when an invariant broke.
@@ -89,7 +89,7 @@ exit status: 1 when an invariant broke.
         "plan", help="a .toml or .json file, or one of simulations/plans by its name"
     )
     command.add_argument("--seed", type=int, default=1, help="the first seed (1)")
-    command.add_argument("--seeds", type=positive, default=1, help="how many (1)")
+    command.add_argument("--seeds", type=positive, default=1, help="number of seeds (1)")
     command.set_defaults(do=run)
 
     command = add_command(
@@ -101,14 +101,14 @@ exit status: 1 when an invariant broke.
 """,
         parents=[minutes],
     )  # fmt: skip
-    command.add_argument("seed", type=int, metavar="SEED", help="of a campaign")
+    command.add_argument("seed", type=int, metavar="SEED", help="a campaign seed")
     command.set_defaults(do=show_plan)
 
 
 def on_all_cores(
     work: Callable[[int], Result], seeds: Sequence[int], jobs: int | None
 ) -> list[Result]:
-    """The results of all seeds, in their order; what fails is told as soon as it does."""
+    """Run seeds in parallel and return the results in order. Report failures immediately."""
     jobs = jobs or os.cpu_count() or 1
     progress = Progress(len(seeds), "seeds")
     results: dict[int, Result] = {}
@@ -124,7 +124,7 @@ def on_all_cores(
 
 
 def table(results: Sequence[Result]) -> Iterable[str]:
-    """What a campaign did, by kind of trouble, and how long the promises took."""
+    """Yield tables of totals per fault profile and of times per liveness invariant."""
     yield f"{'trouble':10} {'seeds':>6} {'failed':>6} {'node hours':>11} {'transitions':>12} {'packets':>11}"
     kinds = sorted({result.profile for result in results})
     for kind in [*kinds, "all"]:
@@ -144,7 +144,7 @@ def table(results: Sequence[Result]) -> Iterable[str]:
 
 
 def say_failure(result: Result) -> None:
-    """What went wrong in one run, and how to see it again."""
+    """Print a run's violations, trace and replay command."""
     say(f"seed {result.seed}, {result.profile}, {result.nodes} nodes: {result.violations[0]}")
     for violation in result.violations[1:4]:
         say(f"  also {violation.splitlines()[0]}")
@@ -166,7 +166,7 @@ def campaign(options: argparse.Namespace) -> int:
 
 
 def finish(results: Sequence[Result], options: argparse.Namespace, *, missing: list[str]) -> int:
-    """Report results; gives the exit status."""
+    """Print the results and return the exit status."""
     failed = [result for result in results if result.violations]
     enough = sum(result.minutes for result in results) >= COMPLETE_MINUTES
     if options.json:
@@ -194,7 +194,7 @@ def finish(results: Sequence[Result], options: argparse.Namespace, *, missing: l
 
 
 def _not_covered(missing: Sequence[str], *, enough: bool) -> Iterable[str]:
-    """What a campaign says nothing about, in words."""
+    """Describe the situations that the campaign did not exercise."""
     if not missing:
         return
     yield ""

@@ -1,4 +1,4 @@
-"""``cluster`` and ``compare``: a plan on real processes, and beside the same plan in virtual time."""
+"""``cluster`` and ``compare``: run a plan on processes, and compare it with the simulator."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ exit status: 1 when medians are too far apart, or a step did not work.
 
 
 def _add_common(command: argparse.ArgumentParser, folder: str) -> None:
-    command.add_argument("--nodes", type=positive, help="how many, in place of what the plan says")
+    command.add_argument("--nodes", type=positive, help="override the plan's number of nodes")
     command.add_argument(
         "--out",
         type=Path,
@@ -92,19 +92,19 @@ def _add_common(command: argparse.ArgumentParser, folder: str) -> None:
 
 
 def cluster(options: argparse.Namespace) -> int:
-    """Run a plan on processes; status 0 when all views were right in the end and no event is missing."""
+    """Run a plan on processes. Return 0 if all steps worked, views converged and events arrived."""
     return guarded(options, _cluster)
 
 
 def compare(options: argparse.Namespace) -> int:
-    """Run a plan both ways; status 0 when the medians are close."""
+    """Run a plan on processes and in virtual time. Return 0 if the medians are close."""
     return guarded(options, _compare)
 
 
 def guarded(options: argparse.Namespace, run: Callable[[argparse.Namespace, Plan], int]) -> int:
-    """Find the plan of a command and run it; what goes wrong becomes a line and a status.
+    """Load and run the plan, turning errors into a message and an exit status.
 
-    A report that could not be written is told before the work.
+    The report folder is checked before the run.
     """
     try:
         plan = Plan.find(options.plan)
@@ -125,7 +125,7 @@ def guarded(options: argparse.Namespace, run: Callable[[argparse.Namespace, Plan
 
 
 def _save_stopped(options: argparse.Namespace, plan: Plan, record: Record) -> None:
-    """Write the report of a plan that somebody ended."""
+    """Write the partial report of an interrupted run."""
     document = record_document(plan, record, _again("cluster --plan", options.plan, plan))
     rest = f"the plan after second {record.length:.0f} of {plan.seconds:g}"
     path = document.without([rest]).save(options.out)
@@ -145,11 +145,7 @@ def _cluster(options: argparse.Namespace, plan: Plan) -> int:
 
 
 def run_on_processes(options: argparse.Namespace, plan: Plan) -> tuple[bool, Document, list[str]]:
-    """Run a plan on processes, with a live table.
-
-    Returns:
-        Whether all views were right in the end and no event was missing, the report, and what it says in short.
-    """
+    """Run a plan with a live table. Return a success flag, the report and the summary lines."""
     record = run_processes(plan, live_table(plan, progress_of(options)))
     good = record.settled() and not record.undelivered() and not record.problems
     again = _again("cluster --plan", options.plan, plan)
@@ -167,7 +163,7 @@ def _compare(options: argparse.Namespace, plan: Plan) -> int:
     again = f"{_again('compare', options.plan, plan)} --seeds {options.seeds}"
 
     def save(real: Record) -> None:
-        """Leave something to who stops the runs in virtual time."""
+        """Save a partial report in case the virtual runs are interrupted."""
         document = record_document(plan, real, again).without(["the simulated nodes"])
         path = document.save(options.out)
         say_row(f"{path} has what is done; now {options.seeds} times in virtual time")
@@ -187,6 +183,6 @@ def _compare(options: argparse.Namespace, plan: Plan) -> int:
 
 
 def progress_of(options: argparse.Namespace) -> Callable[[str], None]:
-    """Where the live table goes: scripts get only the result on standard output."""
+    """Return the printer for the live table. With ``--json`` it uses standard error."""
     stream = sys.stderr if options.json else sys.stdout
     return lambda line: print(line, file=stream, flush=True)

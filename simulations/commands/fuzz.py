@@ -1,4 +1,4 @@
-"""``fuzz``: bytes that nobody should send, at every entry from the network and from the disk."""
+"""``fuzz``: feed malformed input to every entry point for network and disk data."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ __all__ = ["add_to"]
 def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
-        commands, "fuzz", "damaged bytes at every entry",
-        "Give every entry from the network and from the disk bytes that nobody should send.",
+        commands, "fuzz", "fuzz the network and disk decoders",
+        "Feed malformed input to every entry point for network and disk data.",
         """examples:
   python -m simulations fuzz                                 50,000 inputs for each entry: a minute
   python -m simulations fuzz --entry snapshot --inputs 2000000
@@ -41,13 +41,13 @@ exit status: 1 when an input raised, took too long or made memory grow.
         parents=[json_option(), jobs_option()],
     )  # fmt: skip
     command.add_argument("--inputs", type=positive, default=50_000, help="per entry (50000)")
-    command.add_argument("--entry", choices=entries.NAMES, help="only this one")
-    command.add_argument("--seed", type=int, default=1, help="all inputs follow from it (1)")
+    command.add_argument("--entry", choices=entries.NAMES, help="fuzz only this entry point")
+    command.add_argument("--seed", type=int, default=1, help="random seed (1)")
     command.set_defaults(do=fuzz_entries)
 
 
 def fuzz_entry(name: str, inputs: int, seed: int) -> Report:
-    """Fuzz one entry, in whatever process."""
+    """Fuzz one entry point. Runs in a worker process."""
     (target,) = (target for target in entries.targets() if target.name == name)
     return fuzz(target, inputs, seed)
 
@@ -57,7 +57,7 @@ def fuzz_entries(options: argparse.Namespace) -> int:
     chosen = [name for name in entries.NAMES if options.entry in {name, None}]
     work = partial(fuzz_entry, inputs=options.inputs, seed=options.seed)
     progress, found = Progress(len(chosen), "entries"), {}
-    # What a process once used hides what the next entry needs, so each entry has one of its own.
+    # Use a new process per entry point: an earlier memory peak would hide later growth.
     for name, report in in_processes(
         work, chosen, options.jobs or os.cpu_count() or 1, tick=progress.tick, fresh=True
     ):
@@ -72,7 +72,7 @@ def fuzz_entries(options: argparse.Namespace) -> int:
 
 
 def say_reports(reports: list[Report]) -> None:
-    """A table, and what was found."""
+    """Print the summary table and the findings."""
     say(
         f"{'entry':10} {'inputs':>11} {'refused':>11} {'slowest ms':>11} {'grew by MiB':>12} findings"
     )

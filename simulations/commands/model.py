@@ -1,4 +1,4 @@
-"""``model``: what to expect of pools up to a million members, and whether the model is to be believed."""
+"""``model``: predict the behaviour of very large pools, or validate the model."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ if TYPE_CHECKING:
 __all__ = ["add_to"]
 
 VALIDATED = (100, 300, 1000)
-"""Sizes at which the exact simulator is asked as well."""
+"""The pool sizes at which the model is compared with the exact simulator."""
 LEAST_SEEDS = 8
-"""Of a comparison: with fewer nothing could be told apart."""
+"""The minimum number of seeds for a meaningful comparison."""
 NEEDS_NUMPY = "python -m simulations model: needs NumPy: pip install 'gossip-agent[sim]'\n"
 
 
@@ -59,7 +59,7 @@ exit status: 1 when --validate finds them too far apart.
         parents=[json_option()],
     )  # fmt: skip
     command.add_argument(
-        "--members", type=between(8, 10_000_000, int), default=100_000, help="how many (100000)"
+        "--members", type=between(8, 10_000_000, int), default=100_000, help="pool size (100000)"
     )
     command.add_argument(
         "--loss", type=between(0, 0.5), default=0.0, help="share of packets lost (0)"
@@ -68,7 +68,7 @@ exit status: 1 when --validate finds them too far apart.
         "--latency", type=between(0.01, 200), default=0.5, help="one way, milliseconds (0.5)"
     )
     command.add_argument("--seeds", type=positive, default=1, help="runs that are averaged (1)")
-    command.add_argument("--seed", type=int, default=1, help="the first (1)")
+    command.add_argument("--seed", type=int, default=1, help="the first seed (1)")
     command.add_argument(
         "--out", type=Path, metavar="DIR", help="write report.md, report.json and plots"
     )
@@ -118,7 +118,7 @@ def _plan(pool: Pool, options: argparse.Namespace) -> int:
 
 
 def _table(pool: Pool, figures: dict[str, dict[str, float]]) -> Iterable[str]:
-    """A table for each kind of figure, whose times have the unit that fits all of them."""
+    """Yield one table per kind of figure, each with a common unit."""
     yield f"{pool.members:,} members, {pool.latency * 1000:g} ms, loss {pool.loss:.1%}"
     ways = list(figures)
     for title, kind in (("user event", "event"), ("death of a member", "death"), ("always", "")):
@@ -188,7 +188,7 @@ def _finish(
     data: dict[str, Any],
     options: argparse.Namespace,
 ) -> None:
-    """Print the result, and write it where that was asked for."""
+    """Print the result, and save a report if ``--out`` was given."""
     if options.out is not None:
         files = [(f"{plot.name}.png", plot) for plot in plots]
         images = [f"\n![{plot.title}]({file})" for file, plot in files if available()]

@@ -1,4 +1,4 @@
-"""``planted``: do the checkers see what is wrong on purpose?"""
+"""``planted``: verify that the checkers detect deliberately planted bugs."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ __all__ = ["add_to"]
 def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
-        commands, "planted", "find bugs made on purpose",
-        "Put a bug into the core, see that the checker of the invariant that it breaks finds it; and the next.",
+        commands, "planted", "test the checkers with planted bugs",
+        "Plant bugs in the core, one at a time, and verify that the right checker finds each.",
         """examples:
-  python -m simulations planted                              ten seconds: every bug, and what was said
+  python -m simulations planted                              ten seconds: each bug and its violation
 
 exit status: 1 when a bug was overlooked.
 """,

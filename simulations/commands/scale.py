@@ -35,7 +35,7 @@ def add_to(commands: Subparsers) -> None:
         parents=[json_option()],
     )  # fmt: skip
     command.add_argument(
-        "--nodes", type=between(3, MAX_NODES, int), default=1000, help="how many (1000)"
+        "--nodes", type=between(3, MAX_NODES, int), default=1000, help="pool size (1000)"
     )
     command.add_argument(
         "--seconds", type=between(0.1, 86_400), default=10.0, help="idle virtual seconds (10)"

@@ -53,7 +53,7 @@ exit status: 1 when a goal was missed.
     )  # fmt: skip
     size = command.add_mutually_exclusive_group()
     for choice, text in (
-        (Size.TINY, "seconds: to try it out"),
+        (Size.TINY, "a trial run that takes seconds"),
         (Size.QUICK, "minutes for all of them (the default)"),
         (Size.FULL, "hours: the sizes of the papers (all: about five hours on two cores)"),
     ):
@@ -103,15 +103,10 @@ def run_scenarios(
     jobs: int | None,
     save: Callable[[Sequence[Part], Sequence[str]], None],
 ) -> list[Part]:
-    """Run scenarios, and show how far they are.
+    """Run the named scenarios with a progress bar, `jobs` runs at a time (default: one per core).
 
-    Args:
-        names: of `SCENARIOS`.
-        size: of all of them.
-        seed: the first one.
-        jobs: how many runs at a time; None for one on each core.
-        save: writes the report whenever a scenario has ended, so that who stops the others has it: gets
-            those that have ended, and the names of the others.
+    After each scenario, `save` receives the finished parts and the remaining names, so an
+    interrupted run still leaves a report.
     """
     chosen = [SCENARIOS[name] for name in names]
     runs: dict[str, list[Run]] = {name: [] for name in names}
@@ -136,7 +131,7 @@ def run_scenarios(
 
 
 def goal_lines(parts: Sequence[Part]) -> Iterator[str]:
-    """What came of the goals, for people."""
+    """Yield the outcome of each goal as text."""
     for part in parts:
         yield part.scenario.title
         for goal in part.goals:

@@ -1,4 +1,4 @@
-"""``simulate``: the experiments that show most, in virtual time and on processes, in one report."""
+"""``simulate``: run the main virtual-time and process experiments and write one report."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def add_to(commands: Subparsers) -> None:
   python -m simulations simulate --tiny --nodes 5            about one, most of it on processes
   python -m simulations simulate --plan partition-and-heal --nodes 30
 
-The report is written anew whenever a part is done, so stopping it leaves what is done.
+The report is saved after each part, so an interrupted run keeps its results.
 
 exit status: 1 when a goal was missed, or processes did not agree in the end.
 """,
@@ -60,7 +60,11 @@ exit status: 1 when a goal was missed, or processes did not agree in the end.
     command.add_argument("--plan", default="kill-and-pause", help="as for cluster (kill-and-pause)")
     command.add_argument("--seed", type=positive, default=1, help="the first seed (1)")
     command.add_argument(
-        "--tiny", dest="size", action="store_const", const=Size.TINY, help="seconds: to try it out"
+        "--tiny",
+        dest="size",
+        action="store_const",
+        const=Size.TINY,
+        help="a trial run that takes seconds",
     )
     command.add_argument(
         "--out", type=Path, default=FOLDER, metavar="DIR", help=f"the report's folder ({FOLDER})"
@@ -69,12 +73,12 @@ exit status: 1 when a goal was missed, or processes did not agree in the end.
 
 
 def simulate(options: argparse.Namespace) -> int:
-    """Run them all; status 0 when all goals are met and the processes agreed in the end."""
+    """Run the experiments. Return 0 if all goals were met and the agents converged."""
     return guarded(options, _simulate)
 
 
 def _simulate(options: argparse.Namespace, plan: Plan) -> int:
-    # Processes first: what cannot be done here is refused at once and not after minutes.
+    # Run the processes first, so that an unsupported plan fails immediately.
     sys.stderr.write(f"Processes: {plan.name}, {plan.nodes} agents\n")
     good, processes, lines = run_on_processes(options, plan)
 

@@ -1,4 +1,4 @@
-"""What the subcommands share: options and their types, lines for people, JSON for scripts, progress."""
+"""Options, output and progress reporting shared by the subcommands."""
 
 from __future__ import annotations
 
@@ -38,9 +38,9 @@ PLAN_FORMAT = """a plan is a TOML file, or the same as JSON:
   at = 10
   do = "kill"
   nodes = "random:2"         # or ["node-000", "node-001"], all, first:N, last:N;
-                             # dead:N is among those that do not run
+                             # dead:N selects stopped nodes
 
-what can be done, with the fields that it needs, and in brackets those that it may have
+actions, with their required and [optional] fields
 (slow, jump and poison: in virtual time only):
 """ + "".join(
     f"  {action:12} {_fields(*known)}".rstrip() + "\n" for action, known in ACTIONS.items()
@@ -49,7 +49,7 @@ what can be done, with the fields that it needs, and in brackets those that it m
 
 
 class Progress:
-    """A line on standard error that says how far a long run is; nothing for what is over quickly."""
+    """A progress bar on standard error. It appears after two seconds."""
 
     def __init__(self, total: int, what: str) -> None:
         self._total = total
@@ -59,15 +59,15 @@ class Progress:
         self._done = self._failed = 0
 
     def begin(self) -> None:
-        """It begins only now."""
+        """Restart the clock."""
         self._started = self._shown = time.monotonic()
 
     def tick(self) -> None:
-        """None ended since, but time passes."""
+        """Refresh the elapsed time."""
         self.advance(self._done, self._failed)
 
     def advance(self, done: int, failed: int) -> None:
-        """So many are done."""
+        """Update the counts and redraw if due."""
         self._done, self._failed = done, failed
         now = time.monotonic()
         last = done == self._total
@@ -77,7 +77,7 @@ class Progress:
             return
         self._shown = now
         took = now - self._started
-        # The longest runs may come first, so what one or two took says little about the others.
+        # The longest runs may come first, so give no estimate until a tenth are done.
         left = (
             f", {took / done * (self._total - done):.0f} s left" if done * 10 >= self._total else ""
         )
@@ -89,13 +89,13 @@ class Progress:
 
 
 class Steps:
-    """Says on standard error what is going on, every two seconds, where steps have no number."""
+    """Prints the current step to standard error, at most every two seconds."""
 
     def __init__(self) -> None:
         self._started = self._shown = time.monotonic()
 
     def tell(self, step: str) -> None:
-        """This is what is going on now."""
+        """Report the current step."""
         now = time.monotonic()
         if now - self._shown >= 2:
             self._shown = now
@@ -104,24 +104,24 @@ class Steps:
 
 
 def say(text: str = "") -> None:
-    """One line for people."""
+    """Print a line to standard output."""
     sys.stdout.write(text + "\n")
 
 
 def say_json(value: object) -> None:
-    """One document for scripts."""
+    """Print a JSON document to standard output."""
     text = json.dumps(plain(value), indent=2, sort_keys=True, allow_nan=False)
     sys.stdout.write(text + "\n")
 
 
 def say_report(folder: Path) -> None:
-    """Where the report is."""
-    say(f"To send to somebody, in one file: {folder / 'report.html'}")
+    """Print the paths of the report."""
+    say(f"Self-contained HTML: {folder / 'report.html'}")
     say(f"Report: {folder / 'report.md'}")
 
 
 def writable(folder: Path) -> bool:
-    """Make the folder of a report, before hours of work and not after; False when it cannot be."""
+    """Create the report folder and return whether it is writable. Call before a long run."""
     try:
         folder.mkdir(parents=True, exist_ok=True)
         TemporaryFile(dir=folder).close()
@@ -134,7 +134,7 @@ def writable(folder: Path) -> bool:
 
 
 def between(low: float, high: float, kind: type[int | float] = float) -> Callable[[str], float]:
-    """The type of options whose value has limits, which are allowed themselves."""
+    """Return an argparse type for numbers from `low` to `high` inclusive."""
     what = "a whole number" if kind is int else "a number"
     limits = f"of at least {low:g}" if high == inf else f"between {low:,} and {high:,}"
 
@@ -143,7 +143,7 @@ def between(low: float, high: float, kind: type[int | float] = float) -> Callabl
             value = kind(text.replace(",", "") if kind is int else text)
         except ValueError:
             value = nan
-        if not low <= value <= high:  # nor is NaN
+        if not low <= value <= high:  # also rejects NaN
             raise argparse.ArgumentTypeError(f"{text!r} is not {what} {limits}")
         return value
 
@@ -159,7 +159,7 @@ def add_command(
     *,
     parents: Sequence[argparse.ArgumentParser] = (),
 ) -> argparse.ArgumentParser:
-    """Add the parser of a subcommand, whose help ends with examples as they are written."""
+    """Add a subcommand parser whose epilog is printed verbatim."""
     return commands.add_parser(
         name, help=summary, description=description, epilog=epilog, parents=list(parents),
         formatter_class=argparse.RawDescriptionHelpFormatter,
@@ -171,14 +171,14 @@ positive = between(1, inf, int)
 
 
 def json_option() -> argparse.ArgumentParser:
-    """A parent for parsers of commands that can answer scripts."""
+    """Return a parent parser with ``--json``."""
     parent = argparse.ArgumentParser(add_help=False)
     parent.add_argument("--json", action="store_true", help="print one JSON document")
     return parent
 
 
 def jobs_option() -> argparse.ArgumentParser:
-    """A parent for parsers of commands that use all cores."""
+    """Return a parent parser with ``--jobs``."""
     parent = argparse.ArgumentParser(add_help=False)
     parent.add_argument("--jobs", type=positive, help="processes; the number of cores by default")
     return parent

@@ -1,1 +1,1 @@
-"""Measurements: our agents beside genuine Serf and Consul, in one run on one machine."""
+"""Benchmarks, including comparisons with Serf and Consul on the same machine."""

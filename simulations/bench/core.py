@@ -1,4 +1,4 @@
-"""What the core costs: the broadcast queue, probes, received packets, merges, and an idle pool.
+"""Benchmark the core: broadcast queue, probes, received packets, merges and an idle pool.
 
 Run ``python -m simulations.bench.core``; ``--help`` lists the options. Nothing is sent: nodes hand
 their packets to one another under virtual time.
@@ -35,7 +35,7 @@ NEVER = 3e7
 """The longest interval that can be configured, about a year."""
 EVENTS_PER_PACKET = 18
 FIRST_EVENT = 2**32
-"""Lamport times that are all of the same length on the wire, so one packet can be filled in."""
+"""Lamport times from here on have a fixed encoded size, so a packet can serve as a template."""
 PEER: Address = ("10.0.0.2", PORT)
 
 
@@ -52,13 +52,13 @@ def new_node(number: int, **settings: Any) -> Node:
 
 
 def alive_message(number: int, incarnation: int = 1) -> bytes:
-    """A numbered member says that it is alive."""
+    """Encode an alive message for a numbered member."""
     node = f"node-{number}"
     return Alive(incarnation, node, packed_ip(number), PORT, META, VERSIONS).encode()
 
 
 class Lone:
-    """One node whose peers exist on paper only: it probes none, and news for them is lost."""
+    """A node with fake peers. It sends no probes, and its outgoing packets are discarded."""
 
     def __init__(self, members: int) -> None:
         self.node = new_node(1, push_pull_interval=0, reconnect_interval=NEVER)
@@ -69,7 +69,7 @@ class Lone:
         self.calm()
 
     def calm(self) -> None:
-        """Let time pass until nothing is queued any more."""
+        """Advance time until the broadcast queues are empty."""
         while len(self.node.membership.dissemination):
             self.advance(1.0)
         self.node.take_events()
@@ -84,13 +84,13 @@ class Lone:
         self.node.take_packets()
 
     def receive(self, data: bytes) -> None:
-        """Take a packet in, and throw the answers away."""
+        """Feed the node a packet and discard the replies."""
         self.node.receive_packet(data, PEER, self.now)
         self.node.take_packets()
 
 
 class Events:
-    """Full packets of user events that nobody has seen, filled in so that making them costs little."""
+    """Generates full packets of new user events cheaply from a template."""
 
     def __init__(self) -> None:
         packet = self._encoded(FIRST_EVENT)
@@ -102,7 +102,7 @@ class Events:
         self._times = count(FIRST_EVENT)
 
     def next(self) -> bytes:
-        """One more packet."""
+        """Return the next packet."""
         pieces = [piece + next(self._times).to_bytes(8) for piece in self._pieces]
         return b"".join([*pieces, self._rest])
 
@@ -117,7 +117,7 @@ class Events:
 
 
 def joined(nodes: int) -> World:
-    """A pool in which everybody has joined the first at once, and all see all."""
+    """Join all nodes through the first one and run until every view is complete."""
     world = World()
     hosts = [world.add(f"node-{number}") for number in range(nodes)]
     for host in hosts:
@@ -129,7 +129,7 @@ def joined(nodes: int) -> World:
 
 
 def queue_cases() -> Iterator[Case]:
-    """Pushing and taking while so many messages are queued."""
+    """Yield push and take cases for several queue lengths."""
     for queued in (10, 1000, 100_000):
         index: dict[bytes, Broadcast] = {}
         queue = TransmitQueue(index, lambda _addresses: False)
@@ -146,7 +146,7 @@ def queue_cases() -> Iterator[Case]:
             queue: TransmitQueue = queue, push: Callable[[], None] = push, most: int = queued
         ) -> None:
             push()
-            # Four copies leave for one message that comes, so the queue keeps its length.
+            # Send four copies per new message, so that the queue length stays constant.
             while len(queue) > most:
                 queue.take([], 72 * EVENTS_PER_PACKET, PEER, START)
 
@@ -154,7 +154,7 @@ def queue_cases() -> Iterator[Case]:
 
 
 def probe_cases() -> Iterator[Case]:
-    """A probe round: tick, ping, ack; and the other side of it."""
+    """Yield cases for both sides of a probe round."""
     pair = Lone(2)
     prober, sequence = pair.node, count(1)
     prober.membership.prober.start(pair.now)
@@ -178,7 +178,7 @@ def probe_cases() -> Iterator[Case]:
 
 
 def packet_cases() -> Iterator[Case]:
-    """Packets of news for a member of a pool of 30."""
+    """Yield cases for receiving gossip in a pool of 30."""
     knowing, events = Lone(30), Events()
 
     def pass_on() -> None:
@@ -235,7 +235,7 @@ def merge_cases() -> Iterator[Case]:
 
 
 def pool_cases() -> Iterator[Case]:
-    """Whole pools."""
+    """Yield cases that run a whole pool."""
     idle = joined(10)
     idle.run(30)
     yield Case("a second of an idle node, in a pool of 10", partial(idle.run, 0.1))
@@ -243,7 +243,7 @@ def pool_cases() -> Iterator[Case]:
 
 
 def cases() -> Iterator[Case]:
-    """All that is measured."""
+    """Yield all benchmark cases."""
     yield from queue_cases()
     yield from probe_cases()
     yield from packet_cases()

@@ -1,8 +1,7 @@
-"""``python -m simulations.bench.driver``: what the asyncio driver and the node in it cost per packet.
+"""``python -m simulations.bench.driver``: per-packet cost of the asyncio driver and its node.
 
-One real node on loopback gets packets from a bare socket, as many as it answers: pings (receive,
-decode, answer, send), and full packets of user events that are new to it or known already. CPU time
-is the node's own, from the kernel; a thread of this process plays the network on the other core.
+A thread sends pings and full packets of new or duplicate user events to a real node on loopback, as
+fast as the node responds. The reported CPU time is that of the node's process.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ if TYPE_CHECKING:
 NAME = "driven"
 IN_FLIGHT = 32
 EVENTS_PER_PACKET = 18
-"""About 1400 bytes of 72 each."""
+"""At 72 bytes each, these fill a packet of about 1400 bytes."""
 EXAMPLES = """examples:
   python -m simulations.bench.driver                      asyncio, and uvloop where installed
   python -m simulations.bench.driver -packets 2000 -format json
@@ -43,7 +42,7 @@ EXAMPLES = """examples:
 
 
 class Network:
-    """The socket that the node's packets come from and its answers go to."""
+    """A UDP socket connected to the node under test."""
 
     def __init__(self, pid: int, port: int) -> None:
         self._pid = pid
@@ -61,7 +60,7 @@ class Network:
         return Ping(self._number, NAME).encode()
 
     def pings(self, count: int, in_flight: int) -> dict[str, float]:
-        """Ping that often, so many at a time; per ping CPU in µs, and per second how many."""
+        """Send `count` pings in batches. Return CPU µs per ping, rate and median batch time."""
         trips = []
         cpu, started = cpu_seconds(self._pid), time.monotonic()
         for _ in range(count // in_flight):
@@ -80,7 +79,7 @@ class Network:
         }
 
     def events(self, packets: Sequence[bytes]) -> dict[str, float]:
-        """Send packets of events, a ping behind each four as proof that they were taken."""
+        """Send event packets, with a ping after every fourth to confirm they were processed."""
         cpu, started = cpu_seconds(self._pid), time.monotonic()
         for number, packet in enumerate(packets, 1):
             self._socket.send(packet)
@@ -125,7 +124,7 @@ async def measure(loop: str, packets: int) -> dict[str, dict[str, float]]:
             )
             network = Network(node.pid, port)
             try:
-                await asyncio.to_thread(network.pings, 500, 1)  # warm
+                await asyncio.to_thread(network.pings, 500, 1)  # warm up
                 fresh = event_packets(packets)
                 results = {
                     "ping and ack, 1 in flight": await asyncio.to_thread(network.pings, packets, 1),
@@ -161,7 +160,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("-packets", "--packets", type=int, default=5000, help="of each kind (5000)")
+    parser.add_argument(
+        "-packets", "--packets", type=int, default=5000, help="packets per case (5000)"
+    )
     parser.add_argument("-format", "--format", choices=("text", "json"), default="text")
     options = parser.parse_args(arguments)
     loops = ["asyncio"] + (["uvloop"] if find_spec("uvloop") else [])

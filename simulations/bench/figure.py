@@ -1,4 +1,4 @@
-"""What a figure is: named quantities, and for each what we aim at beside a genuine peer."""
+"""Benchmark definitions: named quantities and their goals relative to Serf or Consul."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ if TYPE_CHECKING:
 __all__ = ["Figure", "Goal", "Group", "Quantity", "Samples", "Verdict"]
 
 Samples = dict[str, list[float]]
-"""Measured values by quantity; infinity where a bound passed first, nothing where it cannot be told."""
+"""Samples by quantity. Infinity means a timeout; no samples means it could not be measured."""
 
 
 class Verdict(Enum):
-    """How a measured value stands to its goal."""
+    """Whether a measurement met its goal."""
 
     MET = "met"
     LEAST = "at least"
@@ -33,9 +33,9 @@ class Goal:
     least: float | None = None
     """A weaker bound that must hold in any case."""
     above: bool = False
-    """Whether more is better: the bound is then a lower one."""
+    """True if higher is better, which makes the bounds lower bounds."""
     against: str | None = "serf"
-    """The peer that the ratio is taken to; None bounds the value itself."""
+    """The peer to compare with, or None for an absolute bound."""
 
     def judge(self, value: float) -> Verdict:
         """Compare a value or ratio with the bounds."""

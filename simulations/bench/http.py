@@ -1,9 +1,9 @@
-"""``python -m simulations.bench.http``: what requests to our agent cost, beside genuine Consul in one run.
+"""``python -m simulations.bench.http``: compare our HTTP performance with Consul's.
 
-Both lead a datacenter with the same catalog, each alone in its pool, and both share one core; the
-clients have another. They are measured in turn, case by case, so that whatever else the machine does
-disturbs both alike; requests per CPU second tell what a core does that nobody else uses. Progress goes to
-standard error, the table or JSON to standard output.
+Each server leads a one-member datacenter with the same catalog. The servers share one core and the
+clients use another. Cases alternate between the servers, so background load affects both equally.
+Requests per CPU second estimate the throughput of a dedicated core. Progress goes to standard error
+and results to standard output.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
 EVENTS = 300
-"""Fired before anything is measured: more than the list holds."""
+"""Events fired before measuring, enough to fill the event list."""
 SLOWEST = 0.1
-"""Seconds; no request may take longer, however large the catalog is."""
+"""The latency limit in seconds for any request, at any catalog size."""
 REPEATS = 5
 """Requests to each endpoint of the full catalog after a change."""
 WAIT = "wait=120s"
@@ -64,7 +64,7 @@ class Request:
     method: str = "GET"
     body: bytes = b""
     goal: float = 0.5
-    """At least so many times as many per CPU second as Consul answers."""
+    """The minimum ratio of our requests per CPU second to Consul's."""
 
 
 REQUESTS = {
@@ -166,12 +166,12 @@ class Bench:
     """One run.
 
     Attributes:
-        catalog: what the servers hold.
-        seconds: of one load.
-        connections: of one load.
-        waiters: clients that wait for one change.
-        keys: number of keys in the store, with values of 100 bytes.
-        changes: made so far; each has another text.
+        catalog: the data registered with each server.
+        seconds: the duration of a load test.
+        connections: the number of connections in a load test.
+        waiters: the number of blocking queries that wait for one change.
+        keys: the number of stored keys, each with a 100-byte value.
+        changes: a counter that makes each written value unique.
     """
 
     catalog: Catalog
@@ -202,7 +202,7 @@ class Bench:
             await load(clients, lambda: next(puts, None), within=600)
 
     def _puts(self, server: Served) -> Iterator[bytes]:
-        """Write each key in turn. Every value is new, because a server may skip an unchanged one."""
+        """Write each key in turn, with new values because a server may skip unchanged ones."""
         for number in cycle(range(self.keys)):
             self.changes += 1
             yield server.request("PUT", f"{KEYS}{number}", b"%0100d" % self.changes)
@@ -233,7 +233,7 @@ class Bench:
 
     async def _load(self, server: Served, requests: Iterator[bytes]) -> Samples:
         async with server.connected(self.connections) as clients:
-            for client in clients:  # a connection's first answer pays for the connection
+            for client in clients:  # keep connection setup out of the timing
                 await client.call(next(requests))
             before, deadline = server.cpu(), time.perf_counter() + self.seconds
             timing = await load(
@@ -294,7 +294,7 @@ class Bench:
         async with server.connected(1) as (client,):
             for key, target in FULL.items():
                 self.changes += 1
-                for number in (0, 1):  # a check of both kinds of service: nothing is as it was
+                for number in (0, 1):  # change both kinds of service to invalidate caches
                     body = self.catalog.registration(number, f"ok {self.changes}")
                     await client.call(server.request("PUT", "/v1/catalog/register", body))
                 times = [await _time(client, server, target) for _ in range(REPEATS)]
@@ -309,7 +309,7 @@ async def _time(client: Client, server: Served, target: str) -> float:
 
 
 async def compare(options: argparse.Namespace) -> Report:
-    """Measure everything that was asked for."""
+    """Run the selected cases on the selected systems."""
     uses_keys = [name.startswith("kv-") for name in options.cases]
     catalog = Catalog(0 if all(uses_keys) else options.nodes, options.services)
     keys = options.keys if any(uses_keys) else 0
@@ -351,7 +351,7 @@ async def compare(options: argparse.Namespace) -> Report:
 
 
 def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
-    """The command line; exits with status 2 when it is wrong."""
+    """Parse the command line. Exit with status 2 on bad usage."""
     parser = argparse.ArgumentParser(
         prog="python -m simulations.bench.http",
         description="Measure the HTTP interface of our agent beside genuine Consul's.",
@@ -377,14 +377,14 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
         "--cases",
         default=",".join(cases),
         metavar="A,B",
-        help=f"which, of {', '.join(cases)} (default all)",
+        help=f"any of {', '.join(cases)} (default all)",
     )
     add("nodes", 1000, "nodes in the catalog")
     add("services", 10, "services on each node")
     add("keys", 10_000, "keys in the store")
-    add("rounds", 5, "of everything")
-    add("seconds", 1.0, "length of one load", float)
-    add("connections", 8, "of one load")
+    add("rounds", 5, "repetitions of the whole run")
+    add("seconds", 1.0, "duration of a load test", float)
+    add("connections", 8, "connections per load test")
     add("waiters", 1000, "clients that wait for one change")
     parser.add_argument("-format", "--format", choices=("text", "json"), default="text")
     options = parser.parse_args(arguments)

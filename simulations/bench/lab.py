@@ -1,4 +1,4 @@
-"""Where a figure is measured: pools of one or two kinds of agent, started afresh, and what passes between."""
+"""The benchmark environment: new pools of one or two kinds of agent, and traffic counters."""
 
 from __future__ import annotations
 
@@ -26,28 +26,28 @@ __all__ = ["Lab", "Pool"]
 
 JOIN_WITHIN = 30.0
 SETTLE = 1.0
-"""Seconds after a pool is complete until the last broadcasts about it have left the queues."""
+"""Seconds to wait after joining for the broadcast queues to drain."""
 
 
 @dataclass
 class Lab:
-    """What a run's figures share."""
+    """Settings and tools shared by all figures of a run."""
 
     size: int
     """Agents per pool."""
     seconds: float
     """Length of one window of observation."""
     trials: int
-    """Repetitions of what happens once per pool."""
+    """The number of repetitions of a one-off measurement."""
     say: Callable[[str], None]
     """Reports progress."""
     traffic: TrafficCounter | None
-    """Counts packets, where the network is ours."""
+    """The packet counter. None without a private network namespace."""
     payload: bytes = b"x" * 30
-    """Of user events: with names of nine letters Serf's messages then have about 72 bytes."""
+    """The event payload. With a nine-letter name, a Serf message is about 72 bytes."""
 
     def read_traffic(self, receivers: Iterable[Participant] | None = None) -> Traffic | None:
-        """What passed so far, or of UDP what these got; None where it cannot be told."""
+        """Return the traffic so far, or None without a counter. `receivers` filters UDP."""
         if self.traffic is None:
             return None
         ports = None if receivers is None else [agent.gossip[1] for agent in receivers]
@@ -57,13 +57,9 @@ class Lab:
     async def pool(
         self, system: str, *, size: int | None = None, joined: bool = True, beside: str = ""
     ) -> AsyncIterator[Pool]:
-        """Agents started together and, if `joined`, with complete views and settled.
+        """Start agents of kind `system`. If `joined`, join them and let the pool settle.
 
-        Args:
-            system: their kind.
-            size: how many, instead of the lab's size.
-            joined: whether they join.
-            beside: another kind, that the first, third, fifth and so on are of.
+        `size` overrides the lab's size. If `beside` is given, odd-numbered agents are of that kind.
         """
         participants: list[Participant] = []
         with Ports() as ports, tempfile.TemporaryDirectory(prefix="gossip-bench-") as folder:
@@ -89,7 +85,7 @@ class Lab:
 
 @dataclass
 class Pool:
-    """Running agents, of one kind but for figures that mix two."""
+    """The running agents of one measurement."""
 
     lab: Lab
     system: str
@@ -97,10 +93,10 @@ class Pool:
     _gone: set[str] = field(default_factory=set)
 
     async def join(self, within: float = JOIN_WITHIN) -> float:
-        """Join all by the first at once, wait for complete views; the seconds until the last was.
+        """Join all agents through the first. Return the seconds until all views were complete.
 
-        Views with holes after `within` are mended one by one, as a user would, so that the
-        measurement that follows starts from a complete pool.
+        Views that are incomplete after `within` seconds are repaired with further joins, so that
+        the next measurement starts from a complete pool.
         """
         started = time.monotonic()
         first, *others = self.agents
@@ -125,16 +121,16 @@ class Pool:
         return sum(len(self.agents) - agent.news.alive() for agent in self.agents)
 
     def others(self, *subjects: Participant) -> list[Participant]:
-        """The agents besides these and besides those that ended before."""
+        """Return all agents except `subjects` and retired ones."""
         names = {subject.name for subject in subjects} | self._gone
         return [agent for agent in self.agents if agent.name not in names]
 
     def retire(self, subject: Participant) -> None:
-        """Count this agent, which has left or was killed, no longer."""
+        """Exclude an agent that has left or was killed from `others`."""
         self._gone.add(subject.name)
 
     async def until(self, condition: Callable[[], bool], within: float) -> bool:
-        """Wait for a condition on the news, looking 20 times a second; tells whether it came true."""
+        """Poll `condition` every 50 ms. Return whether it became true in time."""
         try:
             await eventually(condition, within=within, what="news", every=0.05)
         except TimeoutError:
@@ -142,7 +138,7 @@ class Pool:
         return True
 
     async def quiet(self, seconds: float, what: str) -> None:
-        """Let time pass, with a word on standard error every five seconds."""
+        """Sleep, reporting progress every five seconds."""
         deadline = time.monotonic() + seconds
         while (left := deadline - time.monotonic()) > 0:
             self.lab.say(f"{self.system}: {what}, {left:.0f} s left")
@@ -151,7 +147,7 @@ class Pool:
     async def spread(
         self, sender: Participant, name: str, observers: Sequence[Participant], within: float
     ) -> list[float]:
-        """Fire one event; seconds until each observer had it, in order, infinity for those without."""
+        """Fire an event. Return the sorted delays in seconds, with infinity for missed ones."""
         fired = time.monotonic()
         await sender.fire(name, self.lab.payload)
 
@@ -163,18 +159,18 @@ class Pool:
         return times + [math.inf] * (len(observers) - len(times))
 
     def reported(self, kind: Kind, subject: str, observers: Iterable[Participant]) -> list[float]:
-        """When each observer that did reported this, in order."""
+        """Return the sorted times at which observers first reported `kind` for `subject`."""
         times = (agent.news.first(kind).get(subject) for agent in observers)
         return sorted(at for at in times if at is not None)
 
 
 def share(times: list[float], part: float) -> float:
-    """The smallest of sorted times by which `part` (0 to 1) of them have passed."""
+    """Return the quantile `part` (0 to 1) of the sorted `times`."""
     return times[max(0, math.ceil(part * len(times)) - 1)]
 
 
 def to_stderr(text: str) -> None:
-    """Progress: one line that replaces the last at a terminal, lines otherwise."""
+    """Print a progress line. On a terminal, it overwrites the previous one."""
     if sys.stderr.isatty():
         print(f"\r\033[K{text}", end="", file=sys.stderr, flush=True)
     else:

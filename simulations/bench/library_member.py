@@ -1,9 +1,9 @@
-"""``python -m simulations.bench.library_member NAME PORT``: our library without the agent, driven by lines.
+"""Run one library member, without the agent, controlled through standard input.
 
-Standard input takes ``join HOST:PORT``, ``fire NAME PAYLOADHEX``, ``leave``, ``members`` and
-``stats``. Standard output has ``=ok`` or ``=error`` and text for the start and for every command but
-``fire``, and one JSON line ``[monotonic seconds, kind, name]`` for each thing that happened, written
-in batches so that observing costs one write per 20 ms at most. It ends with its standard input.
+The commands are ``join HOST:PORT``, ``fire NAME PAYLOADHEX``, ``leave``, ``members`` and ``stats``.
+Startup and every command except ``fire`` print ``=ok`` or ``=error TEXT``. Events are printed as
+JSON lines, ``[monotonic seconds, kind, name]``, in at most one write per 20 ms. The process exits
+when standard input closes.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ if TYPE_CHECKING:
 
 FLUSH_AFTER = 0.02
 AT_ONCE = 32
-"""Commands carried out before the rest of the node gets its turn."""
+"""The number of commands to run before yielding to the event loop."""
 
 
 class Output:
-    """Writes lines to standard output, together when they come together."""
+    """Writes lines to standard output in batches."""
 
     def __init__(self) -> None:
         self._lines: list[str] = []
@@ -84,7 +84,7 @@ class Commands:
 
 
 async def report(cluster: Cluster, output: Output) -> None:
-    """Write what happens."""
+    """Print the cluster's member and user events."""
     async for event in cluster.subscribe(limit=1 << 18):
         now = time.monotonic()
         match event:
@@ -99,13 +99,13 @@ async def report(cluster: Cluster, output: Output) -> None:
             case Gap(missed=missed):
                 output.add(f"=error the observer itself missed {missed} events")
                 continue
-            case _:  # updates and reaping are measured by no figure
+            case _:  # no figure measures updates or reaping
                 continue
         output.add(f'[{now!r},"{kind.value}",{json.dumps(name)}]')
 
 
 async def obey(cluster: Cluster, command: str, argument: str, output: Output) -> bool:
-    """Carry out one command; tells whether to go on."""
+    """Run one command. Return False if the member should exit."""
     match command:
         case "fire":
             name, _, payload = argument.partition(" ")
@@ -130,7 +130,7 @@ def new_loop(kind: str) -> asyncio.AbstractEventLoop:
     """The event loop of this kind; ``auto`` is uvloop where that is installed."""
     if kind != "asyncio":
         try:
-            import uvloop  # noqa: PLC0415 - optional, and 20 ms that the other loop need not pay
+            import uvloop  # noqa: PLC0415 - optional, and takes 20 ms to import
         except ImportError:
             if kind == "uvloop":
                 raise
@@ -140,11 +140,11 @@ def new_loop(kind: str) -> asyncio.AbstractEventLoop:
 
 
 async def run(name: str, port: int, *, quiet: bool) -> None:
-    """Be one member until told to leave or standard input ends."""
+    """Run a member until it receives ``leave`` or standard input closes."""
     output = Output()
     cluster = Cluster(Config.lan(name, bind="127.0.0.1", port=port))
     reporters = [] if quiet else [asyncio.create_task(report(cluster, output))]
-    await asyncio.sleep(0)  # subscribed before the start, which announces ourselves
+    await asyncio.sleep(0)  # subscribe before startup emits our own join event
     async with cluster:
         commands = Commands()
         output.add("=ok")
@@ -173,7 +173,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("name", help="node name")
     parser.add_argument("port", type=int, help="gossip port on 127.0.0.1")
     parser.add_argument("-loop", choices=("auto", "asyncio", "uvloop"), default="auto")
-    parser.add_argument("-quiet", action="store_true", help="report nothing that happens")
+    parser.add_argument("-quiet", action="store_true", help="do not print events")
     options = parser.parse_args(arguments)
     with asyncio.Runner(loop_factory=lambda: new_loop(options.loop)) as runner:
         runner.run(run(options.name, options.port, quiet=options.quiet))

@@ -1,7 +1,7 @@
-"""HTTP clients that cost little: keep-alive connections that ask again at once, and ones that wait.
+"""Minimal keep-alive HTTP clients for load tests.
 
-A client library would cost more than the servers that are measured. So a connection here only finds
-where an answer ends, by its length or by its chunks, and notes when that was.
+A client library would use more CPU than the servers under test. These clients only find the end of
+each response and record the time.
 """
 
 from __future__ import annotations
@@ -37,12 +37,12 @@ _INDEX = re.compile(rb"\r\nx-consul-index: *([0-9]+)\r\n", re.IGNORECASE)
 
 
 class LoadError(RuntimeError):
-    """A server answered something else than 200, nothing in time, or closed the connection."""
+    """The server returned a status other than 200, timed out or closed the connection."""
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """A complete answer; `index` is 0 when it has none."""
+    """A complete response. `index` is 0 if the header is absent."""
 
     status: int
     index: int
@@ -50,7 +50,7 @@ class Answer:
 
 
 class AnswerReader:
-    """Finds answers in the bytes of one connection. Looks at a byte of a body once, when it is complete."""
+    """An incremental response parser that does not scan incomplete bodies."""
 
     def __init__(self) -> None:
         self._data = bytearray()
@@ -60,10 +60,10 @@ class AnswerReader:
         self._at = 0
 
     def feed(self, data: bytes) -> Answer | None:
-        """Take bytes in; gives the answer that they complete, of which there is one at a time.
+        """Buffer `data` and return the response once complete. Pipelining is not supported.
 
         Raises:
-            LoadError: it is not HTTP.
+            LoadError: the data is not HTTP.
         """
         self._data += data
         if len(self._data) < self._need:
@@ -81,7 +81,7 @@ class AnswerReader:
             )
         if body is None:
             return None
-        self.__init__()  # type: ignore[misc]  # from the beginning
+        self.__init__()  # type: ignore[misc]  # reset for the next response
         return Answer(status, index, body)
 
     def _read_head(self) -> bool:
@@ -91,7 +91,7 @@ class AnswerReader:
         head = bytes(self._data[: end + 2])
         length, chunked, index = (p.search(head) for p in (_LENGTH, _CHUNKED, _INDEX))
         if not head.startswith(b"HTTP/1.1 ") or not (length or chunked):
-            raise LoadError(f"an answer without an end: {head[:200]!r}")
+            raise LoadError(f"response is not HTTP/1.1 or has no length: {head[:200]!r}")
         self._head = (
             int(head[9:12]),
             int(index[1]) if index else 0,
@@ -122,11 +122,11 @@ class Client(asyncio.Protocol):
         self._done: Callable[[Answer | LoadError], None] | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Be ready for the first request."""
+        """Store the transport."""
         self.transport = cast("asyncio.Transport", transport)
 
     def ask(self, request: bytes, done: Callable[[Answer | LoadError], None]) -> None:
-        """Send a request; `done` gets the answer, or why there is none."""
+        """Send a request and call `done` with the response or an error."""
         self._done = done
         if self.transport.is_closing():
             self._finish(LoadError("the server closed the connection"))
@@ -137,7 +137,7 @@ class Client(asyncio.Protocol):
         """Send a request and wait for its answer.
 
         Raises:
-            LoadError: its status is not 200, or there is none within so many seconds.
+            LoadError: the status is not 200, or the request timed out.
         """
         answered: asyncio.Future[Answer | LoadError] = asyncio.get_running_loop().create_future()
         self.ask(request, answered.set_result)
@@ -148,7 +148,7 @@ class Client(asyncio.Protocol):
             raise LoadError(f"no answer in {within:g} s to {request[:100]!r}") from None
 
     def data_received(self, data: bytes) -> None:
-        """Look whether the answer is complete."""
+        """Finish the pending request if its response is complete."""
         try:
             answer = self._reader.feed(data)
         except (LoadError, ValueError) as error:
@@ -159,7 +159,7 @@ class Client(asyncio.Protocol):
             self._finish(answer)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Tell who waits."""
+        """Fail the pending request."""
         self._finish(LoadError(f"the connection was closed: {exc or 'no reason given'}"))
 
     def _finish(self, result: Answer | LoadError) -> None:
@@ -169,7 +169,7 @@ class Client(asyncio.Protocol):
 
 
 def checked(result: Answer | LoadError) -> Answer:
-    """The answer; raises LoadError when there is none or it says anything else than 200."""
+    """Return the response if its status is 200. Otherwise raise LoadError."""
     if isinstance(result, LoadError):
         raise result
     if result.status != HTTPStatus.OK:
@@ -188,7 +188,7 @@ def encode(address: tuple[str, int], method: str, target: str, body: bytes = b""
 async def connected(
     address: tuple[str, int], count: int, ready: Callable[[Client], None] = lambda _: None
 ) -> AsyncIterator[list[Client]]:
-    """So many connections to a server; `ready` is called with each, as servers do not wait long."""
+    """Open `count` connections. Call `ready` on each at once, as servers close idle ones."""
     loop, clients = asyncio.get_running_loop(), list[Client]()
     try:
         for _ in range(count):
@@ -204,7 +204,7 @@ async def connected(
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """What a load was: seconds from request to answer, in order of size, and for all of it."""
+    """The sorted latencies and total duration of a load test, in seconds."""
 
     times: list[float]
     seconds: float
@@ -216,15 +216,10 @@ async def load(
     *,
     within: float,
 ) -> Timing:
-    """Have every connection ask, and ask again with each answer, until there is nothing more to ask.
-
-    Args:
-        clients: the connections.
-        next_request: gives the next request, None at the end.
-        within: seconds after which a missing answer is an error.
+    """Send requests back to back on every connection until `next_request` returns None.
 
     Raises:
-        LoadError: an answer is not 200, or missing.
+        LoadError: a request failed, or the test took more than `within` seconds.
     """
     clock = time.perf_counter
     times: list[float] = []

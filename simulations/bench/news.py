@@ -1,8 +1,8 @@
-"""What an observed agent reported and when: read from what it writes, decoded when asked for.
+"""Timestamped member and user events, parsed lazily from an agent's output.
 
-Both sides are observed in the cheapest way they offer. Serf and Consul log member news and user
-events as they happen (Serf's event stream withholds member events for 1 to 3 s); we read that log
-through a pipe and take the time of reading. Our bare node stamps its own lines. Nothing is polled.
+Serf and Consul are observed through their logs, because that is cheap and Serf's event stream
+delays member events by 1 to 3 s. Log lines are timestamped when read from the pipe. The library
+member timestamps its own lines. Nothing is polled.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class Kind(Enum):
 
 @dataclass(slots=True)
 class News:
-    """One thing that happened: monotonic seconds, what, and the member's or event's name."""
+    """One observation: its monotonic time, its kind and the member or event name."""
 
     at: float
     kind: Kind
@@ -53,7 +53,7 @@ _MEMBER = {
 
 
 def log_news(at: float, lines: bytes) -> Iterable[News]:
-    """News in complete lines of a log: Serf's, Consul's (at level debug) or our agent's (likewise)."""
+    """Parse complete log lines. Consul and our agent must log at debug level."""
     for match in _LOG.finditer(lines):
         change, member, event, suspect = match.group("change", "member", "event", "suspect")
         if change:
@@ -73,7 +73,7 @@ def json_news(_at: float, lines: bytes) -> Iterable[News]:
 
 
 class NewsFeed:
-    """The news of one agent; `watch` is given to its process."""
+    """The observations of one agent. Pass `watch` to its `Process`."""
 
     def __init__(self, decode: Callable[[float, bytes], Iterable[News]]) -> None:
         self._decode = decode
@@ -84,12 +84,12 @@ class NewsFeed:
         self._view: dict[str, Kind] = {}
 
     def add(self, news: News) -> None:
-        """Take in one thing that the agent does not report itself."""
+        """Add an observation that the agent does not log."""
         self._catch_up()
         self._keep(news)
 
     def watch(self, at: float, output: bytes) -> None:
-        """Keep what was just written; decoding waits until someone asks."""
+        """Buffer output to be decoded on demand."""
         self._pending.append((at, output))
 
     def all(self) -> list[News]:
@@ -103,12 +103,12 @@ class NewsFeed:
         return self._first[kind]
 
     def view(self) -> dict[str, Kind]:
-        """The last word on each member."""
+        """Return the latest membership event for each member."""
         self._catch_up()
         return self._view
 
     def alive(self) -> int:
-        """Number of members it says are there."""
+        """Count the members that the agent sees alive."""
         return sum(kind is Kind.JOINED for kind in self.view().values())
 
     def _catch_up(self) -> None:

@@ -1,4 +1,4 @@
-"""What the benchmarks' command lines have in common."""
+"""Command-line helpers for the benchmarks."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ __all__ = ["chosen"]
 def chosen(
     parser: argparse.ArgumentParser, what: str, text: str, known: Mapping[str, object]
 ) -> list[str]:
-    """The names of a list separated by commas; one that is not known ends the command."""
+    """Split a comma-separated list. Exit with a usage error on an unknown name."""
     names = [name for name in text.split(",") if name]
     if unknown := [name for name in names if name not in known]:
-        parser.error(f"-{what} {unknown[0]!r} is none of {', '.join(known)}")
+        parser.error(f"-{what} {unknown[0]!r} is not one of {', '.join(known)}")
     return names

@@ -1,4 +1,4 @@
-"""One observed agent of any kind, behind the same interface: what the figures are measured through."""
+"""A common interface to every kind of agent under test."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ __all__ = ["SYSTEMS", "Participant"]
 
 START_WITHIN = 20.0
 CONNECTIONS = 64
-"""Requests to one agent at a time; Consul takes 200 connections from one client."""
+"""Concurrent requests per agent. Consul allows 200 connections per client."""
 RETRY_AFTER = 0.02
-"""Seconds until a client asks again that was told to come back later."""
+"""Seconds to wait before retrying after status 429."""
 
 
 class Participant(ABC):
-    """An agent process whose news are collected in `news` from its start on."""
+    """An agent process whose events are collected in `news`."""
 
     name: str
     gossip: tuple[str, int]
@@ -42,7 +42,7 @@ class Participant(ABC):
 
     @abstractmethod
     async def start(self) -> None:
-        """Start it and return with its first answer to a client."""
+        """Start the agent and wait for its first response."""
 
     @abstractmethod
     async def join(self, address: tuple[str, int]) -> None:
@@ -146,7 +146,7 @@ class AgentParticipant(HttpParticipant):
 
     async def start(self) -> None:
         await super().start()
-        # Its log tells about others only, the views of Serf and Consul contain themselves.
+        # Unlike Serf and Consul, our agent does not log its own join.
         self.news.add(News(time.monotonic(), Kind.JOINED, self.name))
 
 
@@ -186,7 +186,7 @@ class NodeParticipant(Participant):
         self._turn = asyncio.Lock()
 
     def _watch(self, at: float, output: bytes) -> None:
-        """Answers to commands are taken out at once, news are kept for later."""
+        """Extract command replies immediately and buffer events for later."""
         self.news.watch(at, output)
         lines, _, self._rest = (self._rest + output).rpartition(b"\n")
         if b"=" in lines:

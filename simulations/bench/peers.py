@@ -1,8 +1,8 @@
 """``python -m simulations.bench.peers``: our agents beside genuine Serf and Consul, in one run.
 
-Every figure is measured on each system in turn, alternating which goes first, on fresh pools in a
-network of their own. What counts is the ratio; absolute values belong to the machine. Progress goes
-to standard error, the table or JSON to standard output.
+Each figure is measured on every system, in alternating order, on new pools in a private network.
+Compare the ratios, since absolute values depend on the machine. Progress goes to standard error and
+results to standard output.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ two cores the machine is measured, not the protocol.
 
 
 def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
-    """The command line; exits with status 2 when it is wrong."""
+    """Parse the command line. Exit with status 2 on bad usage."""
     parser = argparse.ArgumentParser(
         prog="python -m simulations.bench.peers",
         description="Measure our agents beside genuine peers and print values and ratios.",
@@ -57,14 +57,14 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
         "--figures",
         default=",".join(FIGURES),
         metavar="A,B",
-        help=f"which, of {', '.join(FIGURES)} (default all)",
+        help=f"any of {', '.join(FIGURES)} (default all)",
     )
     parser.add_argument(
         "-systems",
         "--systems",
         default="serf,node",
         metavar="A,B",
-        help=f"which, of {', '.join(SYSTEMS)} (default serf,node); node is our library alone",
+        help=f"any of {', '.join(SYSTEMS)} (default serf,node); node is our library alone",
     )
     parser.add_argument(
         "-seconds", "--seconds", type=float, default=30.0, metavar="S", help="window (default 30)"
@@ -73,7 +73,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
         "-trials", "--trials", type=int, default=3, help="repetitions within a figure (default 3)"
     )
     parser.add_argument(
-        "-rounds", "--rounds", type=int, default=1, help="of everything (default 1)"
+        "-rounds", "--rounds", type=int, default=1, help="repetitions of the whole run (default 1)"
     )
     parser.add_argument("-format", "--format", choices=("text", "json"), default="text")
     options = parser.parse_args(arguments)
@@ -82,12 +82,12 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     if options.n < 3:
         parser.error(f"-n {options.n} is below 3, where nothing spreads")
     if min(options.seconds, options.trials, options.rounds) <= 0:
-        parser.error("-seconds, -trials and -rounds are above 0")
+        parser.error("-seconds, -trials and -rounds must be positive")
     return options
 
 
 async def compare(options: argparse.Namespace, *, isolated: bool) -> Report:
-    """Measure everything that was asked for."""
+    """Measure the selected figures on the selected systems."""
     report = Report(
         options.systems,
         {
@@ -127,7 +127,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
                 find_peer(system)
         isolated = isolate()
         if not isolated:
-            to_stderr("no network of our own here: packets are not counted\n")
+            to_stderr("no private network namespace: packets are not counted\n")
         started = time.monotonic()
         with python_compiled():
             report = asyncio.run(compare(options, isolated=isolated))

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 __all__ = ["Report"]
 
 PEERS = ("serf", "consul")
-"""What ratios are taken to; everything else is ours."""
+"""The baselines for ratios."""
 
 
 @dataclass
@@ -31,7 +31,7 @@ class Report:
     _samples: dict[tuple[str, str, str], list[float]] = field(default_factory=dict)
 
     def add(self, figure: str, system: str, samples: Samples) -> None:
-        """Put the samples of one measurement to those of earlier rounds."""
+        """Append samples to those of earlier rounds."""
         for key, values in samples.items():
             self._samples.setdefault((figure, key, system), []).extend(values)
 
@@ -41,7 +41,7 @@ class Report:
         return statistics.median(values) if values else None
 
     def ratio(self, figure: str, key: str, system: str, peer: str) -> float | None:
-        """Ours over the peer's median, None where one is missing, infinite or zero."""
+        """Divide our median by the peer's. None if one is missing or the peer's is 0 or inf."""
         ours, theirs = self.value(figure, key, system), self.value(figure, key, peer)
         if ours is None or not theirs or not math.isfinite(theirs):
             return None
@@ -70,7 +70,7 @@ class Report:
         return verdicts
 
     def as_json(self) -> dict[str, Any]:
-        """Everything, samples included; what was never reached within its bound is null."""
+        """Return the report with all samples. Timeouts become null."""
 
         def finite(value: float | None) -> float | None:
             return value if value is not None and math.isfinite(value) else None
@@ -103,7 +103,7 @@ class Report:
         return {**self.about, "systems": self.systems, "figures": rows}
 
     def as_table(self) -> str:
-        """For people: medians with ranges, ratios to each peer, goals and verdicts."""
+        """Format medians, ranges, ratios, goals and verdicts as a table."""
         peers = [system for system in self.systems if system in PEERS]
         ours = [system for system in self.systems if system not in PEERS]
         head = ["quantity", "unit", *self.systems]

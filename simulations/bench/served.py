@@ -1,4 +1,4 @@
-"""Agents whose HTTP interface is measured: each alone in its pool, on one core, leading a full catalog."""
+"""Servers for the HTTP benchmark. Each runs on one core and leads a one-member datacenter."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ if TYPE_CHECKING:
 __all__ = ["SYSTEMS", "WRITERS", "Catalog", "Served", "cores", "served"]
 
 WRITERS = 64
-"""Connections that register."""
+"""The number of connections used to load data."""
 QUIET = 0.02
-"""CPU seconds per second below which a server has nothing to do."""
+"""CPU seconds per second below which a server counts as idle."""
 
 
 class Catalog:
-    """What is registered: nodes with as many services each, every service with a check.
+    """Test data: `nodes` nodes with `services` services each, and one check per service.
 
-    The first service of each node is called ``web``; the names of the others have ten instances each.
+    The first service of each node is ``web``. Every other name has ten instances.
     """
 
     def __init__(self, nodes: int, services: int) -> None:
@@ -44,7 +44,7 @@ class Catalog:
 
     @property
     def names(self) -> int:
-        """About how many services have another name than ``web``."""
+        """The approximate number of service names other than ``web``."""
         return max(1, self.nodes * self.services // 10)
 
     def registrations(self) -> Iterator[bytes]:
@@ -86,13 +86,13 @@ class Served:
         self.address = agent.http
 
     def request(self, method: str, target: str, body: bytes = b"") -> bytes:
-        """The bytes of a request to it."""
+        """Encode a request to this server."""
         return encode(self.address, method, target, body)
 
     def connected(
         self, count: int, ready: Callable[[Client], None] = lambda _: None
     ) -> contextlib.AbstractAsyncContextManager[list[Client]]:
-        """So many connections to it, see `simulations.bench.load.connected`."""
+        """Open `count` connections; see `simulations.bench.load.connected`."""
         return connected(self.address, count, ready)
 
     def cpu(self) -> float:
@@ -111,7 +111,7 @@ class Served:
             return await load(clients, next_request, within=600)
 
     async def settled(self, within: float = 30.0) -> None:
-        """Wait until it has nothing to do: what was sent has been taken in."""
+        """Wait until the server is idle."""
         every, before = 0.1, self.cpu()
 
         def quiet() -> bool:
@@ -123,14 +123,14 @@ class Served:
 
 
 def cores() -> tuple[int, int]:
-    """The core of the servers and that of the clients; the same one where there is no other."""
+    """Return the server core and the client core. They are equal on a single-core machine."""
     usable = sorted(os.sched_getaffinity(0))
     return usable[-1], usable[0]
 
 
 @contextlib.contextmanager
 def _one_core(core: int) -> Iterator[None]:
-    """Have the processes started meanwhile run on this core, which Go is told of too."""
+    """Pin processes started in this block to `core`, and set GOMAXPROCS to 1."""
     before, setting = os.sched_getaffinity(0), os.environ.get("GOMAXPROCS")
     os.sched_setaffinity(0, {core})
     os.environ["GOMAXPROCS"] = "1"
@@ -167,7 +167,7 @@ def _agent(name: str, ports: Ports, folder: Path, settings: str) -> LocalAgent:
 
 
 def _settings(folder: Path) -> str:
-    """A file that lifts a limit: this is one client with a thousand connections, and both allow 200."""
+    """Write a config file that lifts the limit of 200 connections per client."""
     folder.mkdir()
     path = folder / "limits.json"
     path.write_text(json.dumps({"limits": {"http_max_conns_per_client": 0}}))
@@ -183,7 +183,7 @@ SYSTEMS: dict[str, Callable[[str, Ports, Path, str], LocalAgent]] = {
 
 @contextlib.asynccontextmanager
 async def served(system: str, ports: Ports, folder: Path) -> AsyncIterator[Served]:
-    """A server of this system that leads its datacenter, on the core of the servers."""
+    """Start a server on the server core and wait until it is the leader."""
     agent = SYSTEMS[system](system, ports, folder, _settings(folder))
     try:
         with _one_core(cores()[0]):

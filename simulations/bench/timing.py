@@ -1,4 +1,4 @@
-"""Measures how long small operations take, for all benchmarks alike."""
+"""The timing harness of the microbenchmarks."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ __all__ = ["Case", "Result", "main", "measure", "run"]
 
 @dataclass(frozen=True)
 class Case:
-    """One operation to measure; `size` in bytes lets throughput be told, 0 leaves it out."""
+    """An operation to measure. A non-zero `size`, in bytes, adds a throughput figure."""
 
     name: str
     operation: Callable[[], object]
@@ -36,12 +36,9 @@ class Result:
 
 
 def measure(operation: Callable[[], object], *, seconds: float = 0.2, rounds: int = 20) -> float:
-    """Time an operation and give ns per call: the best of some rounds, the least disturbed one.
+    """Return ns per call in the fastest, and so least disturbed, round.
 
-    Args:
-        operation: what to call, without arguments.
-        seconds: about how long all rounds take together.
-        rounds: into how many the time is divided.
+    All rounds together take about `seconds`.
     """
     budget = seconds * 1e9 / rounds
     count, elapsed = 1, _time(operation, 1)
@@ -61,7 +58,7 @@ def _time(operation: Callable[[], object], count: int) -> int:
 
 
 def run(cases: Iterable[Case], *, seconds: float = 0.2) -> list[Result]:
-    """Measure the cases one after another; the cost of calling nothing is taken off."""
+    """Measure each case and subtract the cost of an empty call."""
     empty = measure(lambda: None, seconds=seconds)
     results = []
     for case in cases:
@@ -85,7 +82,7 @@ def render(results: Sequence[Result]) -> str:
 def main(
     description: str, make_cases: Callable[[], Iterable[Case]], argv: Sequence[str] | None = None
 ) -> int:
-    """Be the command line of a benchmark: options, measuring, output; gives the exit code."""
+    """Run a benchmark's command line and return the exit status."""
     parser = argparse.ArgumentParser(
         description=description, formatter_class=argparse.ArgumentDefaultsHelpFormatter
     )

@@ -1,4 +1,4 @@
-"""What passes over loopback: gossip packets and bytes, IP headers included."""
+"""Count gossip packets and bytes on loopback, including IP headers."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ _ETHERNET = 14
 
 @dataclass(frozen=True, slots=True)
 class Traffic:
-    """Counts since the start; the difference of two is a window's."""
+    """Cumulative counts. Subtract two to measure a window."""
 
     udp_packets: int
     udp_bytes: int
     tcp_bytes: int
     lost: int
-    """Packets that the counter itself missed; anything but 0 makes the others lower bounds."""
+    """Packets that the counter missed. If non-zero, the other counts are lower bounds."""
 
     def __sub__(self, earlier: Traffic) -> Traffic:
         return Traffic(
@@ -43,10 +43,9 @@ class Traffic:
 
 
 class TrafficCounter:
-    """Counts UDP packets of the namespace by receiving port, and TCP of the ports given to `add_port`.
+    """Counts UDP traffic by destination port, and TCP traffic on ports given to `add_port`.
 
-    A packet socket gets the headers of each packet once, as it arrives; they wait in a large buffer
-    and are read ten times a second, so that counting wakes nobody per packet.
+    A packet socket with a large buffer is drained ten times a second, to avoid a wakeup per packet.
     """
 
     def __init__(self) -> None:
@@ -63,7 +62,7 @@ class TrafficCounter:
         self._socket.settimeout(0)
         try:
             self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER)
-        except PermissionError:  # in a user namespace the system's bound holds
+        except PermissionError:  # a user namespace cannot exceed the system limit
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER)
         self._socket.bind(("lo", 0x0800))
         self._tick()
@@ -80,7 +79,7 @@ class TrafficCounter:
         self._ports.add(port)
 
     def read(self, ports: Iterable[int] | None = None) -> Traffic:
-        """What was counted until now: everything, or of UDP only what these ports got."""
+        """Return the counts so far. `ports` restricts UDP to those destinations."""
         self._drain()
         ports = self._udp_packets if ports is None else list(ports)
         return Traffic(

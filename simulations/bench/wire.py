@@ -1,4 +1,4 @@
-"""What the wire costs: encoding, decoding, layers, compression.
+"""Benchmark the wire format: encoding, decoding, layers and compression.
 
 Run ``python -m simulations.bench.wire``; ``--help`` lists the options.
 """
@@ -75,7 +75,7 @@ SERF_MESSAGES: dict[str, SerfMessage] = {
 
 
 def state_of(members: int) -> bytes:
-    """A push/pull as a pool of so many members sends it."""
+    """Encode the push/pull message of a pool of this size."""
     names = [f"node-{index}" for index in range(members)]
     nodes = [PushPullNode(name, ADDR, 7946, META, 1, 0, VERSIONS) for name in names]
     events = [(index, [("deploy", b"version 42")]) for index in range(100)]
@@ -162,7 +162,7 @@ def stream_cases() -> Iterator[Case]:
 
 
 def lzw_cases() -> Iterator[Case]:
-    """Compression by itself; sizes are those of the plain side."""
+    """Yield LZW cases. Sizes refer to the uncompressed data."""
     inputs = {
         "gossip packet": b"".join(m.encode() for m in MESSAGES.values())[:1400],
         "state of 1000": state_of(1000),
@@ -175,7 +175,7 @@ def lzw_cases() -> Iterator[Case]:
 
 
 def cases() -> Iterator[Case]:
-    """All that is measured."""
+    """Yield all benchmark cases."""
     yield from message_cases()
     yield from packet_cases()
     yield from stream_cases()

@@ -1,4 +1,4 @@
-"""A thousand events as fast as one agent takes them: how many arrive, and when the last."""
+"""Delivery ratio and duration of a burst of 1,000 events from one agent."""
 
 from __future__ import annotations
 

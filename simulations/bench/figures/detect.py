@@ -1,4 +1,4 @@
-"""One agent is killed: until the others announce it failed."""
+"""Time to detect a killed agent."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ WITHIN = 60.0
 
 
 async def measure(lab: Lab, system: str) -> Samples:
-    """One agent after the other of the same pool is killed; nobody else may be announced."""
+    """Kill agents of one pool in turn, and count false failure reports."""
     samples: Samples = {"first": [], "all": [], "false": []}
     async with lab.pool(system) as pool:
         killed = pool.agents[-min(lab.trials, lab.size - 2) :]
@@ -37,7 +37,7 @@ async def measure(lab: Lab, system: str) -> Samples:
 async def kill(
     pool: Pool, victim: Participant, observers: Sequence[Participant]
 ) -> tuple[float, float]:
-    """Kill one agent; seconds until the first observer, and until all, announce it failed."""
+    """Kill an agent. Return the seconds until the first and the last observer report it failed."""
     at = time.monotonic()
     await victim.process.kill()
 

@@ -1,4 +1,4 @@
-"""One user event at a time: how soon it is everywhere, and what it costs on the wire."""
+"""Latency and network cost of single user events."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from simulations.bench.lab import Lab, share
 
 EVENTS_EACH = 10
 APART = 1.5
-"""Seconds from one event to the next: its copies are all sent within Serf's 8 / 3 ticks of 0.2 s."""
+"""Seconds between events. Serf sends all copies of an event within 8 / 3 ticks of 0.2 s."""
 WITHIN = 5.0
 
 
 async def measure(lab: Lab, system: str) -> Samples:
-    """Fire single events from one agent after the other, then compare with as long a quiet window."""
+    """Fire events from each agent in turn, then subtract the traffic of an equal idle period."""
     samples: Samples = {"half": [], "most": [], "all": [], "incomplete": []}
     count = EVENTS_EACH * lab.trials
     async with lab.pool(system) as pool:

@@ -1,4 +1,4 @@
-"""What a joined agent costs while nothing happens: CPU, packets, memory."""
+"""CPU, traffic and memory of an idle agent."""
 
 from __future__ import annotations
 
@@ -15,10 +15,9 @@ MIB = 1 << 20
 
 
 async def measure(lab: Lab, system: str) -> Samples:
-    """Watch one quiet window; per agent, sent packets being received ones too.
+    """Measure one idle window, per agent. Every packet sent is also received.
 
-    memberlist's first push/pull comes one to two intervals (30 s each) after the start, so that the
-    window starts when as much time has passed.
+    A warm-up comes first, because memberlist's first push/pull happens 30 to 60 s after startup.
     """
     async with lab.pool(system) as pool:
         await pool.quiet(lab.seconds, "warming up")

@@ -1,4 +1,4 @@
-"""All agents join by the first one at once: until every view is complete."""
+"""Time to complete views when all agents join through the first one at once."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ WITHIN = 15.0
 
 
 async def measure(lab: Lab, system: str) -> Samples:
-    """Start fresh agents for each trial; views with holes after the bound count as infinite."""
+    """Start new agents for each trial. A trial that times out counts as infinite."""
     samples: Samples = {"complete": [], "holes": []}
     for trial in range(lab.trials):
         lab.say(f"{system}: {lab.size} agents join, trial {trial + 1} of {lab.trials}")

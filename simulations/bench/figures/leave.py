@@ -1,4 +1,4 @@
-"""One agent leaves gracefully: until every other one knows, and until its process ends."""
+"""Time for a graceful leave to propagate, and for the process to exit."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ EXIT_WITHIN = 20.0
 
 
 async def measure(lab: Lab, system: str) -> Samples:
-    """One agent after the other leaves the same pool, the first (which all joined by) stays."""
+    """Make agents of one pool leave in turn. The seed agent stays."""
     samples: Samples = {"known": [], "ended": []}
     async with lab.pool(system) as pool:
         for leaver in pool.agents[-min(lab.trials, lab.size - 2) :]:
@@ -35,10 +35,10 @@ async def measure(lab: Lab, system: str) -> Samples:
 async def leave(
     pool: Pool, leaver: Participant, observers: Sequence[Participant]
 ) -> tuple[float, float]:
-    """One agent leaves; seconds until all observers know, and until its process has ended."""
+    """Make an agent leave. Return the seconds until all observers know and until it exits."""
     started = time.monotonic()
     ended = asyncio.create_task(leaver.process.wait(EXIT_WITHIN))
-    with contextlib.suppress(OSError):  # it may be gone before it has answered
+    with contextlib.suppress(OSError):  # the agent may exit before it responds
         await leaver.leave()
 
     def known() -> bool:

@@ -1,8 +1,7 @@
-"""What genuine Serf agents notice when every second agent of their pool is of another kind.
+"""The effect on Serf agents when every second member runs another implementation.
 
-The pool of Serf itself is the pure one that the others are held against. In each the same agents are
-looked at, the first, third, fifth and so on, which are genuine in all of them. Nothing may get worse
-for them: not what reaches them, not how soon, not their queues, their CPU time or their packets.
+The baseline is a pure Serf pool. Only the odd-numbered agents are measured, and they always run
+Serf. Their delivery ratio, latency, queues, CPU time and traffic should not get worse.
 """
 
 from __future__ import annotations
@@ -35,14 +34,16 @@ RATES = (20, 40)
 """Events per second; a pure pool sustains both."""
 JOIN_WITHIN = 15.0
 SPARSELY, OFTEN = 1.0, 0.1
-"""Seconds between looks at the queues: over whole windows each costs CPU time, around a join or leave
-all is over in a second."""
+"""Queue polling intervals in seconds.
+
+Polling costs CPU time, so long windows poll rarely. A join or leave is over within a second.
+"""
 
 
 async def measure(lab: Lab, system: str) -> Samples:
-    """Many short pools for what changes them, and a long one for what happens in it."""
+    """Measure membership changes on short-lived pools and events on one long-lived pool."""
     if system == "consul":
-        return {}  # it refuses members that are no Consul agents
+        return {}  # Consul rejects members that are not Consul agents
     samples: Samples = {key: [] for key in ("complete", "left", "left_failed", "killed", "intents")}
     samples["false"] = [0]
     for trial in range(lab.trials):
@@ -63,7 +64,7 @@ async def _changes(lab: Lab, system: str, trial: int, samples: Samples) -> None:
         samples["intents"] += map(max, depths)
         samples["left"].append(known)
         samples["left_failed"].append(len(pool.reported(Kind.FAILED, leaver.name, watched)))
-        others = pool.others()[1:]  # of both kinds in turn
+        others = pool.others()[1:]  # the victim alternates between implementations
         victim = others[trial % len(others)]
         watched = [agent for agent in watched if agent is not victim]
         samples["killed"].append((await kill(pool, victim, watched))[1])
@@ -126,12 +127,12 @@ async def _events(lab: Lab, system: str, samples: Samples) -> None:
 
 
 def genuine(pool: Pool) -> list[SerfParticipant]:
-    """The agents that are looked at, the same ones in every pool."""
+    """Return the measured Serf agents, which have the same positions in every pool."""
     return [agent for agent in pool.agents[::2] if isinstance(agent, SerfParticipant)]
 
 
 def accused(watched: Sequence[SerfParticipant], gone: set[str]) -> int:
-    """How many views announced the failure of members, besides those that are gone."""
+    """Count failure reports about members that are not in `gone`."""
     return sum(len(agent.news.first(Kind.FAILED).keys() - gone) for agent in watched)
 
 
@@ -139,7 +140,7 @@ def accused(watched: Sequence[SerfParticipant], gone: set[str]) -> int:
 async def queue_depths(
     agents: Sequence[SerfParticipant], queue: str, every: float
 ) -> AsyncIterator[list[list[int]]]:
-    """The depths of each agent's queue, as seen meanwhile."""
+    """Sample each agent's queue depth while the block runs."""
     depths: list[list[int]] = [[0] for _ in agents]
 
     async def look() -> None:
@@ -159,7 +160,7 @@ async def queue_depths(
 
 @dataclass(frozen=True, slots=True)
 class Meter:
-    """What some agents used and received until a moment; the difference of two is a window's."""
+    """Cumulative CPU and traffic readings. Subtract two to measure a window."""
 
     seconds: float
     cpu: list[float]
@@ -167,7 +168,7 @@ class Meter:
 
     @classmethod
     def read(cls, lab: Lab, agents: Sequence[SerfParticipant]) -> Meter:
-        """Of these agents, now."""
+        """Take a reading of these agents."""
         cpu = [cpu_seconds(agent.process.pid) for agent in agents]
         return cls(time.monotonic(), cpu, lab.read_traffic(agents))
 
@@ -179,11 +180,11 @@ class Meter:
         )
 
     def cpu_per_minute(self) -> list[float]:
-        """Seconds per minute, of each agent."""
+        """Return each agent's CPU seconds per minute."""
         return [60 * seconds / self.seconds for seconds in self.cpu]
 
     def traffic_per_second(self) -> tuple[list[float], list[float]]:
-        """UDP packets and bytes that one agent received per second; nothing if that is unknown."""
+        """Return UDP packets and bytes received per agent and second, or empty lists if unknown."""
         if self.traffic is None:
             return [], []
         agents = len(self.cpu) * self.seconds

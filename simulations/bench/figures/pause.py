@@ -1,4 +1,4 @@
-"""Some agents are stopped again and again: are running ones accused (Lifeguard's experiment)?"""
+"""Lifeguard's experiment: pause some agents repeatedly and count false accusations."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """How a pool is hampered."""
+    """A schedule of pauses."""
 
     share: float
-    """Part of the agents that is stopped, all of them at the same times."""
+    """The fraction of agents that are paused together."""
     stopped: tuple[float, float]
-    """Bounds of each stop, seconds."""
+    """The shortest and longest pause, in seconds."""
     running: float
     """Seconds from one stop to the next."""
 
     def victims(self, agents: int) -> int:
-        """How many of so many agents are stopped."""
+        """Return how many agents to pause in a pool of this size."""
         return max(1, round(self.share * agents))
 
     def stops(self) -> Iterator[float]:
@@ -46,12 +46,12 @@ class Plan:
 
 
 PLANS = {"": Plan(0.13, (10, 10), 2), "harsh_": Plan(0.3, (2, 16), 0.2)}
-"""By what their quantities' keys begin with; 13 % are 1 of 10, 4 of 30, 8 of 60."""
+"""Plans by the prefix of their quantity keys. 13 % is 1 of 10, 4 of 30 or 8 of 60 agents."""
 HEAL_WITHIN = 60.0
 
 
 async def measure(lab: Lab, system: str) -> Samples:
-    """One plan after the other, each on a pool of its own."""
+    """Run each plan on a new pool."""
     samples: Samples = {}
     for prefix, plan in PLANS.items():
         counted = await _try(lab, system, plan)
@@ -60,7 +60,7 @@ async def measure(lab: Lab, system: str) -> Samples:
 
 
 async def _try(lab: Lab, system: str, plan: Plan) -> Samples:
-    """Stop (SIGSTOP) and continue the same agents for two windows; judge what everybody announced."""
+    """Pause and resume the same agents for two windows, then count the accusations."""
     async with lab.pool(system) as pool:
         hampered = pool.agents[-plan.victims(lab.size) :]
         try:

@@ -1,4 +1,4 @@
-"""Sustained events: the highest rate at which, over a whole window, all arrive and arrive soon."""
+"""The highest event rate that a pool sustains without losses or long delays."""
 
 from __future__ import annotations
 
@@ -28,18 +28,18 @@ DRAIN = 6.0
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """One rate, tried once."""
+    """The result of one trial at one rate."""
 
     rate: float
     delivered: float
-    """Part of all (event, agent) pairs, 0 to 1."""
+    """The delivered fraction of all (event, agent) pairs."""
     late: float
-    """Seconds by which 99 % of all pairs were there; infinite when more are missing."""
+    """The 99th percentile delay in seconds. Infinite if over 1 % were not delivered."""
     cpu: float
     """CPU seconds per second, all agents together."""
 
     def holds(self, delivered: float) -> bool:
-        """Whether this rate is sustained, given how much must arrive."""
+        """Return whether the rate was sustained with at least this delivered fraction."""
         return self.delivered >= delivered and self.late < SLOWEST
 
 
@@ -90,7 +90,7 @@ async def _window(lab: Lab, system: str, rate: float) -> Window:
 async def delays_of(
     pool: Pool, fired: dict[str, float], observers: Sequence[Participant]
 ) -> list[float]:
-    """Seconds until each observer had each event, in order, infinity for what never came."""
+    """Return the sorted delivery delays in seconds, with infinity for missing deliveries."""
 
     def arrived() -> bool:
         return all(fired.keys() <= agent.news.first(Kind.EVENT).keys() for agent in observers)
@@ -104,7 +104,7 @@ async def delays_of(
 
 
 async def fire_evenly(lab: Lab, pool: Pool, rate: float) -> dict[str, float]:
-    """Fire evenly, from one agent after the other; when each event was handed over."""
+    """Fire at a steady rate from each agent in turn. Return each event's submission time."""
     fired: dict[str, float] = {}
     requests: set[asyncio.Task[None]] = set()
     count = int(rate * lab.seconds)

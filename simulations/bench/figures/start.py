@@ -1,9 +1,8 @@
-"""From the start of a process to its first answer to a client.
+"""Time from process start to the first response.
 
-The answer is the same for all that speak HTTP: status 200 to ``GET /v1/agent/members``, asked every
-10 ms. A Consul agent gives it before a leader is elected, as a server and as a client in the same time.
-Once alone on the machine, which is what a user waits for, and once as a whole pool at the same time,
-which is CPU time in disguise.
+HTTP agents are polled every 10 ms with ``GET /v1/agent/members``. Consul responds before it has a
+leader, and equally fast as server or client. Starting one agent measures how long a user waits.
+Starting a whole pool at once mostly measures CPU time.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ TRIALS_EACH = 3
 
 async def measure(lab: Lab, system: str) -> Samples:
     """Start single agents one after the other, then all of a pool at once."""
-    lab.say(f"{system}: a start that does not count, for what is read from disk and compiled")
+    lab.say(f"{system}: warming the disk and bytecode caches")
     await _seconds_to_start(lab, system, 1)
     alone, together = [], []
     for trial in range(TRIALS_EACH * lab.trials):

@@ -1,7 +1,6 @@
-"""How long things may take after faults have ended, derived from the configuration.
+"""Recovery deadlines, derived from the configuration.
 
-These are bounds that a correct pool keeps with overwhelming probability, not the times it usually
-needs; a run reports the latter.
+A correct pool meets these bounds with overwhelming probability. Each run reports the actual times.
 """
 
 from __future__ import annotations
@@ -19,9 +18,9 @@ if TYPE_CHECKING:
 __all__ = ["Bounds"]
 
 PROBE_ROUNDS = 12
-"""Nobody of N members probes a given one in k periods with probability e^-k."""
+"""The probability that a member goes unprobed for k periods is e^-k."""
 DOUBTS = 2
-"""A pool that comes out of a crisis doubts itself: probes take up to so many times longer."""
+"""The factor by which Lifeguard's awareness may still slow probes after faults end."""
 
 
 @dataclass(frozen=True)
@@ -29,19 +28,19 @@ class Bounds:
     """Deadlines of the calm phase, seconds."""
 
     spread: float
-    """L4, L5, L9: a piece of news reaches everybody."""
+    """L4, L5, L9: a broadcast reaches every member."""
     detect: float
     """L1: a dead member is failed everywhere."""
     converge: float
-    """L2, L3, L8: everybody alive is alive to all, and all views agree."""
+    """L2, L3, L8: all views agree and show every running member alive."""
     drain: float
     """L7: no broadcast is queued any more."""
     reap: float
-    """L6: who is gone is forgotten."""
+    """L6: failed and left members are reaped."""
 
     @classmethod
     def of(cls, config: Config, nodes: int) -> Bounds:
-        """The bounds of a pool of so many nodes."""
+        """Compute the bounds for a pool of this size."""
         _, _, longest = suspicion_bounds(config, nodes)
         rounds = config.gossip_interval * 4 * ceil(log2(nodes + 1))
         exchange = config.push_pull_interval * push_pull_scale(nodes)
@@ -51,7 +50,7 @@ class Bounds:
         mend = 4 * config.reconnect_interval + 2 * exchange + config.tcp_timeout
         gone = max(config.reconnect_timeout, config.tombstone_timeout)
         return cls(
-            spread=spread + 2 * exchange,  # what gossip misses, an exchange brings
+            spread=spread + 2 * exchange,  # push/pull repairs what gossip missed
             detect=detect,
             converge=detect + mend + config.dead_node_reclaim_time,
             drain=10 * spread,

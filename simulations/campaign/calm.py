@@ -1,6 +1,6 @@
-"""The calm phase: faults have stopped, and what is promised has to come true in time (L1 to L9).
+"""The calm phase: stop all faults and check the liveness invariants L1 to L9.
 
-L10, that a change wakes every waiting query of the HTTP API, needs the agent and is tested there.
+L10 (a change wakes every blocking query) is tested with the agent.
 """
 
 from __future__ import annotations
@@ -28,20 +28,20 @@ PROMISES = {
     "L1": "a dead member is failed everywhere",
     "L3": "all views agree",
     "L4": "an event is everywhere",
-    "L5": "who leaves has left everywhere",
-    "L6": "the gone are forgotten",
+    "L5": "a leave reaches every member",
+    "L6": "departed members are reaped",
     "L7": "all queues are empty again",
-    "L8": "everybody is alive to all",
-    "L9": "who was forced to leave has left everywhere",
+    "L8": "all members see each other alive",
+    "L9": "a force-leave reaches every member",
 }
-"""What has to come true in time, in the order of the specification; L2 is that it stays true."""
+"""The liveness invariants that have deadlines. `Accuracy` checks L2."""
 LOOK_EVERY = 0.1
 QUIET = 15.0
-"""For so long nothing may happen in a pool that has calmed down, seconds."""
+"""Seconds for which a converged pool must stay unchanged."""
 
 
 class Accuracy(Checker):
-    """L2: once a pool has calmed down, nobody who runs is shown as failed."""
+    """L2: after convergence, no running member is reported as failed."""
 
     invariant = "L2"
     honest = True
@@ -55,21 +55,15 @@ class Accuracy(Checker):
         if self.active and isinstance(event, MemberFailed):
             subject = self.world.hosts.get(event.member.name)
             if subject is not None and subject.running:
-                self.violated(f"{host.name} takes {subject.name} for failed", host.name)
+                self.violated(f"{host.name} reports {subject.name} as failed", host.name)
 
 
 class Calm:
-    """Takes a world out of its chaos and checks the liveness invariants, one after another.
-
-    Args:
-        watch: where violations go.
-        faults: whose faults end now.
-        rng: draws who is killed, who leaves, and who fires.
-    """
+    """Ends all faults, checks each liveness invariant and reports violations to `watch`."""
 
     def __init__(self, watch: Watch, faults: Faults, rng: Random) -> None:
         self.times: dict[str, float] = {}
-        """How long each promise took to come true, by invariant."""
+        """Seconds until each invariant held."""
         self._watch = watch
         self._world = faults.world
         self._faults = faults
@@ -78,10 +72,12 @@ class Calm:
         self.bounds = Bounds.of(config, max(len(self._world.hosts), 2))
 
     def run(self) -> None:
-        """The whole phase; it ends early when a promise was broken."""
+        """Run the checks, stopping at the first violation."""
         bounds, accuracy = self.bounds, self._watch.accuracy
         self._faults.heal()
-        if not self._reach("L8", bounds.converge, self.all_alive, "not everybody is alive to all"):
+        if not self._reach(
+            "L8", bounds.converge, self.all_alive, "some running members are not seen alive"
+        ):
             return
         if not self._reach("L3", bounds.converge, self.agree, "not all views agree"):
             return
@@ -92,16 +88,16 @@ class Calm:
             accuracy.active = True
         self._world.run(QUIET)
         if not self.agree():
-            self._watch.violated("L3", "views that agreed do not any more")
+            self._watch.violated("L3", "views diverged after converging")
         for check in (self._event, self._death, self._leave):
             if self._watch.violations:
                 return
             check()
         if self._rng.random() < 0.5 and self.bounds.reap < 600:
             gone = {h.name for h in self._world.hosts.values() if not h.running}
-            self._reach("L6", bounds.reap, lambda: self._forgotten(gone), "the gone are kept")
+            self._reach("L6", bounds.reap, lambda: self._forgotten(gone), "members were not reaped")
 
-    # The promises
+    # Checks
 
     def _event(self) -> None:
         hosts = self._hosts()
@@ -161,10 +157,10 @@ class Calm:
                 if isinstance(event, MemberFailed) and event.member.name == leaver.name:
                     self._watch.violated("S18", f"{host.name} says {leaver.name} failed", host.name)
 
-    # What holds
+    # Conditions
 
     def all_alive(self) -> bool:
-        """Whether everybody who runs is alive to everybody."""
+        """Return whether all running members see each other alive."""
         hosts = self._hosts()
         names = [host.name for host in hosts]
         return all(
@@ -177,7 +173,7 @@ class Calm:
         )
 
     def agree(self) -> bool:
-        """Whether all views are the same, and right: every member as it describes itself."""
+        """Return whether every view matches each member's own record."""
         hosts = self._hosts()
         truth = {
             host.name: (host.node.membership.own.incarnation, host.node.membership.own.info)
@@ -205,7 +201,7 @@ class Calm:
         )
 
     def _is_quiet(self) -> bool:
-        # Whoever is alone keeps its few news for the first to come.
+        # A lone node keeps its broadcasts until a peer appears.
         return not any(
             len(host.node.membership.dissemination)
             for host in self._hosts()
@@ -233,7 +229,7 @@ class Calm:
         return True
 
     def _detail(self) -> str:
-        """Who holds what, in short, for the report of a failure."""
+        """Summarise the member tables for a failure report."""
         lines = []
         for host in self._hosts()[:12]:
             table = ", ".join(

@@ -1,8 +1,8 @@
-"""Campaign: many seeds, each a pool of its own under faults of its own, and what was found.
+"""Campaigns: run one pool per seed under randomly generated faults.
 
     chaos, under the safety checkers --> calm, under the liveness checks --> result
 
-Everything about a run follows from its seed and its length, so a failure is replayed by them.
+The seed and the duration determine a run completely, so they are enough to replay a failure.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ __all__ = ["COMPLETE_MINUTES", "COVERAGE", "Result", "plan_of", "run_seed", "unc
 
 SIZES = (1, 2, 3, 5, 8, 16, 32, 64)
 WEIGHTS = (1, 3, 4, 5, 5, 3, 2, 1)
-"""Small pools find most; large ones cost most."""
+"""Small pools find most bugs and are the cheapest to run."""
 COVERAGE = {
     "packets_lost": "packets were lost",
     "packets_duplicated": "packets arrived twice",
@@ -40,8 +40,8 @@ COVERAGE = {
     "streams_in_pieces": "a TCP stream arrived in pieces",
     "streams_refused": "a TCP connection was refused",
     "streams_timed_out": "a TCP connection timed out",
-    "did_partition": "the network fell apart",
-    "did_cut": "a way between nodes was cut",
+    "did_partition": "the network was partitioned",
+    "did_cut": "a link was cut",
     "did_kill": "a node was killed",
     "did_leave": "a node left",
     "did_join": "a node joined a running pool",
@@ -67,15 +67,15 @@ COVERAGE = {
     "name_conflicts": "two nodes had the same name",
     "events_duplicate": "an event reached a node again",
 }
-"""What a campaign has to have seen, by the name of its counter: one that did not tested less than it says."""
+"""The situations that a complete campaign must exercise, by counter name."""
 COMPLETE_MINUTES = 300.0
-"""Virtual minutes, of all seeds together, in which all of that has to happen: those of a default campaign."""
+"""Total virtual minutes from which full coverage is required. A default campaign has this many."""
 TRACE_LINES = 40
 
 
 @dataclass
 class Result:
-    """What came of one seed."""
+    """The result of one seed."""
 
     seed: int
     nodes: int
@@ -90,19 +90,19 @@ class Result:
     node_seconds: float = 0.0
     wall_seconds: float = 0.0
     times: dict[str, float] = field(default_factory=dict)
-    """How long the promises of the calm phase took, by invariant."""
+    """Seconds until each liveness invariant held."""
     digest: str = ""
     replay: str = ""
-    """The command that does it again."""
+    """The command that replays the run."""
 
     def to_dict(self) -> dict[str, Any]:
-        """For JSON."""
+        """Return a JSON-serialisable dict."""
         found = {name: getattr(self, name) for name in self.__dataclass_fields__}
         return found | {"covered": dict(self.covered)}
 
 
 def plan_of(seed: int, minutes: float) -> tuple[Plan, str]:
-    """The plan of a seed, and the name of its kind of trouble."""
+    """Generate a seed's plan. Return it with the name of its fault profile."""
     rng = random.Random(f"plan {seed}")
     nodes = rng.choices(SIZES, WEIGHTS)[0]
     profile = rng.choice(("mixed", "mixed", "mixed", "network", "processes", "keys", "poison"))
@@ -285,12 +285,8 @@ def run_plan(
 ) -> Result:
     """Run a plan under all checkers, then the calm phase.
 
-    Args:
-        plan: the faults.
-        seed: whatever else happens follows from it.
-        profile: the kind of trouble, for tables.
-        replay: the command that does it again.
-        tell: hears how far it is, once per virtual second.
+    `profile` and `replay` are copied to the result. `tell` receives a progress message every
+    virtual second.
     """
     started = perf_counter()
     honest = not any(step.do == "poison" for step in plan.steps)
@@ -330,7 +326,7 @@ def run_plan(
 
 
 def uncovered(results: Sequence[Result]) -> list[str]:
-    """What no seed of a campaign has exercised."""
+    """Return the `COVERAGE` counters that stayed zero in every run."""
     total: Counter[str] = Counter()
     for result in results:
         total.update(result.covered)

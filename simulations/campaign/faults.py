@@ -1,4 +1,4 @@
-"""Runs a plan in a simulated world: what each action of `simulations.campaign.plan` does to it."""
+"""Run the actions of a `simulations.campaign.plan` in a simulated world."""
 
 from __future__ import annotations
 
@@ -29,21 +29,14 @@ FIRST_KEY = b"the first key of"
 SEEDS = 3
 JOIN_RETRY = 5.0
 SEED_CHECK = 60.0
-"""A process looks for its seeds so often, alone and in company, seconds."""
+"""Seconds between seed checks. A node that is alone uses JOIN_RETRY instead."""
 ROTATION_PAUSE = 5.0
-"""Between installing a key everywhere and using it, and again before the old one is removed."""
+"""Seconds between the install, use and remove phases of a key rotation."""
 POISON_PER_SECOND = 10.0
 
 
 class Faults:
-    """A plan in the course of being carried out.
-
-    Args:
-        world: where.
-        plan: what; its nodes are started and joined by `begin`.
-        rng: draws whom ``random:N`` means.
-        pool: which pool the nodes belong to.
-    """
+    """Runs a plan on the nodes of one pool. `rng` resolves selectors such as ``random:N``."""
 
     def __init__(self, world: World, plan: Plan, rng: Random, *, pool: str = "") -> None:
         self.world = world
@@ -69,7 +62,7 @@ class Faults:
         )
 
     def begin(self) -> None:
-        """Start the plan's nodes, join them, and book its steps from now on."""
+        """Start and join the plan's nodes, and schedule its steps."""
         self.start_nodes()
         self.book_steps()
 
@@ -80,15 +73,15 @@ class Faults:
             self.stay_joined(host)
 
     def book_steps(self) -> None:
-        """Have the plan's steps happen from now on."""
+        """Schedule the plan's steps relative to now."""
         for step in self.plan.steps:
             self.world.at(self.world.now + step.at, self.do, step)
 
     def stay_joined(self, host: Host, *, again: bool = False) -> None:
-        """Try seeds that are missing from the host's pool, for as long as it runs.
+        """Keep joining missing seeds for as long as the host runs.
 
-        As an agent with ``retry_join`` does (agent/pools/seeds.py): often while alone, else rarely. The seeds
-        are the oldest processes that run, as a service registry would tell.
+        This mimics the agent's ``retry_join`` (agent/pools/seeds.py), which retries more often
+        while alone. The seeds are the oldest running nodes.
         """
         if not host.running or host.node.lifecycle is not Lifecycle.ALIVE:
             return
@@ -114,7 +107,7 @@ class Faults:
         self._steps[step.do](step)
 
     def heal(self) -> None:
-        """End all faults of the network and of the machines; whoever is dead stays dead."""
+        """End all network and machine faults. Killed nodes are not restarted."""
         world = self.world
         self._heals += 1
         world.network.mend()
@@ -141,7 +134,7 @@ class Faults:
         return Keyring([self._key]) if self.plan.encrypted else None
 
     def _later(self, seconds: float, action: Callable[..., object], *args: object) -> None:
-        """End a fault after its time, unless all faults have been ended before."""
+        """Schedule the end of a fault. A `heal` in the meantime cancels it."""
         heals = self._heals
 
         def end() -> None:
@@ -210,7 +203,7 @@ class Faults:
                 host.disk.damage(self._rng)
                 self.world.covered["disks_damaged"] += 1
 
-    # What applications do
+    # Application actions
 
     def _do_ask(self, step: Step) -> None:
         for host in self._chosen_running(step.nodes):
@@ -281,7 +274,7 @@ class Faults:
         self._cuts += 1
         return f"{self.pool}/{self._cuts}"
 
-    # Keys and enemies
+    # Keys and attacks
 
     def _do_rotate_key(self, _step: Step) -> None:
         """Install a key everywhere, use it, remove the old one, as an operator does."""
@@ -296,7 +289,7 @@ class Faults:
         self._key = new
         for host in self._running():
             ring = self._ring(host)
-            ring.install(new)  # those that started meanwhile
+            ring.install(new)  # for nodes started since the install phase
             ring.install(old)
             ring.use(new)
         self.world.at(self.world.now + ROTATION_PAUSE, self._remove_key, old)
@@ -320,7 +313,7 @@ class Faults:
         return host.node.keyring
 
     def _do_plaintext(self, step: Step) -> None:
-        """A stranger sends pings, and what would be news."""
+        """Inject unencrypted pings and dead messages from a non-member."""
         for host in self._chosen_running(step.nodes):
             own: NodeInfo = host.node.membership.own.info
             others = [h for h in self._running() if h is not host] or [host]
@@ -339,7 +332,7 @@ class Faults:
 
 
 def stranger_packet(victim: str, reader: str, rng: Random) -> bytes:
-    """What a stranger without a key may send to `reader`: a ping, or the news that `victim` is dead."""
+    """Return an unencrypted packet for `reader`: a ping, or a dead message about `victim`."""
     message: Dead | Ping = Dead(1 + rng.randrange(5), victim, reader)
     if rng.random() < 0.5:
         message = Ping(rng.getrandbits(32), reader)

@@ -1,6 +1,6 @@
-"""Fault plans: what happens to a cluster and when, for the simulator and for real processes alike.
+"""Fault plans for the simulator and for real processes.
 
-A plan is a TOML or JSON file that reads like the experiment::
+A plan is a TOML or JSON file::
 
     name = "a rolling restart under loss"
     nodes = 10
@@ -18,10 +18,12 @@ A plan is a TOML or JSON file that reads like the experiment::
     nodes = "random:3"
     with_memory = true
 
-``nodes`` selects: names, as a list or separated by commas, ``all``, ``first:N``, ``last:N``, ``random:N``, each among
-the processes that run (``dead:N`` among those that do not). The nodes of the start are node-000, node-001
-and so on; whoever else is to be named has to ``join`` in some step. `ACTIONS` lists what can be done, and
-with which fields. Faults with ``seconds`` end after that time, others at ``heal`` or at the end.
+``nodes`` is a selector: a list of names, or names separated by commas. ``all``, ``first:N``,
+``last:N`` and ``random:N`` select running nodes, and ``dead:N`` selects stopped ones. The initial
+nodes are node-000, node-001 and so on. Any other name must appear in a ``join`` step.
+
+`ACTIONS` lists the actions and their fields. A fault with ``seconds`` ends after that time. Other
+faults last until ``heal`` or the end of the plan.
 """
 
 from __future__ import annotations
@@ -52,23 +54,23 @@ _COUNTED: Final = frozenset({"first", "last", "random", "dead"})
 
 
 class PlanError(GossipError):
-    """A plan says something that cannot be done; the text names the place, the value and the limit."""
+    """A plan is invalid. The message names the field, its value and the limit."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Step:
-    """One thing that is done at one time; fields that its action does not use keep their defaults."""
+    """One scheduled action. Fields that the action does not use keep their defaults."""
 
     at: float
     """Seconds since the start."""
     do: str
     """One of `ACTIONS`."""
     nodes: str = ""
-    """Whom it concerns."""
+    """The selector of the affected nodes."""
     to: str = ""
     """The other side of a one-way cut, the member of a force-leave, or the peers of a join."""
     seconds: float = 0.0
-    """For how long; 0 until `heal`."""
+    """The duration. 0 means until `heal`."""
     rate: float = 0.0
     """A probability."""
     delay: float = 0.0
@@ -76,11 +78,11 @@ class Step:
     jitter: float = 0.0
     """Seconds."""
     name: str = "event"
-    """Of a user event."""
+    """The event or query name."""
     payload: str = ""
-    """Of a user event."""
+    """The event or query payload."""
     count: int = 1
-    """How many user events, all at once."""
+    """The number of events or packets to send at once."""
     tags: dict[str, str] = field(default_factory=dict)
     """New tags."""
     with_memory: bool = False
@@ -88,7 +90,7 @@ class Step:
     new_address: bool = False
     """A restarted process has another address."""
     machine: bool = False
-    """The whole machine dies: nothing refuses connections."""
+    """Kill the whole machine, so that connections time out instead of being refused."""
     prune: bool = False
     """A force-leave forgets the member at once."""
     udp_only: bool = False
@@ -96,16 +98,16 @@ class Step:
 
     @property
     def lasting(self) -> float:
-        """For how many seconds it goes on, as far as the plan says; 0 for what is done at once."""
+        """The planned duration in seconds, or 0 for an instantaneous step."""
         return self.seconds if self.do != "jump" else 0.0
 
     def names(self) -> list[str]:
-        """The names in `nodes`, of a step that takes no other selector, such as ``join``."""
+        """Split `nodes` into names, for actions such as ``join`` that take only names."""
         return [name.strip() for name in self.nodes.split(",")]
 
 
 ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
-    # action: (fields it needs, fields it may have besides)
+    # action: (required fields, optional fields)
     "join": (("nodes",), ("to",)),
     "leave": (("nodes",), ()),
     "force_leave": (("nodes", "to"), ("prune",)),
@@ -130,9 +132,10 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     "plaintext": (("nodes",), ("count",)),
     "poison": (("nodes",), ("rate", "seconds")),
 }
-"""What can be done. `simulations.campaign.faults` says what each does; the twin of real processes the same.
+"""The actions, implemented in `simulations.campaign.faults` and `simulations.cluster.faults`.
 
-``join`` starts a node that is new or does not run, without memory; one that runs joins the peers in ``to``."""
+``join`` starts a new or stopped node without a snapshot. A running node joins the peers in ``to``.
+"""
 
 _ALWAYS = ("at", "do")
 _SELECTORS = ("nodes", "to")
@@ -153,9 +156,9 @@ class Plan:
     nodes: int = 5
     """Nodes at the start, joined: node-000, node-001 and so on."""
     seconds: float = 60.0
-    """How long it takes."""
+    """The duration of the plan."""
     settings: dict[str, Any] = field(default_factory=dict)
-    """Of `gossip.Config`, for all nodes."""
+    """`gossip.Config` fields for all nodes."""
     encrypted: bool = False
     """The pool has a key."""
     steps: tuple[Step, ...] = ()
@@ -178,37 +181,37 @@ class Plan:
         self._check_names()
 
     def _check_names(self) -> None:
-        """A name that nobody has would be a step that does nothing."""
+        """Reject unknown node names, which would make a step silently do nothing."""
         joining = {name for step in self.steps if step.do == "join" for name in step.names()}
         known = joining.union(self.names)
         for number, step in enumerate(self.steps):
             for key, selector in (("nodes", step.nodes), ("to", step.to)):
                 if unknown := [name for name in _names(selector) if name not in known]:
                     raise PlanError(
-                        f"steps[{number}].{key} {unknown[0]!r} is no node: there are {self.names[0]} to "
-                        f"{self.names[-1]}, and those of join"
+                        f"steps[{number}].{key} {unknown[0]!r} is unknown: the nodes are {self.names[0]} to "
+                        f"{self.names[-1]}, and nodes added by join steps"
                     )
 
     @property
     def names(self) -> list[str]:
-        """Of the nodes at the start."""
+        """The names of the initial nodes."""
         return [f"node-{number:03}" for number in range(self.nodes)]
 
     def with_nodes(self, nodes: int) -> Plan:
-        """The same experiment with so many nodes; raises PlanError for too many."""
+        """Return a copy with a different node count. Raise PlanError if the result is invalid."""
         return replace(self, nodes=nodes)
 
     @classmethod
     def find(cls, text: str) -> Plan:
-        """Read the plan of a file, or of one in ``simulations/plans`` by its name alone.
+        """Load a plan by path, or by name from ``simulations/plans``.
 
         Raises:
-            PlanError: it cannot be read, or says something that cannot be done.
+            PlanError: the plan is unreadable or invalid.
         """
         ours = _PLANS / f"{text}.toml"
         if Path(text).name == text and not Path(text).exists() and not ours.exists():
             known = ", ".join(sorted(path.stem for path in _PLANS.glob("*.toml")))
-            raise PlanError(f"{text} is no file, and no plan of simulations/plans: {known}")
+            raise PlanError(f"{text} is neither a file nor a plan in simulations/plans: {known}")
         return cls.load(ours if not Path(text).exists() and ours.exists() else Path(text))
 
     @classmethod
@@ -216,7 +219,7 @@ class Plan:
         """Read a plan from a ``.toml`` or ``.json`` file.
 
         Raises:
-            PlanError: it cannot be read, or says something that cannot be done.
+            PlanError: the plan is unreadable or invalid.
         """
         try:
             text = decode_text(path.read_bytes())
@@ -225,7 +228,7 @@ class Plan:
         try:
             data = json.loads(text) if path.suffix == ".json" else tomllib.loads(text)
         except (json.JSONDecodeError, tomllib.TOMLDecodeError, RecursionError) as error:
-            raise PlanError(f"{path} is no {path.suffix[1:] or 'TOML'}: {error}") from None
+            raise PlanError(f"{path} is not valid {path.suffix[1:] or 'TOML'}: {error}") from None
         try:
             return cls.parse(data)
         except PlanError as error:
@@ -233,7 +236,7 @@ class Plan:
 
     @classmethod
     def parse(cls, data: object) -> Plan:
-        """Make a plan from what a file holds.
+        """Build a plan from decoded TOML or JSON.
 
         Raises:
             PlanError: naming the field.
@@ -255,7 +258,7 @@ class Plan:
         return cls(**(dict(table) | {"steps": tuple(steps)}))
 
     def to_dict(self) -> dict[str, Any]:
-        """What `parse` makes this plan of; defaults are left out."""
+        """Return the plan in the form that `parse` accepts, omitting defaults."""
         steps = [
             {k: v for k, v in asdict(step).items() if k in _ALWAYS or v != _default(k)}
             for step in self.steps
@@ -272,14 +275,7 @@ class Plan:
 
 
 def select(selector: str, running: Sequence[str], dead: Sequence[str], rng: Random) -> list[str]:
-    """The names that a selector means now.
-
-    Args:
-        selector: see the module; a valid one.
-        running: processes that run, in the order of their start.
-        dead: those that do not.
-        rng: draws for ``random:N`` and ``dead:N``.
-    """
+    """Resolve a valid selector to node names. `running` must be in start order."""
     kind, _, count = selector.partition(":")
     number = int(count) if count else 1
     match kind:
@@ -335,14 +331,14 @@ def _step(data: object, where: str) -> Step:
 
 
 def _joined(names: list[object], where: str) -> str:
-    """A list of names, as the text that means the same."""
+    """Convert a list of names to a comma-separated selector."""
     for number, name in enumerate(names):
         _expect(name, str, f"{where}[{number}]")
     return ",".join(map(str, names))
 
 
 def _checked_config(settings: Mapping[str, Any]) -> Config:
-    """What the nodes of a plan are configured with; raises PlanError naming what they cannot be."""
+    """Build the node configuration. Raise PlanError for an invalid setting."""
     defaults = {f.name: f.default for f in fields(Config) if f.name not in {"name", "keys"}}
     for key, value in settings.items():
         if key not in defaults:
@@ -359,14 +355,14 @@ def _checked_config(settings: Mapping[str, Any]) -> Config:
 
 def _check(step: Step, where: str, seconds: float) -> None:
     if step.do not in ACTIONS:
-        raise PlanError(f"{where}.do {step.do!r} is none of {', '.join(ACTIONS)}")
+        raise PlanError(f"{where}.do {step.do!r} is not one of {', '.join(ACTIONS)}")
     needed, allowed = ACTIONS[step.do]
     for f in fields(Step):
         given = getattr(step, f.name) != _default(f.name) if f.name not in _ALWAYS else True
         if f.name in needed and not given:
             raise PlanError(f"{where}: {step.do} needs {f.name}")
         if given and f.name not in (*_ALWAYS, *needed, *allowed):
-            raise PlanError(f"{where}.{f.name} means nothing to {step.do}")
+            raise PlanError(f"{where}.{f.name} does not apply to {step.do}")
     for key, least, most in (
         ("at", 0, seconds), ("seconds", 0, MAX_SECONDS), ("rate", 0, 1.0), ("delay", 0, 3600.0),
         ("jitter", 0, 3600.0), ("count", 1, 100_000),
@@ -381,7 +377,7 @@ def _check(step: Step, where: str, seconds: float) -> None:
 
 
 def _names(selector: str) -> list[str]:
-    """The names in a selector; none where it is of another kind."""
+    """Return the explicit names in a selector, if any."""
     if not selector or selector == "all" or selector.partition(":")[0] in _COUNTED:
         return []
     return [name.strip() for name in selector.split(",")]
@@ -389,7 +385,7 @@ def _names(selector: str) -> list[str]:
 
 def _check_selector(selector: str, where: str) -> None:
     kind, colon, count = selector.partition(":")
-    if kind in _COUNTED and not colon:  # one of them
+    if kind in _COUNTED and not colon:  # the count defaults to 1
         return
     if colon:
         good = kind in _COUNTED and count.isdecimal() and int(count) > 0
@@ -397,5 +393,5 @@ def _check_selector(selector: str, where: str) -> None:
         good = all(_NAME.fullmatch(name) for name in _names(selector))
     if not good:
         raise PlanError(
-            f"{where} {selector!r} is no selector: names, all, first:N, last:N, random:N or dead:N"
+            f"{where} {selector!r} is not a selector: names, all, first:N, last:N, random:N or dead:N"
         )

@@ -22,14 +22,9 @@ TIMES = (0, 1, 2, 100, 2**31, 2**32 - 1, 2**32, 2**40, 2**63 - 1, 2**63, 2**64 -
 
 
 class Poisoner:
-    """Sends absurd messages in a member's name, from its address and under its keys.
+    """Sends absurd messages with the address and keys of `host`.
 
-    Args:
-        world: where.
-        host: the member; from now on it counts as poisoned.
-        rng: what is sent and to whom.
-        rate: messages per second.
-        until: virtual time of the end.
+    It sends `rate` messages per second until virtual time `until`.
     """
 
     def __init__(self, world: World, host: Host, rng: Random, rate: float, until: float) -> None:
@@ -40,7 +35,7 @@ class Poisoner:
         self._until = until
 
     def start(self) -> None:
-        """Begin."""
+        """Mark the host as poisoned and start sending."""
         self._host.poisoned = True
         self._send()
 

@@ -1,7 +1,7 @@
-"""Safety: what must never happen, checked at every transition (reliability.md section 6, S1 to S20).
+"""Checkers for the safety invariants S1 to S20 in tests/RULES.md.
 
-S16 is about the HTTP API's index; its source, the registry's version, is checked here. S19 is about
-snapshot files and is tested with them. S20, no input crashes a node, is reported by the world itself.
+For S16 (the HTTP index), they check the registry version from which the index derives. S19 is
+tested with the snapshot files. The world itself reports S20 (no input crashes a node).
 """
 
 from __future__ import annotations

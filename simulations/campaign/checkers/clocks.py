@@ -1,5 +1,5 @@
-# ruff: noqa: D102 - the hooks of a checker have one signature each, and `Checker` says what they are
-"""Of Lamport clocks (S8 and S9)."""
+# ruff: noqa: D102 - `Checker` documents the hooks
+"""Checkers for Lamport clocks (S8 and S9)."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ if TYPE_CHECKING:
 __all__ = ["LTimes"]
 
 Times: TypeAlias = tuple[int, ...]
-"""Of the member, event and query clock."""
+"""The member, event and query times."""
 
 
 class LTimes(Checker):
-    """S8 and S9: Lamport clocks never go back, nor further ahead than allowed at once."""
+    """S8 and S9: Lamport clocks never decrease, and never jump further than allowed."""
 
     invariant = "S8"
 
@@ -40,10 +40,10 @@ class LTimes(Checker):
         times = tuple(clock.upcoming for clock in clocks)
         kept: tuple[int, ...] = host.resumed or (0, 0, 0)
         if host.disk is not None and host.disk.sound:
-            # The gap makes up for what was not written yet, but for a clock of which nothing was.
+            # The restart gap covers unwritten increments, unless the clock was never written.
             ended = self._ended.get(host.name, kept)
             kept = tuple(e if k else 0 for k, e in zip(kept, ended, strict=True))
-        # A snapshot's time that is absurdly far ahead is refused, as on the wire, and counted.
+        # The node rejects a snapshot time that is too far ahead, as it would on the wire.
         believed = node.config.max_ltime_jump
         if any(now < then <= believed for now, then in zip(times, kept, strict=True)):
             self.violated(f"{host.name} restarts at {times}, having been at {kept}", host.name)
@@ -53,7 +53,7 @@ class LTimes(Checker):
         ended = self._to_be_kept(host)
         self._forget_written(host)
         if unwritten := self._unwritten.pop(host):
-            # What came last may be lost with the process, and leap further than any gap makes up for.
+            # An unwritten jump may be lost in the crash and exceed the restart gap.
             ended = tuple(
                 now if now - then <= CLOCK_GAP else then
                 for now, then in zip(ended, unwritten[0][1], strict=True)
@@ -84,7 +84,7 @@ class LTimes(Checker):
             self.watch.violated("S9", text, host.name)
 
     def _moves(self, host: Host) -> None:
-        """A clock is about to be another."""
+        """Record the clock values just before they change."""
         self._unwritten[host].append((self.watch.world.now, self._to_be_kept(host)))
         self._forget_written(host)
 
@@ -94,7 +94,7 @@ class LTimes(Checker):
             unwritten.popleft()
 
     def _to_be_kept(self, host: Host) -> Times:
-        """Of events those count that were delivered: the others are still wanted after a restart."""
+        """Return the times to persist. Undelivered events must stay acceptable after a restart."""
         member_time, _, query_time = self._held.get(host, (0, 0, 0))
         return member_time, self._delivered[host], query_time
 

@@ -1,5 +1,5 @@
-# ruff: noqa: ARG002, D102 - the hooks of a checker have one signature each, and `Checker` says what they are
-"""Of what a node holds and what it sends (S13 to S15)."""
+# ruff: noqa: ARG002, D102 - `Checker` defines and documents the hooks
+"""Checkers for state size, amplification and encryption (S13 to S15)."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ if TYPE_CHECKING:
 __all__ = ["BoundedAmplification", "BoundedState", "NoPlaintextLeak"]
 
 MAX_AMPLIFICATION = 3
-"""Bytes to a stranger per byte from it."""
+"""Bytes that may be sent to a non-member per byte received from it."""
 MAX_DEPTH = 8
 NEWS_HOPS = 4
-"""Packets of one causal chain: answers, and some hops of news per doubling of the pool."""
+"""A causal chain may have MAX_DEPTH packets, plus NEWS_HOPS per doubling of the pool."""
 FREE_ANSWER = 128
 """A single small answer is never counted as amplification."""
 ENVELOPES = (b"\x00", b"\x01")
 
 
 class BoundedState(Checker):
-    """S13: whatever a node holds is bounded by the members that there are, or by a number."""
+    """S13: all node state is bounded by the member count or by a constant."""
 
     invariant = "S13"
 
@@ -51,7 +51,7 @@ class BoundedState(Checker):
             "broadcasts of members": (len(queues[0]), len(membership.table) + MAX_TOLD),
             "other broadcasts": (max(map(len, queues[1:])), news),
             "intents": (len(node.intents.early), MAX_RECENT_INTENTS),
-            "events": (node.ring._count, MAX_BUFFERED_EVENTS),  # noqa: SLF001 - bounds are not public
+            "events": (node.ring._count, MAX_BUFFERED_EVENTS),  # noqa: SLF001
             "relayed pings": (len(membership.prober._relayed), MAX_RELAYED_PINGS),  # noqa: SLF001
             "streams": (len(membership.inbound), config.max_streams),
             "timers": (len(membership.timers), 3 * len(membership.table) + 2048),
@@ -62,7 +62,7 @@ class BoundedState(Checker):
 
 
 class BoundedAmplification(Checker):
-    """S14: strangers get little for their bytes, and no packet sets off an endless chain."""
+    """S14: replies to non-members are small, and no packet starts an endless chain."""
 
     invariant = "S14"
 
@@ -86,7 +86,7 @@ class BoundedAmplification(Checker):
 
 
 class NoPlaintextLeak(Checker):
-    """S15: where there are keys, nothing leaves in plain text and nothing plain is believed."""
+    """S15: a node with a keyring neither sends nor accepts plaintext."""
 
     invariant = "S15"
 

@@ -1,5 +1,5 @@
-# ruff: noqa: ARG002, D102 - the hooks of a checker have one signature each, and `Checker` says what they are
-"""Of the membership table: who is in it, as what, and who said so (S1 to S7, S12)."""
+# ruff: noqa: ARG002, D102 - `Checker` defines and documents the hooks
+"""Checkers for the membership table (S1 to S7, S12)."""
 
 from __future__ import annotations
 
@@ -46,12 +46,12 @@ LEGAL: Final = frozenset(
 
 
 def _moved(before: View, after: View) -> bool:
-    """Whether a name was taken over by a process at another address, which starts anew."""
+    """Return whether a new process at another address has taken over the name."""
     return before.info.address != after.info.address
 
 
 class IncarnationMonotonic(Checker):
-    """S1: a row's incarnation never goes back, and nobody's own does."""
+    """S1: a record's incarnation never decreases, including a node's own."""
 
     invariant = "S1"
 
@@ -69,7 +69,7 @@ class IncarnationMonotonic(Checker):
 
 
 class OnlyOwnerIncrements(Checker):
-    """S2: nobody holds an incarnation of a member that it never had itself."""
+    """S2: no view has a higher incarnation for a member than that member reached."""
 
     invariant = "S2"
     honest = True
@@ -93,7 +93,7 @@ class OnlyOwnerIncrements(Checker):
 
 
 class NoResurrection(Checker):
-    """S3: the dead and the left come back at a higher incarnation only."""
+    """S3: a dead or left member returns only with a higher incarnation."""
 
     invariant = "S3"
 
@@ -110,7 +110,7 @@ class NoResurrection(Checker):
 
 
 class LegalTransitions(Checker):
-    """S4: statuses follow one another as the protocol says, and only who leaves has left."""
+    """S4: status changes follow the protocol, and only a leave makes a member left."""
 
     invariant = "S4"
 
@@ -145,12 +145,12 @@ class LegalTransitions(Checker):
         self.violated(f"{host.name} has {name} go from {path}", host.name, name)
 
     def _unasked(self, host: Host, name: str) -> None:
-        if not self.world.covered["poison_sent"]:  # a lie outlives the process that told it
+        if not self.world.covered["poison_sent"]:  # forged messages outlive their sender
             self.violated(f"{host.name} has {name} left, which never left", host.name, name)
 
 
 class OneMetaPerIncarnation(Checker):
-    """S5: what is held alive of a member is what the member said at that incarnation."""
+    """S5: an alive record matches what the member announced at that incarnation."""
 
     invariant = "S5"
     honest = True
@@ -167,10 +167,12 @@ class OneMetaPerIncarnation(Checker):
         if change.observer.name == name:
             life = change.observer.life
             if said.setdefault(life, after.info) != after.info:
-                self.violated(f"{name} says two things at {after.incarnation}", name)
+                self.violated(
+                    f"{name} announced two different records at {after.incarnation}", name
+                )
         elif after.info not in said.values():
             self.violated(
-                f"{change.observer.name} holds {name}@{after.incarnation} with what it never said",
+                f"{change.observer.name} holds {name}@{after.incarnation} with unannounced data",
                 change.observer.name, name,
             )  # fmt: skip
 
@@ -200,7 +202,7 @@ class SelfAlive(Checker):
 
 
 class UniqueName(Checker):
-    """S7: one row per name, and it is the row of that name."""
+    """S7: each name has exactly one record, stored under that name."""
 
     invariant = "S7"
 
@@ -222,7 +224,7 @@ class UniqueName(Checker):
 
 
 class NoForeignMember(Checker):
-    """S12: nobody of another pool is ever in a table."""
+    """S12: no table contains a member of another pool."""
 
     invariant = "S12"
 

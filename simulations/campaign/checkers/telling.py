@@ -1,5 +1,5 @@
-# ruff: noqa: ARG002, D102 - the hooks of a checker have one signature each, and `Checker` says what they are
-"""Of what applications are told: events and members (S10, S11, S16 to S18)."""
+# ruff: noqa: ARG002, D102 - `Checker` defines and documents the hooks
+"""Checkers for the events and members that applications see (S10, S11, S16 to S18)."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class Events(Checker):
 
 
 class IndexMonotonic(Checker):
-    """S16: the registry's version grows, and stays only while the members look the same."""
+    """S16: the registry version never decreases, and increases whenever the members change."""
 
     invariant = "S16"
 
@@ -77,7 +77,9 @@ class IndexMonotonic(Checker):
         version = host.node.members.version
         held = self._held.get(host)
         if held is not None and (version < held[0] or (version == held[0] and shown != held[1])):
-            self.violated(f"{host.name} shows other members at version {version}", host.name)
+            self.violated(
+                f"{host.name} changed members without increasing version {version}", host.name
+            )
         self._held[host] = version, shown
 
     def stopped(self, host: Host) -> None:
@@ -85,7 +87,7 @@ class IndexMonotonic(Checker):
 
 
 class EventsMatchTable(Checker):
-    """S17: whoever adds up the events has the table."""
+    """S17: replaying the member events reproduces the member table."""
 
     invariant = "S17"
 
@@ -118,14 +120,18 @@ class EventsMatchTable(Checker):
         }
         if table != self._folded[host]:
             odd = sorted({n for n, _ in set(table.items()) ^ set(self._folded[host].items())})
-            self.violated(f"{host.name} told other things of {', '.join(odd)}", host.name, *odd)
+            self.violated(
+                f"{host.name} has events that contradict its table for {', '.join(odd)}",
+                host.name,
+                *odd,
+            )
 
     def stopped(self, host: Host) -> None:
         self._folded.pop(host, None)
 
 
 class LeaveIsFinal(Checker):
-    """S18: whoever showed a member as left does not announce it as failed in that life."""
+    """S18: a member reported as left is not reported as failed until it rejoins."""
 
     invariant = "S18"
 

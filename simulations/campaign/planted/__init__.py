@@ -1,12 +1,12 @@
-"""Planted bugs: the mistakes of the field, made again on purpose, to see that the checkers see them.
+"""Planted bugs: known protocol mistakes, reintroduced to test the checkers.
 
-Each replaces a piece of the core for as long as a test runs; the core knows nothing of it. A checker that
-overlooks its bug proves nothing when it is silent about the real core.
+Each bug patches the core for the duration of a test. A checker's silence on the real core means
+something only if the checker catches its planted bug.
 
     bugs          the table: one line per bug
-    mistakes      the wrong pieces
+    mistakes      the faulty replacements
     experiments   the faults under which they show
-    hunt          one seed after another until the checker speaks
+    hunt          tries seeds until the checker reports the bug
 """
 
 from simulations.campaign.planted.bugs import PLANTED

@@ -1,5 +1,5 @@
 # ruff: noqa: ARG005 - a rule has the signature of the one that it replaces
-"""Every planted bug: what is wrong, who has to see it, how it is made, and where it shows."""
+"""The planted bugs, each with the invariant it breaks, its patch and a plan that exposes it."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ PLANTED: tuple[Planted, ...] = (
         TROUBLE,
     ),
     Planted(
-        "who left is declared dead (R-12)", "S4",
+        "a left member is declared dead (R-12)", "S4",
         believing(lambda n, i, h, k: n is Status.DEAD and i >= k and h is Status.LEFT), SLANDERED,
     ),
     Planted(
@@ -96,14 +96,14 @@ PLANTED: tuple[Planted, ...] = (
         replacing(Membership, handle_dead=dead_is_left), TROUBLE,
     ),
     Planted(
-        "left is one with dead (R-12)", "L5", no_farewells, CALM,
+        "a leave is treated as a death (R-12)", "L5", no_farewells, CALM,
     ),
     Planted(
         "left turns into failed", "S4",
         replacing(MemberRegistry, gone=left_fails), LEAVES,
     ),
     Planted(
-        "who left is announced as failed (S18)", "S18",
+        "a left member is announced as failed (S18)", "S18",
         replacing(MemberRegistry, gone=left_is_announced_failed), LEAVES,
     ),
     Planted(
@@ -166,7 +166,7 @@ PLANTED: tuple[Planted, ...] = (
         replacing(MemberRegistry, _set=same_version), TROUBLE,
     ),
     Planted(
-        "who is gone is not announced (S17)", "S17",
+        "departures are not announced (S17)", "S17",
         replacing(MemberRegistry, gone=silent_gone), TROUBLE,
     ),
     Planted(
@@ -199,7 +199,7 @@ PLANTED: tuple[Planted, ...] = (
         replacing(Departure, _say_farewell=nothing), CALM,
     ),
     Planted(
-        "who left is kept for ever (R-23)", "L6",
+        "a left member is kept for ever (R-23)", "L6",
         replacing(MemberRegistry, reap=forgets_only_failed), REAPED,
     ),
     Planted(

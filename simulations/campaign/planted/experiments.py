@@ -1,4 +1,4 @@
-"""The experiments in which planted bugs have to show."""
+"""Plans that expose the planted bugs."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ TROUBLE = Plan(
 )
 CALM = Plan(nodes=4, seconds=10)
 KEPT = {"gossip_to_the_dead_time": 3600.0}
-"""Records of the dead are kept: forgetting them would hide that nobody can return."""
+"""Keep dead records, because reaping them would hide that a member cannot return."""
 SLANDERED = Plan(
     nodes=5, seconds=40,
     steps=(
@@ -115,7 +115,7 @@ PAUSED = Plan(
     nodes=5, seconds=15, settings={"suspicion_mult": 8},
     steps=(Step(at=10, do="pause", nodes="last:1", seconds=4),),
 )  # fmt: skip
-"""The suspicion of one that was paused would end in the calm phase, had it not been refuted."""
+"""Unless refuted, the suspicion of the paused node expires during the calm phase."""
 RETAGGED = Plan(
     nodes=4, seconds=10, steps=(Step(at=5, do="tags", nodes="first:1", tags={"v": "2"}),)
 )

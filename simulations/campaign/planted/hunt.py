@@ -1,4 +1,4 @@
-"""The hunt for a planted bug: experiments with it, until its checker speaks."""
+"""Run experiments with a planted bug until its checker reports a violation."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ MAX_SEEDS = 200
 
 @dataclass(frozen=True)
 class Planted:
-    """One bug, and where it has to show.
+    """One planted bug.
 
     Attributes:
-        name: what is wrong.
-        caught_by: the invariant whose checker has to see it, whatever else breaks.
-        plant: replaces pieces of the core until the stack is closed.
-        plan: faults under which it shows.
-        run: runs another experiment than the plan, and gives the violations.
+        name: a description of the bug.
+        caught_by: the invariant whose checker must catch it.
+        plant: patches the core until the stack is closed.
+        plan: the faults that expose the bug.
+        run: an experiment to use instead of the plan. Returns the violations.
     """
 
     name: str
@@ -57,7 +57,7 @@ def hunt(bug: Planted, *, seeds: int = MAX_SEEDS) -> tuple[int, str]:
 
 @contextmanager
 def planted(bug: Planted) -> Iterator[None]:
-    """The bug is there inside."""
+    """Plant the bug for the duration of the block."""
     with ExitStack() as stack:
         bug.plant(stack)
         yield

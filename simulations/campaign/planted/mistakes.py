@@ -1,5 +1,5 @@
-# ruff: noqa: ARG001, D103 - a mistake has the signature of what it replaces, and `bugs` says what it is
-"""Mistakes: wrong pieces that planted bugs put in place of right ones."""
+# ruff: noqa: ARG001, D103 - signatures match the originals; `bugs` describes each mistake
+"""Faulty replacements for parts of the core."""
 
 from __future__ import annotations
 
@@ -41,13 +41,13 @@ def replacing(owner: object, **attributes: object) -> Callable[[ExitStack], None
 
 
 def nothing(*_args: Any, **_options: Any) -> None:
-    """In place of something that should happen."""
+    """Do nothing."""
 
 
 def believing(
     wrong: Callable[[Status, int, Status, int], bool],
 ) -> Callable[[ExitStack], None]:
-    """What replaces what is decided by the right rule, or by this one."""
+    """Patch `supersedes` to also accept the updates that `wrong` accepts."""
 
     def rule(news: Status, incarnation: int, held: Status, held_incarnation: int) -> bool:
         return supersedes(news, incarnation, held, held_incarnation) or wrong(

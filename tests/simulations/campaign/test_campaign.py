@@ -1,4 +1,4 @@
-"""G-1, G-2 and G-5 at the size that every change can afford; `python -m simulations` does the rest."""
+"""Short campaigns for G-1, G-2 and G-5. `python -m simulations` runs longer ones."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ if TYPE_CHECKING:
 
 MINUTES = 5.0
 RARE = {"name_conflicts", "disk_writes_failed", "segments_cut", "streams_timed_out"}
-"""Faults that not every twenty seeds bring about; a whole campaign has to."""
+"""Faults that twenty seeds may miss. A full campaign must cover them."""
 
 
-@pytest.mark.timeout(900)  # a minute of work, on a machine that may have other things to do
+@pytest.mark.timeout(900)  # a minute of work, possibly on a busy machine
 @pytest.mark.parametrize("first", [0, 80, 160])
-def test_g01_twenty_pools_keep_every_invariant_under_faults_and_come_out_of_them(
+def test_g01_twenty_pools_keep_every_invariant_and_recover_from_faults(
     first: int,
 ) -> None:
     results = [run_seed(seed, MINUTES) for seed in range(first, first + 20)]
@@ -76,7 +76,7 @@ def test_g05_twenty_seeds_give_the_same_traces_in_every_process(hash_seed: str) 
     assert len(set(here)) == len(seeds) == 20
 
 
-def test_one_fault_more_or_less_leaves_the_other_dice_alone() -> None:
+def test_adding_loss_does_not_change_other_packet_delays() -> None:
     def arrivals(weather: Weather) -> list[tuple[float, ...]]:
         world = World(5, weather=weather)
         one, two = world.add("one"), world.add("two")
@@ -124,8 +124,8 @@ def test_a_campaign_long_enough_for_every_fault_fails_when_one_never_happened(
     assert "FAILED: in a campaign of this length" in capsys.readouterr().out
 
 
-def test_ctrl_c_ends_a_campaign_on_all_cores_without_the_seeds_that_wait() -> None:
-    terminal, other_end = os.openpty()  # since progress is told to terminals sooner
+def test_ctrl_c_stops_a_parallel_campaign_and_skips_pending_seeds() -> None:
+    terminal, other_end = os.openpty()  # progress appears sooner on a terminal
     process = subprocess.Popen(
         [sys.executable, "-m", "simulations", "campaign", "--seeds", "400", "--jobs", "2"],
         cwd=ROOT, stdout=subprocess.DEVNULL, stderr=other_end, start_new_session=True,
@@ -156,7 +156,7 @@ def test_sigterm_ends_the_workers_too() -> None:
             text = b""
             while b"/400 seeds, 0 failed" not in text:
                 text += told.read(1000)
-            process.terminate()  # as `timeout` does, which tells nobody else
+            process.terminate()  # like `timeout`, signal only the parent
             assert process.wait(20) == 130
             with pytest.raises(ProcessLookupError):
                 os.killpg(process.pid, 0)
@@ -183,7 +183,7 @@ def test_a_failing_seed_tells_how_to_replay_it(
     assert "replay: python -m simulations campaign --replay 3 --minutes 0.5" in output
 
 
-def test_the_command_that_replays_a_plan_of_a_file_does_what_failed_again(
+def test_replay_command_reproduces_a_plan_file_failure(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def broken(*_args: object) -> None:
@@ -203,7 +203,7 @@ def test_the_command_that_replays_a_plan_of_a_file_does_what_failed_again(
     assert capsys.readouterr().out == output
 
 
-def test_one_long_run_tells_how_far_it_is() -> None:
+def test_single_run_reports_progress() -> None:
     told: list[str] = []
 
     run_seed(3, 0.2, tell=told.append)

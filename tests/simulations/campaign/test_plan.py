@@ -1,4 +1,4 @@
-"""Fault plans: what a file may say, and what each mistake is answered with."""
+"""Parsing and validation of fault plans."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_a_toml_file_is_a_plan(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_plan_is_read_however_it_was_saved(tmp_path: Path, encoding: str) -> None:
+def test_plan_accepts_bom_utf16_and_crlf(tmp_path: Path, encoding: str) -> None:
     path = tmp_path / "plan.toml"
     path.write_bytes(TOML.replace("\n", "\r\n").encode(encoding))
     assert Plan.load(path).name == "restart under loss"
@@ -80,33 +80,33 @@ def test_plans_survive_being_written_and_read(seed: int) -> None:
         ({"seconds": 0}, "seconds 0 is not between"),
         ({"steps": [3]}, "steps[0] is int, not a table"),
         ({"steps": [{"do": "kill"}]}, "steps[0] has no at"),
-        ({"steps": [step(do="bomb")]}, "steps[0].do 'bomb' is none of join, leave"),
+        ({"steps": [step(do="bomb")]}, "steps[0].do 'bomb' is not one of join, leave"),
         ({"steps": [step(nodes="")]}, "steps[0]: kill needs nodes"),
-        ({"steps": [step(rate=0.5)]}, "steps[0].rate means nothing to kill"),
+        ({"steps": [step(rate=0.5)]}, "steps[0].rate does not apply to kill"),
         ({"steps": [step(when=3)]}, "steps[0].when is unknown"),
         ({"steps": [step(at=99)]}, "steps[0].at 99 is not between 0 and 60"),
         ({"steps": [step(at=-1)]}, "steps[0].at -1 is not between 0 and 60"),
         ({"steps": [step(at=float("nan"))]}, "steps[0].at nan is not between"),
         ({"steps": [step(nodes=["node-000", 3])]}, "steps[0].nodes[1] 3 is int, not str"),
         ({"steps": [step(nodes=[])]}, "steps[0]: kill needs nodes"),
-        ({"steps": [step(nodes=["node-000", "all"])]}, "steps[0].nodes 'all' is no node"),
-        ({"steps": [step(nodes="random:x")]}, "steps[0].nodes 'random:x' is no selector"),
-        ({"steps": [step(nodes="some:3")]}, "steps[0].nodes 'some:3' is no selector"),
-        ({"steps": [step(nodes="last:0")]}, "steps[0].nodes 'last:0' is no selector"),
+        ({"steps": [step(nodes=["node-000", "all"])]}, "steps[0].nodes 'all' is unknown"),
+        ({"steps": [step(nodes="random:x")]}, "steps[0].nodes 'random:x' is not a selector"),
+        ({"steps": [step(nodes="some:3")]}, "steps[0].nodes 'some:3' is not a selector"),
+        ({"steps": [step(nodes="last:0")]}, "steps[0].nodes 'last:0' is not a selector"),
         ({"steps": [{"at": 1, "do": "loss", "rate": 1.5}]}, "steps[0].rate 1.5 is not between"),
         ({"steps": [step(do="tags", tags=3)]}, "steps[0].tags 3 is int, not dict"),
         ({"steps": [step(do="tags", tags={"a": 1})]}, "steps[0].tags.a 1 is int, not str"),
         ({}, "the plan is empty"),
         (
             {"nodes": 3, "steps": [step(nodes="node-003")]},
-            "steps[0].nodes 'node-003' is no node: there are node-000 to node-002, and those of join",
+            "steps[0].nodes 'node-003' is unknown: the nodes are node-000 to node-002, and nodes added by join steps",
         ),
-        ({"steps": [step(do="cut", to="node-001,web")]}, "steps[0].to 'web' is no node"),
-        ({"steps": [step(nodes="node-001,")]}, "steps[0].nodes 'node-001,' is no selector"),
-        ({"steps": [step(nodes="a node")]}, "steps[0].nodes 'a node' is no selector"),
+        ({"steps": [step(do="cut", to="node-001,web")]}, "steps[0].to 'web' is unknown"),
+        ({"steps": [step(nodes="node-001,")]}, "steps[0].nodes 'node-001,' is not a selector"),
+        ({"steps": [step(nodes="a node")]}, "steps[0].nodes 'a node' is not a selector"),
         ({"steps": [step(do="join", nodes="random:2")]}, "'random:2': join takes names"),
         ({"steps": [step(do="join", nodes="all")]}, "steps[0].nodes 'all': join takes names"),
-        ({"steps": [step(do="join", nodes="a,,b")]}, "steps[0].nodes 'a,,b' is no selector"),
+        ({"steps": [step(do="join", nodes="a,,b")]}, "steps[0].nodes 'a,,b' is not a selector"),
         ({"steps": [step(do="fire", count=0)]}, "steps[0].count 0 is not between 1 and 100000"),
         (
             {"steps": [step(do="fire", payload="x" * 510)]},
@@ -121,7 +121,7 @@ def test_plans_survive_being_written_and_read(seed: int) -> None:
         ({"settings": {"label": 3}}, "settings: "),
     ],
 )
-def test_a_plan_that_cannot_be_is_refused_with_the_place(data: object, text: str) -> None:
+def test_invalid_plan_error_names_the_field(data: object, text: str) -> None:
     with pytest.raises(PlanError) as caught:
         Plan.parse(data)
 
@@ -131,15 +131,17 @@ def test_a_plan_that_cannot_be_is_refused_with_the_place(data: object, text: str
 @pytest.mark.parametrize(
     ("name", "text", "error"),
     [
-        ("a.json", "{", "is no json"),
-        ("a.toml", "=", "is no toml"),
+        ("a.json", "{", "is not valid json"),
+        ("a.toml", "=", "is not valid toml"),
         ("a.toml", "nodes=0", "nodes 0"),
         ("a.toml", "", "the plan is empty"),
-        ("a.json", "", "is no json"),
-        ("a.json", "[" * 100_000, "is no json"),
+        ("a.json", "", "is not valid json"),
+        ("a.json", "[" * 100_000, "is not valid json"),
     ],
 )
-def test_a_file_that_is_no_plan_is_named(tmp_path: Path, name: str, text: str, error: str) -> None:
+def test_invalid_plan_file_error_names_the_file(
+    tmp_path: Path, name: str, text: str, error: str
+) -> None:
     path = tmp_path / name
     path.write_text(text)
 
@@ -150,7 +152,7 @@ def test_a_file_that_is_no_plan_is_named(tmp_path: Path, name: str, text: str, e
     assert error in str(caught.value)
 
 
-def test_names_may_be_a_list_as_toml_has_them(tmp_path: Path) -> None:
+def test_selector_accepts_a_list_of_names(tmp_path: Path) -> None:
     path = tmp_path / "plan.toml"
     path.write_text(
         """
@@ -171,11 +173,11 @@ def test_names_may_be_a_list_as_toml_has_them(tmp_path: Path) -> None:
     assert (cut.nodes, cut.to, kill.nodes) == ("node-000,node-001", "node-002", "random:2")
 
 
-def test_whoever_joins_may_be_named_and_fewer_nodes_than_are_named_are_too_few() -> None:
+def test_named_nodes_must_exist_or_join() -> None:
     plan = Plan.parse({"steps": [step(do="join", nodes="web, db"), step(nodes="db,node-003")]})
 
     assert plan.steps[0].names() == ["web", "db"]
-    with pytest.raises(PlanError, match="'node-003' is no node"):
+    with pytest.raises(PlanError, match="'node-003' is unknown"):
         plan.with_nodes(3)
 
 
@@ -198,7 +200,7 @@ def test_selectors(selector: str, names: list[str]) -> None:
     assert (sorted(found) if selector.startswith("random") else found) == names
 
 
-def test_whatever_a_plan_may_say_the_simulator_can_do() -> None:
+def test_simulator_implements_every_action() -> None:
     assert {name.removeprefix("_do_") for name in dir(Faults) if name.startswith("_do_")} == set(
         ACTIONS
     )

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class Watch:
-    """Checks after every look that no view of a member goes back (S1, S3, S8)."""
+    """Checks that no view of a member regresses (S1, S3, S8)."""
 
     def __init__(self, hosts: list[Host]) -> None:
         self._hosts = hosts
@@ -28,10 +28,10 @@ class Watch:
             rows = {record.info.name: record for record in host.node.membership.table}
             for name, record in rows.items():
                 held, status, incarnation = self._rows.get((host.name, name), (None, 0, 0))
-                if held is record:  # else it was reaped and has come anew
+                if held is record:  # otherwise it was reaped and rejoined
                     assert record.incarnation >= incarnation
                     if status >= Status.DEAD and record.status <= Status.SUSPECT:
-                        assert record.incarnation > incarnation  # nobody is raised by old news
+                        assert record.incarnation > incarnation  # old messages revive no member
                 self._rows[host.name, name] = (record, record.status, record.incarnation)
             for observer, name in list(self._rows):
                 if observer == host.name and name not in rows:
@@ -50,7 +50,7 @@ def test_r50_old_packets_never_win_over_newer_news() -> None:
     hosts = pool.joined(6, keyring=ring)
     gone = hosts[5]
     sources: dict[str, Address] = {host.name: host.address for host in hosts}
-    for host in hosts[:5]:  # something of everything is on the wire
+    for host in hosts[:5]:  # generate every kind of message
         pool.fire(host, "deploy", host.name.encode())
     hosts[1].node.set_tags({"role": "db"}, pool.now)
     hosts[2].node.force_leave(hosts[3].name, pool.now)

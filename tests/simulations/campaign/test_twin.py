@@ -1,4 +1,4 @@
-"""Plans that run both ways, here in virtual time, recorded as those of processes are."""
+"""Recording the bundled plans in virtual time."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ PLANS = sorted(path.stem for path in (ROOT / "simulations" / "plans").glob("*.to
 
 
 @pytest.mark.parametrize("name", PLANS)
-def test_every_plan_of_ours_can_be_done_to_processes_and_ends_well_in_virtual_time(
+def test_bundled_plans_are_valid_for_processes_and_converge_in_virtual_time(
     name: str,
 ) -> None:
     plan = Plan.find(name)
@@ -34,14 +34,14 @@ def test_every_plan_of_ours_can_be_done_to_processes_and_ends_well_in_virtual_ti
     assert len(record.deeds) == len(plan.steps)
 
 
-def test_one_seed_is_one_history_and_another_seed_another_one() -> None:
+def test_seed_determines_the_history() -> None:
     plan = Plan.find("kill-and-pause")
     first, again, other = (run_virtual(plan, seed).changes for seed in (1, 1, 2))
     assert first == again
     assert first != other
 
 
-def test_news_takes_the_way_between_processes_that_was_measured() -> None:
+def test_event_delay_scales_with_the_given_latency() -> None:
     plan = Plan.parse({"nodes": 10, "seconds": 20, "steps": [{"at": at, "do": "fire", "nodes": "random:1"} for at in range(1, 16)]})  # fmt: skip
     fast, slow = (figures([run_virtual(plan, 1, one_way=way)]) for way in (0.001, 0.02))
     assert fast["event at a node, s"] is not None
@@ -49,7 +49,7 @@ def test_news_takes_the_way_between_processes_that_was_measured() -> None:
     assert 10 < slow["event at a node, s"] / fast["event at a node, s"] < 40
 
 
-def test_in_a_partition_nodes_of_the_other_side_are_said_failed_and_none_of_ones_own() -> None:
+def test_partition_fails_only_nodes_on_the_other_side() -> None:
     record = run_virtual(Plan.find("partition-and-heal"), seed=3)
     small = {f"node-{n:03}" for n in range(3)}
     failed = {(by in small, about in small) for _, by, about, status in record.changes if status == FAILED}  # fmt: skip
@@ -61,5 +61,7 @@ def test_a_plan_is_found_by_its_name_or_its_path(tmp_path: Path) -> None:
     path = tmp_path / "own.toml"
     path.write_text("nodes = 3")
     assert Plan.find(str(path)).nodes == 3
-    with pytest.raises(PlanError, match=r"los is no file, and no plan of .* kill-and-pause, loss"):
+    with pytest.raises(
+        PlanError, match=r"los is neither a file nor a plan in .* kill-and-pause, loss"
+    ):
         Plan.find("los")

@@ -1,7 +1,6 @@
-"""The entries that are fuzzed, F1 to F7 of reliability.md: everything that reads what others wrote.
+"""The fuzz targets: every entry point that reads network or disk data.
 
-Entries of a node are those of a whole node that lives on while it is fed, so that what an input leaves
-behind meets the next one; after `LIFE` inputs another node takes its place.
+Node targets reuse one node for `LIFE` inputs, so state left by one input affects the next.
 """
 
 from __future__ import annotations
@@ -65,12 +64,11 @@ if TYPE_CHECKING:
 __all__ = ["NAMES", "targets"]
 
 NAMES = ("packet", "compound", "message", "lzw", "sealed", "stream", "snapshot")
-"""F1 to F7."""
 
 LIFE = 500
-"""Inputs that one node lives through."""
+"""The number of inputs after which a node is replaced."""
 STEP = 0.003
-"""Seconds that pass for it between two of them."""
+"""Virtual seconds between inputs."""
 KEY = b"a key of 16 byte"
 LABEL = "east"
 EXPANDED = 64 * 1024
@@ -82,12 +80,7 @@ SOURCE = ("10.0.0.2", PORT)
 
 
 class Mark:
-    """A node that is fed; two members are known to it.
-
-    Args:
-        encrypted: it has a key.
-        label: of its pool.
-    """
+    """A node under test that knows two other members."""
 
     def __init__(self, *, encrypted: bool = False, label: str = "") -> None:
         self._encrypted = encrypted
@@ -108,14 +101,14 @@ class Mark:
             self.node.membership.handle_alive(alive, None, self.now)
 
     def packet(self, data: bytes) -> bool:
-        """Have it receive a packet; tells whether any of it was refused."""
+        """Feed a packet. Return whether any part was rejected."""
         before = self._pass()
         self.node.receive_packet(data, SOURCE, self.now)
         self._drain()
         return self._refusals() > before
 
     def stream(self, data: bytes) -> bool:
-        """Have it accept a stream that brings this, in two pieces; tells whether it was refused."""
+        """Feed a stream in two pieces. Return whether it was rejected."""
         before = self._pass()
         exchange = self.node.accept(SOURCE, self.now)
         assert exchange is not None  # noqa: S101 - every earlier one has ended
@@ -134,7 +127,7 @@ class Mark:
         return exchange.error is not None or self._refusals() > before
 
     def _pass(self) -> int:
-        """Let some time pass; tells how much was refused before."""
+        """Advance time and return the number of rejections so far."""
         self._fed += 1
         if self._fed % LIFE == 0:
             self._begin()
@@ -172,7 +165,7 @@ def targets() -> list[Target]:
 
 
 def _checked(receive: Callable[[bytes], bool]) -> Callable[[bytes], bool]:
-    """Behind a checksum that is right."""
+    """Wrap `receive` so that each input gets a valid checksum."""
     return lambda data: receive(b"\x0c" + crc32(data).to_bytes(4) + data)
 
 
@@ -187,7 +180,7 @@ def _message(data: bytes) -> bool:
 
 
 _READERS = (decode_message, decode_serf, decode_filter)
-"""Those that refuse what is not theirs; to the others it is a legacy role, or no coordinate."""
+"""The strict decoders. The others read invalid input as a legacy role or a missing coordinate."""
 
 
 def _expand(data: bytes) -> bool:
@@ -197,7 +190,7 @@ def _expand(data: bytes) -> bool:
 
 
 def _sealing(mark: Mark) -> Callable[[bytes], bool]:
-    """As it is, and as the content of a packet that is authentic."""
+    """Feed each input twice: raw, and inside a correctly encrypted packet."""
     codec = _codec(PacketCodec)
 
     def feed(data: bytes) -> bool:
@@ -213,12 +206,12 @@ def _replay(data: bytes) -> bool:
         snapshot = Snapshot.replay(data, rejoin_after_leave=rejoin)
         again = Snapshot.replay(snapshot.image(), rejoin_after_leave=rejoin)
         if (again.alive, again.failed) != (snapshot.alive, snapshot.failed):
-            raise AssertionError("what was read is not what is written")
+            raise AssertionError("the snapshot does not survive a round trip")
         skipped += snapshot.skipped
     return skipped > 0
 
 
-# What is fed
+# Corpora
 
 
 def _messages() -> list[Ack | Alive | Dead | IndirectPing | Nack | Ping | Suspect | UserMessage]:

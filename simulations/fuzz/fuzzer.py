@@ -1,13 +1,8 @@
-"""Fuzz: bytes that nobody should send, at every entry from the network and from the disk (G-3).
+"""A deterministic mutation fuzzer for network and disk input.
 
-    corpus of what our own code writes --damage--> entry --value or refusal--> next
-                                                     | raises, is slow, hoards
-                                                     v
-                                                   finding, with the bytes
-
-Inputs follow from the seed alone. Whatever an entry raises besides `GossipError` is a finding, and so
-is an input that costs more than `SLOWEST` or a target that grows by more than `MAX_GROWTH`: its process
-should have done nothing before, since what that once used it can use again without growing.
+The fuzzer mutates valid inputs and feeds them to a target. It reports any exception other than
+`GossipError`, any input slower than `SLOWEST`, and memory growth above `MAX_GROWTH`. Run each
+target in a new process, because an earlier memory peak would hide growth.
 """
 
 from __future__ import annotations
@@ -36,25 +31,22 @@ MAX_GROWTH = 64 * 2**20
 MAX_FINDINGS = 5
 """Findings after which a target is given up."""
 TRIES = 3
-"""An input counts as slow if it is so again and again: a busy machine makes every input slow once."""
+"""An input must be slow this many times in a row, to rule out a busy machine."""
 INVENTED = 0.05
-"""Share of the inputs that owe nothing to the corpus."""
+"""The fraction of inputs that are purely random."""
 MAX_SIZE = 4096
-"""Bytes of an input; what is beyond is cut off."""
+"""Inputs are truncated to this many bytes."""
 TELLING = bytes(
     (0, 1, 2, 0x0F, 0x7F, 0x80, 0x8F, 0x90, 0x9F, 0xA0, 0xBF, *range(0xC0, 0xE0), 0xF4, 0xFE, 0xFF)
 )
-"""Bytes that mean something: msgpack's types and headers of layers, and the edges of ranges."""
+"""Interesting bytes: msgpack type markers, layer headers and boundary values."""
 
 
 @dataclass(frozen=True)
 class Target:
-    """One entry.
+    """An entry point and its corpus of valid inputs.
 
-    Attributes:
-        name: its name.
-        corpus: well-formed inputs.
-        feed: gives the entry one input and tells whether it was refused; a `GossipError` says so too.
+    `feed` signals a rejected input by returning True or raising `GossipError`.
     """
 
     name: str
@@ -64,31 +56,25 @@ class Target:
 
 @dataclass
 class Report:
-    """What came of one target."""
+    """The result of fuzzing one target."""
 
     target: str
     inputs: int = 0
     refused: int = 0
     seconds: float = 0.0
     slowest: float = 0.0
-    """CPU seconds of the dearest input, the best of its tries."""
+    """CPU seconds of the slowest input, on its fastest try."""
     growth: int = 0
     """Bytes by which the process grew."""
     findings: list[str] = field(default_factory=list)
 
     def to_dict(self) -> dict[str, Any]:
-        """For JSON."""
+        """Return a JSON-serialisable dict."""
         return asdict(self)
 
 
 def fuzz(target: Target, inputs: int, seed: int = 1) -> Report:
-    """Feed a target with so many inputs.
-
-    Args:
-        target: the entry.
-        inputs: how many, unless it is given up before.
-        seed: all inputs follow from it.
-    """
+    """Feed `inputs` inputs to a target, stopping early at `MAX_FINDINGS`."""
     report, rng = Report(target.name), Random(f"fuzz {seed} {target.name}")
     gc.collect()
     started, before = perf_counter(), _memory()
@@ -102,7 +88,7 @@ def fuzz(target: Target, inputs: int, seed: int = 1) -> Report:
 
 
 def damaged(corpus: Sequence[bytes], rng: Random) -> bytes:
-    """One of the corpus with some damage, or something invented."""
+    """Return a mutated corpus entry or, occasionally, random bytes."""
     if rng.random() < INVENTED:
         return rng.randbytes(rng.randrange(80))
     data = bytearray(rng.choice(corpus))
@@ -120,7 +106,7 @@ def _feed(target: Target, data: bytes, report: Report) -> None:
             refused = target.feed(data)
         except GossipError:
             refused = True
-        except Exception as error:  # noqa: BLE001 - whatever else is raised is what is looked for
+        except Exception as error:  # noqa: BLE001 - any other exception is a finding
             report.findings.append(f"{type(error).__name__}: {error} at {data.hex()}")
             return
         took = min(took, process_time() - started)
@@ -133,16 +119,16 @@ def _feed(target: Target, data: bytes, report: Report) -> None:
 
 
 def _memory() -> int:
-    """The most that this process ever used, bytes."""
+    """Return this process's peak resident memory in bytes."""
     status = Path("/proc/self/status")
-    if status.exists():  # getrusage's figure is never below what whoever started this process used
+    if status.exists():  # getrusage inherits the parent's peak
         fields = dict(line.split(":", 1) for line in status.read_text().splitlines())
         return int(fields["VmHWM"].split()[0]) * 1024
     unit = 1 if sys.platform == "darwin" else 1024
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * unit
 
 
-# Kinds of damage, each to the array itself
+# In-place mutations
 
 
 def _flip(data: bytearray, rng: Random, _corpus: Sequence[bytes]) -> None:

@@ -1,4 +1,4 @@
-"""Do the model and the exact simulator agree? Both are run where both can, with many seeds each."""
+"""Compare the model with the exact simulator over many seeds."""
 
 from __future__ import annotations
 
@@ -23,33 +23,30 @@ __all__ = ["SHARES", "Agreement", "compare_detection", "compare_spread", "event"
 SHARES = (0.5, 0.99, 1.0)
 """The shares of the members whose times are compared."""
 ERRORS = 4.0
-"""So many standard errors may lie between the two medians..."""
+"""The two medians may differ by this many standard errors, plus `SLACK`."""
 SLACK = 0.05
-"""...and this part of the exact one, for what the model leaves out..."""
+"""The allowance for the model's simplifications, as a fraction of the exact median."""
 MOST = 0.4
-"""...but together never more than this part, however few seeds there were."""
+"""The cap on the total tolerance, as a fraction of the exact median."""
 MEDIAN_ERROR = 1.2533
-"""The standard error of a median is so many times that of a mean."""
+"""The ratio of a median's standard error to a mean's."""
 MAD_TO_DEVIATION = 1.4826
-"""A normal law's standard deviation is so many times its median deviation."""
+"""The ratio of standard deviation to median absolute deviation in a normal distribution."""
 MODEL_SEEDS = 4
-"""The model runs so many seeds for each of the simulator's. Pools of another size get other ones: chance
-that all sizes have in common, such as the phase of the first tick, would look like a bias."""
+"""Model runs per simulator run.
+
+Each pool size uses different seeds. Shared randomness, such as the first tick's phase, would look
+like a bias.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Agreement:
-    """One time as both give it, seconds: medians over the seeds, and how they scatter.
+    """The median seconds until `share` of the members knew, in the simulator and the model.
 
-    Medians, because a pool in thirty has a member that all first copies miss, and that waits for a tick.
-
-    Attributes:
-        what: the experiment.
-        members: of the pool.
-        share: of the members, who knew by then.
-        exact, exact_deviation: the simulator's, the second as a standard deviation.
-        model, model_deviation: the model's.
-        allowed: how far the medians may lie apart.
+    Medians are used because in one pool out of thirty, a member misses all eager copies and waits
+    for a tick. The deviations are standard deviations over seeds. `allowed` is the tolerance for
+    the difference between the medians.
     """
 
     what: str
@@ -63,8 +60,8 @@ class Agreement:
 
     @property
     def holds(self) -> bool:
-        """Whether they are as close as their scatter lets one expect."""
-        if isinf(self.exact) or isinf(self.model):  # somebody was not told
+        """Whether the medians agree within the tolerance."""
+        if isinf(self.exact) or isinf(self.model):  # a member was never reached
             return self.model == self.exact
         return abs(self.model - self.exact) <= self.allowed
 
@@ -84,7 +81,7 @@ def compare(
         true, modelled = ([quantile(times, share) for times in runs] for runs in (exact, model))
         middles = median(true), median(modelled)
         deviations = _deviation(true), _deviation(modelled)
-        # Both follow one law if the model is right, and few seeds may look alike by chance.
+        # Use the larger deviation: both should be equal, and few seeds may underestimate it.
         error = MEDIAN_ERROR * max(deviations) * sqrt(1 / len(true) + 1 / len(modelled))
         allowed = min(ERRORS * error + SLACK * middles[0], MOST * middles[0])
         rows.append(
@@ -96,7 +93,7 @@ def compare(
 
 
 def _deviation(values: Sequence[float]) -> float:
-    """The standard deviation of what most of the values are, by their median deviation."""
+    """Estimate the standard deviation robustly from the median absolute deviation."""
     middle = median(values)
     if isinf(middle):
         return 0.0
@@ -104,7 +101,7 @@ def _deviation(values: Sequence[float]) -> float:
 
 
 def event(pool: Pool) -> Floats:
-    """The times at which members learn of an event by themselves: one fires it at 0."""
+    """Return the `sources` array for an event that member 0 fires at time 0."""
     sources = np.full(pool.members, inf)
     sources[0] = 0.0
     return sources
@@ -113,10 +110,10 @@ def event(pool: Pool) -> Floats:
 def compare_spread(
     what: str, pool: Pool, seeds: int, *, tell: Callable[[str], object] = lambda _step: None
 ) -> list[Agreement]:
-    """One event, fired in so many simulated pools.
+    """Compare the spread of one event over `seeds` runs.
 
-    Times count from the arrival of the first copy: how long the one who fires waits for its tick is luck
-    that all members share, and would hide what is compared.
+    Times count from the first copy's arrival. The sender's random wait for its tick delays all
+    members equally and would mask the differences.
     """
     exact = []
     for seed in range(seeds):
@@ -132,7 +129,7 @@ def compare_spread(
 
 
 def _since_first_copy(times: Floats) -> Floats:
-    """Seconds since the second one knew, the first being the one who fired."""
+    """Make the times relative to the first delivery to another member."""
     since: Floats = times - np.partition(times, 1)[1]
     return since
 
@@ -140,7 +137,7 @@ def _since_first_copy(times: Floats) -> Floats:
 def compare_detection(
     what: str, pool: Pool, seeds: int, *, tell: Callable[[str], object] = lambda _step: None
 ) -> list[Agreement]:
-    """One process killed, in so many simulated pools."""
+    """Compare the detection of one killed process over `seeds` runs."""
     exact = []
     for seed in range(seeds):
         tell(f"{what}, {pool.members} members, seed {seed + 1} of {seeds}")

@@ -1,12 +1,12 @@
-"""How a pool of up to a million members finds out that one of them has died.
+"""A model of failure detection in pools of up to a million members.
 
     probe of the dead member fails  ->  suspect, told to all  ->  confirmed by others' own probes
                                                                       |
                      all know  <-  dead, told to all  <-  every view's own timeout ends
 
-A member probes each other once per round of the pool, in an order of its own. So the first probes of the
-dead one are spread evenly over a round, and about one per interval fails, whatever the size. Everything
-that is told spreads as `simulations.model.spread` says; timeouts are those of `gossip.swim.suspicion`.
+Each member probes every other once per round, in its own order. Probes of the dead member are
+therefore spread evenly, about one per interval at any pool size. Broadcasts follow
+`simulations.model.spread`, and timeouts follow `gossip.swim.suspicion`.
 """
 
 from __future__ import annotations
@@ -31,17 +31,17 @@ if TYPE_CHECKING:
 __all__ = ["Detection", "detect", "probe_failure"]
 
 TCP_SEGMENTS = 4
-"""What a TCP ping needs to arrive: both halves of the handshake, the ping and its answer."""
+"""The segments of a TCP ping: two for the handshake, the ping and the ack."""
 
 
 @dataclass(slots=True)
 class Detection:
-    """One death, in seconds after it.
+    """The detection of one death. Times are seconds since the death.
 
     Attributes:
-        suspected_at: when the first member suspected it.
-        failed_at: when each of the others held it for failed; infinite for those who were not told.
-        packets: that were sent to tell of it until then.
+        suspected_at: the time of the first suspicion.
+        failed_at: when each other member marked it failed, or infinity if never.
+        packets: the gossip packets sent about it until then.
     """
 
     suspected_at: float
@@ -56,14 +56,10 @@ def detect(
     refused: bool = True,
     tell: Callable[[str], object] = lambda _step: None,
 ) -> Detection:
-    """Have one member die.
+    """Model the death of one member, reporting progress to `tell`.
 
-    Args:
-        pool: of whom one dies.
-        rng: every choice.
-        refused: its machine lives on and refuses connections, which our nodes take for an answer;
-            otherwise, and always with memberlist, a probe fails only at the end of its interval.
-        tell: hears what is going on.
+    With `refused`, the member's machine still refuses connections, so our nodes fail the probe
+    early. Otherwise a probe fails at the end of its interval, as it always does in memberlist.
     """
     others = pool.members - 1
     round_length = others * pool.config.probe_interval
@@ -84,7 +80,7 @@ def detect(
         heard[number] = suspicion.known_at
     heard.sort(axis=0)
     timeouts = _timeouts(pool, heard)
-    timeouts[others] = inf  # the dead one itself, which is the last row
+    timeouts[others] = inf  # the last row is the dead member
     death = spread(pool, timeouts, rng, tell=lambda step: tell(f"death, {step}"))
     return Detection(float(verdicts.min()), death.known_at[:others], packets + death.packets)
 
@@ -103,14 +99,14 @@ def _time_to_fail(pool: Pool, rng: np.random.Generator, probes: int, *, refused:
 
 
 def _timeouts(pool: Pool, heard: Floats) -> Floats:
-    """When each view's suspicion ends, from when it heard of each accuser, in order."""
+    """Return each member's suspicion deadline, given the sorted arrival times of accusations."""
     wanted, shortest, longest = suspicion_bounds(pool.config, pool.members)
     suspicion = Suspicion("", wanted, shortest, longest, 0.0)
     begun = heard[0]
     ends: Floats = begun + suspicion.deadline
     for number, confirmed in enumerate(heard[1:], 1):
         suspicion.confirm(str(number))
-        # One that comes late ends it, after a last warning to the suspect.
+        # A late confirmation ends the suspicion after a final warning to the suspect.
         sooner = np.maximum(begun + suspicion.deadline, confirmed)
         late = sooner > begun + suspicion.deadline
         sooner[late] += pool.config.probe_timeout
@@ -119,7 +115,7 @@ def _timeouts(pool: Pool, heard: Floats) -> Floats:
 
 
 def probe_failure(pool: Pool) -> float:
-    """The probability that a probe of a living member fails, because all its ways lose packets."""
+    """Return the probability that packet loss makes a probe of a live member fail."""
     config = pool.config
     udp = theory.probe_failure(pool.loss, config.indirect_checks)
     return udp * (_tcp_too_late(pool) if config.tcp_ping else 1.0)

@@ -1,4 +1,4 @@
-"""What the exact simulator measures for a pool that the model describes: the production nodes, one by one."""
+"""Measurements from the exact simulator, for validating the model."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ if TYPE_CHECKING:
 __all__ = ["exact_detection", "exact_probes", "exact_spread"]
 
 WARM_UP = 1.5
-"""Virtual seconds before anything is measured: every member has probed somebody."""
+"""Virtual seconds before measuring, enough for every member to send a probe."""
 EVENT_LIMIT = 5.0
 """Virtual seconds for an event to reach everybody."""
 
 
 class _Observed(SharedWorld):
-    """Notes when each host's application is first told something of one kind."""
+    """Records when each host first emits an event of one type."""
 
     def __init__(self, pool: Pool, seed: int, kind: type) -> None:
         self._kind = kind
@@ -57,7 +57,7 @@ def _times(world: _Observed, start: float, expected: int) -> Floats:
 
 
 def exact_spread(pool: Pool, seed: int) -> Floats:
-    """Seconds from firing one event until each member was told; infinite for who was not in time."""
+    """Return each member's delivery delay for one event, in seconds, or infinity on timeout."""
     world = _Observed(pool, seed, UserEvent)
     world.run(WARM_UP)
     start = world.now
@@ -69,7 +69,7 @@ def exact_spread(pool: Pool, seed: int) -> Floats:
 
 
 def exact_detection(pool: Pool, seed: int, *, limit: float = 300.0) -> Floats:
-    """Seconds from the end of one process until each of the others was told that it failed."""
+    """Return the seconds until each other member reports a killed process as failed."""
     world = _Observed(pool, seed, MemberFailed)
     world.run(WARM_UP)
     start = world.now
@@ -80,7 +80,7 @@ def exact_detection(pool: Pool, seed: int, *, limit: float = 300.0) -> Floats:
 
 
 def exact_probes(pool: Pool, seed: int, seconds: float) -> int:
-    """How many probes of a healthy pool fail within so many virtual seconds."""
+    """Count the failed probes in a healthy pool over `seconds` of virtual time."""
     world = _Observed(pool, seed, MemberFailed)
     world.run(WARM_UP)
     nodes = [host.node for host in world.hosts.values()]

@@ -1,4 +1,4 @@
-"""What the model says about one size of pool: figures for people who plan a pool of that size."""
+"""Capacity planning figures and plots from the model."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 __all__ = ["OURS", "TICKS", "Expected", "plan", "plots"]
 
 OURS, TICKS = "at once", "at memberlist's ticks"
-"""The two ways news leaves: `Config.eager`, and as memberlist does it."""
+"""The two dissemination modes: with and without `Config.eager`."""
 SHARES = {
     "1 %": 0.01,
     "10 %": 0.1,
@@ -33,7 +33,7 @@ SHARES = {
     "99.99 %": 0.9999,
     "all": 1.0,
 }
-"""The shares of the members whose times are told."""
+"""The quantiles that are reported."""
 CURVE = tuple(share / 2 for share in range(1, 201))
 """The percents of the members at which a curve has a point."""
 WIDE = 100.0
@@ -42,11 +42,11 @@ WIDE = 100.0
 
 @dataclass(frozen=True)
 class Expected:
-    """What to expect of a pool, for each of `OURS` and `TICKS`.
+    """Predictions for each of the modes `OURS` and `TICKS`.
 
     Attributes:
-        figures: by name, times in seconds.
-        known_at: for the event and for the death, the seconds after which each percent of `CURVE` knew.
+        figures: values by name, with times in seconds.
+        known_at: seconds until each percentile in `CURVE` knew of the event and of the death.
     """
 
     figures: dict[str, dict[str, float]]
@@ -56,12 +56,9 @@ class Expected:
 def plan(
     pool: Pool, seeds: Sequence[int], *, tell: Callable[[str], object] = lambda _step: None
 ) -> Expected:
-    """Run every experiment with every seed, once by our rules and once by memberlist's.
+    """Run every experiment in both modes and average over `seeds`.
 
-    Args:
-        pool: its `Config.eager` does not matter.
-        seeds: everything is a mean over these.
-        tell: hears what is going on.
+    The pool's own `Config.eager` is ignored. `tell` receives progress messages.
     """
     found = Expected({}, {})
     for rules in (OURS, TICKS):
@@ -85,7 +82,7 @@ def _one(
         pool, event(pool), np.random.default_rng((seed, 1)), to_the_last_copy=True,
         tell=lambda step: tell(f"{rules}, seed {seed}: event, {step}"),
     )  # fmt: skip
-    # The same dice for both rules: the first probe of the dead one is a matter of luck.
+    # Use the same seed in both modes, so that the first probe happens at the same time.
     death = detect(
         pool, np.random.default_rng((seed, 2)), refused=rules == OURS,
         tell=lambda step: tell(f"{rules}, seed {seed}: {step}"),

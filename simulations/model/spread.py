@@ -1,15 +1,16 @@
-"""How one broadcast spreads in a pool of up to a million members, all of them at once in NumPy arrays.
+"""A NumPy model of one broadcast spreading through up to a million members.
 
-A member knows the broadcast from its first copy on, and then sends copies of its own by the rules of
-`gossip.swim.dissemination` and `gossip.swim.broadcast`: the first ones at once, the last quarter at the
-ticks of 200 ms, or on pings and acks that leave anyway; without `Config.eager` all of them at the ticks,
-as memberlist does. One that it has heard from many members costs it a copy. Every copy has a latency and
-may be lost.
+A member forwards the broadcast by the rules of `gossip.swim.dissemination` and
+`gossip.swim.broadcast`. Most copies leave immediately. The last quarter leaves at the 200 ms ticks
+or piggybacks on pings and acks. Without `Config.eager` no copy leaves immediately, as in
+memberlist. A member that hears the broadcast from many peers sends one copy fewer. Every copy has a
+latency and may be lost.
 
-Time goes in bins no longer than the shortest latency. What is sent in one bin arrives in a later one, so
-a bin's members can be computed together, and nothing is lost by it. Two things are simpler than in the
-core: the targets of one member are an arithmetic progression round the pool, and how many of them are
-passed over because they have sent us the broadcast is drawn, not remembered.
+Time advances in bins no longer than the shortest latency. A packet always arrives in a later bin,
+so each bin can be computed as one batch without losing accuracy.
+
+The model simplifies the core in two ways. A member's targets form an arithmetic progression.
+Targets that already sent the broadcast are skipped at random instead of being tracked.
 """
 
 from __future__ import annotations
@@ -36,22 +37,22 @@ if TYPE_CHECKING:
 __all__ = ["Pool", "Spread", "quantile", "spread"]
 
 CHUNK = 100_000
-"""So many members choose their targets together: it bounds the memory."""
+"""The batch size for choosing targets. It bounds memory use."""
 LEAST_MEMBERS = 8
-"""In smaller pools everybody knows everybody else's copies, which the model does not."""
+"""In smaller pools it matters who sent each copy, which the model does not track."""
 PATIENCE = 60.0
-"""A broadcast that still spreads after so many seconds is given up, seconds."""
+"""Seconds after which the model abandons a broadcast."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Pool:
-    """What is modelled: a settled pool and its network.
+    """A converged pool and its network.
 
     Attributes:
-        members: how many, at least `LEAST_MEMBERS`.
-        config: the settings of every member; its name does not matter.
-        latency: one way on average, seconds; each packet takes half of it to one and a half times it.
-        loss: the probability that a packet does not arrive.
+        members: the pool size, at least `LEAST_MEMBERS`.
+        config: the settings of every member. The name is ignored.
+        latency: mean one-way seconds. Each packet takes 0.5 to 1.5 times this.
+        loss: the probability that a packet is lost.
 
     Raises:
         ValueError: a value is out of its range.
@@ -76,12 +77,12 @@ class Pool:
 
 @dataclass(slots=True)
 class Spread:
-    """What became of one broadcast.
+    """The outcome of one broadcast.
 
     Attributes:
-        known_at: when each member had it, seconds; infinite for those whom no copy reached.
-        packets: sent for its sake.
-        copies: sent, those that rode on pings and acks included.
+        known_at: each member's arrival time in seconds, or infinity if never reached.
+        packets: the gossip packets sent for it.
+        copies: all copies sent, including piggybacked ones.
     """
 
     known_at: Floats
@@ -103,22 +104,18 @@ def spread(
     to_the_last_copy: bool = False,
     tell: Callable[[str], object] = lambda _step: None,
 ) -> Spread:
-    """Spread a broadcast.
+    """Model one broadcast, reporting progress to `tell` at every tick.
 
-    Args:
-        pool: where.
-        sources: when each member learns of it by itself, in seconds from 0; infinite for most.
-        rng: every choice.
-        to_the_last_copy: go on, when everybody has it, until nobody sends it any more; otherwise
-            packets and copies are those until then.
-        tell: hears at every tick how far it is.
+    `sources` has the time in seconds at which each member originates the broadcast, or infinity.
+    Counting stops once every member has it. With `to_the_last_copy`, it continues until all copies
+    are sent.
     """
     return _Spreading(pool, sources, rng).run(to_the_last_copy=to_the_last_copy, tell=tell)
 
 
 @dataclass(slots=True)
 class _Flight:
-    """Copies that arrive in one bin: to whom, from whom, when."""
+    """A batch of packets in flight."""
 
     targets: Members
     senders: Members
@@ -126,7 +123,7 @@ class _Flight:
 
 
 class _Phases:
-    """Timers of one period with a random phase per member: whose is due in which bin."""
+    """Periodic timers with a random phase per member, indexed by bin."""
 
     def __init__(self, members: int, period: int, rng: np.random.Generator) -> None:
         self._period = period
@@ -191,10 +188,10 @@ class _Spreading:
             return f"known to {members - self._unknowing:,} of {members:,}"
         return f"known to all, {self._sending:,} members still send copies"
 
-    # What arrives
+    # Receiving
 
     def _learn(self, flights: list[_Flight]) -> None:
-        """Copies arrive: for some they are news, for others evidence."""
+        """Deliver copies. The first informs a member, and all count as evidence of spread."""
         if not flights:
             return
         targets = np.concatenate([flight.targets for flight in flights])
@@ -220,7 +217,7 @@ class _Spreading:
         self._believe(targets)
 
     def _believe(self, targets: Members) -> None:
-        """Heard from many members, a broadcast needs one copy less."""
+        """Cancel one copy at members that heard the broadcast from enough peers."""
         convinced = self._heard[targets] >= self._evidence
         if not convinced.any():
             return
@@ -230,7 +227,7 @@ class _Spreading:
         self._heard[members] = -(2**14)  # once
 
     def _begin(self, members: Members, sources: Members, times: Floats) -> None:
-        """They have it now: first copies leave at once, and the first tick is chosen."""
+        """Send the eager copies of newly informed members and choose their first tick."""
         first_tick = np.full(len(members), self._bin_now + 1, np.int32)
         if self._eager:
             waits = self._rng.integers(1, TAIL_TICKS + 1, len(members), dtype=np.int32)
@@ -241,10 +238,10 @@ class _Spreading:
             self._take(members, self._eager)
         self._first_tick[members] = first_tick
 
-    # What is sent
+    # Sending
 
     def _send(self, members: Members, known: Members, times: Floats, most: int) -> None:
-        """Each of the members sends so many copies, to targets that are not itself and not `known`."""
+        """Send `most` copies from each member, skipping itself and its entry in `known`."""
         size, count = self._pool.members, len(members)
         rng = self._rng
         start = rng.integers(0, size, count)
@@ -267,7 +264,7 @@ class _Spreading:
         times: Floats,
         calendar: dict[int, list[_Flight]],
     ) -> None:
-        """Packets leave, and those that are not lost will arrive."""
+        """Apply loss and latency, and schedule the surviving packets."""
         if calendar is self._flights:
             self._result.copies += len(targets)
         if self._pool.loss:
@@ -277,7 +274,7 @@ class _Spreading:
         self._book(calendar, _Flight(targets, senders, times + delays), self._bin_now + 1)
 
     def _book(self, calendar: dict[int, list[_Flight]], flight: _Flight, earliest: int) -> None:
-        """Sort what arrives into the bins; rounding must not bring anything into the present one."""
+        """Sort arrivals into bins. `earliest` stops rounding from selecting the current bin."""
         bins = np.maximum(np.floor(flight.times / self._bin).astype(np.int64), earliest)
         for number in np.unique(bins):
             here = bins == number
@@ -293,7 +290,7 @@ class _Spreading:
         self._sending -= int(np.count_nonzero(left == 0))
 
     def _not_known(self, members: Members) -> npt.NDArray[np.bool_]:
-        """Whether a random target of each is one from which it has not heard the broadcast."""
+        """Draw, per member, whether a random target has not already sent it the broadcast."""
         heard = self._heard[members].astype(np.float64)
         heard[heard < 0] += 2**14 + self._evidence
         share = np.minimum(heard, MAX_KNOWN) / (self._pool.members - 1)
@@ -322,7 +319,7 @@ class _Spreading:
             self._take(sending, 1)
 
     def _probe(self) -> None:
-        """Pings leave, with a copy where there is one, and will be answered."""
+        """Send the due pings, with piggybacked copies."""
         if not self._sending:
             return
         due = self._probes.due(self._bin_now)
@@ -334,15 +331,15 @@ class _Spreading:
         self._ride(due, targets, times)
 
     def _answer(self, pings: list[_Flight]) -> None:
-        """Acks leave, with a copy where there is one."""
+        """Send acks with piggybacked copies."""
         for ping in pings:
             self._ride(ping.targets, ping.senders, ping.times)
 
     def _ride(self, members: Members, targets: Members, times: Floats) -> None:
-        """Packets that leave anyway take a copy along."""
+        """Piggyback a copy on each packet whose sender has one left."""
         chosen = np.flatnonzero((self._left[members] > 0) & self._not_known(members))
         if len(chosen):
-            # One that answers two pings in one bin adds a copy to one of them.
+            # A member that acks two pings in one bin piggybacks on only one.
             members, first = np.unique(members[chosen], return_index=True)
             targets, times = targets[chosen[first]], times[chosen[first]]
             self._launch(targets, members, times, self._flights)

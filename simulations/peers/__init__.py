@@ -1,4 +1,4 @@
-"""Genuine Serf and Consul agents as processes: what interop tests and comparisons run beside ours."""
+"""Real Serf and Consul processes for interop tests and benchmarks."""
 
 from simulations.peers.consul import ConsulAgent
 from simulations.peers.find import PeerMissingError, find_peer

@@ -35,21 +35,12 @@ class ConsulAgent(LocalAgent):
         arguments: Sequence[str] = (),
         watch: Callable[[float, bytes], None] | None = None,
     ) -> None:
-        """Describe the agent.
+        """Describe the agent without starting it.
 
-        Args:
-            name: its node name.
-            ports: where its six ports come from.
-            folder: for its data and log.
-            host: loopback address of all its ports, ``::1`` for IPv6.
-            server: a bootstrapping server, else a client.
-            encrypt: base64 gossip key.
-            log_level: of its log.
-            datacenter: its datacenter.
-            arguments: more of ``consul agent``.
-            watch: gets its log as it is written, see `Process`.
+        A server bootstraps itself. `encrypt` is a base64 gossip key. `host` is a loopback address,
+        ``::1`` for IPv6. `arguments` go to ``consul agent``. See `Process` for `watch`.
         """
-        # The shortest election timeouts: as set by default, a lone server takes 10 s to elect itself.
+        # Shorten the election timeouts. By default a lone server takes 10 s to elect itself.
         role = (
             ["-server", "-bootstrap", "-hcl=performance { raft_multiplier = 1 }"] if server else []
         )
@@ -96,7 +87,7 @@ class ConsulAgent(LocalAgent):
         await self.process.close()
 
     async def elected(self, within: float = 20.0) -> None:
-        """Wait until there is a leader, which the catalog and fired events need (seconds)."""
+        """Wait up to `within` seconds for a leader, which the catalog and events need."""
 
         async def leads() -> bool:
             answer = await self.call("GET", "/v1/status/leader", within=2.0)

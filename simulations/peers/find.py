@@ -1,4 +1,4 @@
-"""Where the genuine binaries are: ``SERF_BIN`` and ``CONSUL_BIN``, else the search path."""
+"""Find the peer binaries through ``SERF_BIN``, ``CONSUL_BIN`` or the search path."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def find_peer(name: str) -> str:
     """The executable of ``serf`` or ``consul``.
 
     Raises:
-        PeerMissingError: when its variable names nothing that can be run, or the path has none.
+        PeerMissingError: no executable was found.
     """
     variable = f"{name.upper()}_BIN"
     wanted = os.environ.get(variable, name)

@@ -1,7 +1,7 @@
-"""Client of a Serf agent's own RPC: msgpack records over TCP, requests numbered and pipelined.
+"""A client for Serf's RPC protocol: pipelined msgpack records over TCP.
 
-Every request is a header and perhaps a body; every answer a header and perhaps a body, told apart
-by the number of the request they belong to. ``stream`` and ``monitor`` requests keep answering.
+Each request and response is a header with an optional body. Sequence numbers match responses to
+requests. ``stream`` and ``monitor`` requests receive many responses.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _SAFE_BUFFER = 64 << 20
 
 
 class RpcError(OSError):
-    """The agent refused a request (its own words), or the connection ended before the answer."""
+    """The agent returned an error, or the connection closed before the response."""
 
 
 class SerfRpc:
@@ -36,13 +36,7 @@ class SerfRpc:
     def __init__(
         self, address: tuple[str, int], *, auth_key: str = "", within: float = 10.0
     ) -> None:
-        """Describe the connection.
-
-        Args:
-            address: host and port of the agent's ``-rpc-addr``.
-            auth_key: of an agent that was configured with one.
-            within: seconds that each request may take.
-        """
+        """Describe a connection to ``-rpc-addr``. `within` is the request timeout in seconds."""
         self._address = address
         self._auth_key = auth_key
         self._within = within
@@ -93,7 +87,8 @@ class SerfRpc:
         """Send one request and wait for its answer ({} for those without a body).
 
         Raises:
-            RpcError: with Serf's words, or when the agent hung up; TimeoutError when it is silent.
+            RpcError: Serf returned an error or closed the connection.
+            TimeoutError: Serf did not respond.
         """
         _, answer = self._send(command, body)
         try:
@@ -105,7 +100,7 @@ class SerfRpc:
     async def subscribe(
         self, command: str, body: Mapping[str, Any], sink: Callable[[Record], None]
     ) -> int:
-        """Open a ``stream``, ``monitor`` or ``query``: `sink` gets each record; returns its number."""
+        """Pass a ``stream``, ``monitor`` or ``query`` to `sink`. Return its sequence number."""
         number, answer = self._send(command, body, sink)
         async with asyncio.timeout(self._within):
             await answer
@@ -172,7 +167,7 @@ class SerfRpc:
         for answer in self._answers.values():
             if not answer.done():
                 answer.set_exception(error)
-                answer.exception()  # whoever waits sees it; nobody waiting is no bug
+                answer.exception()  # avoid the "never retrieved" warning
         self._answers.clear()
 
     async def members(self) -> list[Record]:

@@ -23,7 +23,7 @@ HOST = "127.0.0.1"
 
 
 class SerfAgent:
-    """``serf agent`` with ports of its own; ``async with`` starts it and waits for its RPC answer."""
+    """A ``serf agent`` process. ``async with`` starts it and connects to its RPC port."""
 
     def __init__(
         self,
@@ -41,21 +41,14 @@ class SerfAgent:
         arguments: Sequence[str] = (),
         watch: Callable[[float, bytes], None] | None = None,
     ) -> None:
-        """Describe the agent.
+        """Describe the agent without starting it.
 
-        Args:
-            name: its node name.
-            port: for gossip, UDP and TCP.
-            rpc_port: for its RPC.
-            folder: where its log goes, as ``NAME.log``.
-            host: loopback address of both, ``::1`` for IPv6.
-            tags: its Serf tags.
-            encrypt: base64 gossip key; not together with `keyring`.
-            keyring: JSON list of base64 keys, rewritten by the agent.
-            profile: ``lan``, ``wan`` or ``local``.
-            log_level: at ``debug`` memberlist's failed probes and pushes show too.
-            arguments: more of ``serf agent``, such as ``-disable-compression``.
-            watch: gets its log as it is written, see `Process`.
+        `host` is a loopback address, ``::1`` for IPv6. Pass either `encrypt`, a base64 key, or
+        `keyring`, a JSON file of such keys that the agent rewrites. `profile` is ``lan``, ``wan``
+        or ``local``. `arguments` go to ``serf agent``.
+
+        The log is ``NAME.log`` in `folder`. At level ``debug`` it includes memberlist's failed
+        probes and push/pulls. See `Process` for `watch`.
         """
         self.name = name
         self.gossip = (host, port)
@@ -96,10 +89,11 @@ class SerfAgent:
         await self.close()
 
     async def start(self, within: float = 10.0) -> None:
-        """Start the process and wait until its RPC answers.
+        """Start the process and connect to its RPC port. Errors include the end of the log.
 
         Raises:
-            RuntimeError: it ended instead; TimeoutError. Both show the end of its log.
+            RuntimeError: the process exited.
+            TimeoutError: the agent did not respond in time.
         """
         await self.process.start()
         await self.ready(within)

@@ -21,12 +21,12 @@ __all__ = ["Document", "join", "plain"]
 
 @dataclass(frozen=True)
 class Document:
-    """What an experiment has to say.
+    """An experiment's report.
 
     Attributes:
-        lines: Markdown, with images where plots can be drawn.
-        plots: the files of these images, by name.
-        data: the same for scripts, as values that `plain` makes JSON of.
+        lines: the Markdown text.
+        plots: the plots, each with its file name.
+        data: the contents of the JSON report.
     """
 
     lines: Sequence[str]
@@ -34,10 +34,10 @@ class Document:
     data: Mapping[str, Any]
 
     def save(self, folder: Path) -> Path:
-        """Write ``report.md``, ``report.json``, ``report.html`` and, where matplotlib is installed, the plots.
+        """Write ``report.md``, ``report.json``, ``report.html`` and, with matplotlib, the plots.
 
-        They take the place of an earlier report, whose plots go: beside this one they would mislead. Each
-        file is replaced as a whole, so that whoever reads or stops meanwhile has the earlier one.
+        Each report file is replaced atomically. Plots left by an earlier report are deleted, since
+        they would mislead.
 
         Returns:
             The path of ``report.md``.
@@ -63,7 +63,7 @@ class Document:
         return path
 
     def without(self, parts: Sequence[str]) -> Document:
-        """The same with a note, below its title, that these parts are still to come."""
+        """Return a copy with a note below the title that `parts` are still to come."""
         if not parts:
             return self
         title, *others = self.lines
@@ -80,7 +80,7 @@ def _replace(path: Path, text: str) -> None:
 
 
 def join(title: str, opening: str, documents: Mapping[str, Document]) -> Document:
-    """One document of several, whose headings go down by a level; its data has theirs by name."""
+    """Combine documents, demoting their headings and nesting their data by name."""
     lines = [f"# {title}", "", opening]
     for document in documents.values():
         lines += ["", *("#" + line if line.startswith("#") else line for line in document.lines)]
@@ -92,7 +92,7 @@ def join(title: str, opening: str, documents: Mapping[str, Document]) -> Documen
 
 
 def plain(value: Any) -> Any:
-    """The same without numbers that JSON does not have: infinity and NaN become null."""
+    """Recursively replace infinity and NaN with None, for JSON."""
     if isinstance(value, float) and not isfinite(value):
         return None
     if isinstance(value, dict):

@@ -1,7 +1,7 @@
-"""A report as one HTML page that can be sent to somebody: its pictures are inside, it requests nothing.
+"""Render a report as a self-contained HTML page with embedded images.
 
-It knows the Markdown that reports are written in: headings, paragraphs, lists of one level, tables and
-images on lines of their own; within a line code, bold and emphasis.
+The supported Markdown is headings, paragraphs, flat lists, tables, images on their own lines,
+inline code, bold and emphasis.
 """
 
 from __future__ import annotations
@@ -39,12 +39,7 @@ code { background: #f3f3f3; padding: .1rem .3rem; overflow-wrap: anywhere }
 
 
 def html(lines: Sequence[str], images: Mapping[str, bytes]) -> str:
-    """The page of a report.
-
-    Args:
-        lines: its Markdown.
-        images: PNG files by name; an image that is not among them is left out.
-    """
+    """Render Markdown lines. Images missing from `images`, PNG data by name, are omitted."""
     text = "\n".join(lines).split("\n")
     title = next((found[2] for line in text if (found := _HEADING.fullmatch(line))), "Report")
     return "\n".join(
@@ -60,7 +55,7 @@ def html(lines: Sequence[str], images: Mapping[str, bytes]) -> str:
 
 
 def _kind(line: str) -> str:
-    """Neighbours of one kind make one block."""
+    """Classify a line. Adjacent lines of one kind form a block."""
     if not line.strip():
         return "nothing"
     if _HEADING.fullmatch(line):
@@ -107,9 +102,9 @@ def _cell(text: str) -> str:
 
 
 def _words(text: str) -> str:
-    """A line's code as it stands, and the rest with bold and emphasis."""
+    """Render inline code, bold and emphasis."""
     parts = escape(text, quote=False).split("`")
-    if len(parts) % 2 == 0:  # a backtick without another
+    if len(parts) % 2 == 0:  # unmatched backtick
         parts[-2:] = ["`".join(parts[-2:])]
     for number, part in enumerate(parts):
         if number % 2:

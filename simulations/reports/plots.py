@@ -1,7 +1,7 @@
-"""Draws plots of findings as PNG files: the only file that knows matplotlib, which is the extra ``sim``.
+"""Draw plots as PNG files. Only this module uses matplotlib, from the ``sim`` extra.
 
-Figures are made without pyplot, so nothing global holds them and no window can open. A plot over the time
-of a plan has a strip above it, with a row for each kind of step::
+It avoids pyplot, so figures have no global state and no window opens. A timeline plot has a strip
+above it with one row per kind of step::
 
     kill      | node-003
     pause       [====] node-001
@@ -38,7 +38,6 @@ STATE_COLOURS = {
     "left": "#b5b5b5",
     "unknown": "#ffffff",
 }
-"""Of the lanes."""
 MARKS = "osD^vPX*"
 WIDTH = 8.0
 HEIGHT = 4.8
@@ -50,7 +49,7 @@ LETTER = 0.0095
 """The width of a small letter, as a part of the axis."""
 DPI = 110
 NARROW = 100.0
-"""Ends of a logarithmic axis are close if their ratio is smaller."""
+"""A log axis that spans a smaller ratio than this also gets minor tick labels."""
 
 
 def available() -> bool:
@@ -111,7 +110,7 @@ def _height(plot: Plot) -> float:
 
 
 def _note(axes: Any, plot: Plot) -> str:
-    """What stands below the title: the name of a curve too that has no legend, as it is the only one."""
+    """Return the subtitle. A single curve has no legend, so its label goes here."""
     _, names = axes.get_legend_handles_labels()
     return "; ".join(part for part in (plot.note, *(names if len(names) == 1 else ())) if part)
 
@@ -130,7 +129,7 @@ def _steps(above: Any, axes: Any, plan: Sequence[Timed]) -> None:
     rows = list(dict.fromkeys(step.what for step in plan))
     low, high = axes.get_xlim()
     close = Counter[str]()
-    """Of each kind, the steps before this one that had no room for their names."""
+    """Per kind of step, the number of preceding steps that had no room for a label."""
     for step in sorted(plan, key=lambda step: step.at):
         row = rows.index(step.what)
         colour = COLOURS[row % len(COLOURS)]
@@ -197,7 +196,7 @@ def _lanes(axes: Any, plot: Lanes) -> None:
 def _lines(axes: Any, plot: Lines) -> None:
     for number, curve in enumerate(plot.curves):
         if all(isnan(value) for _, value in curve.points):
-            continue  # nothing to see, and nothing to name
+            continue  # keep empty curves out of the legend
         x, y = [at for at, _ in curve.points], [value for _, value in curve.points]
         colour = COLOURS[number % len(COLOURS)]
         if curve.theory:
@@ -215,7 +214,7 @@ def _lines(axes: Any, plot: Lines) -> None:
     if plot.log_y and any(0 < y < inf for curve in plot.curves for _, y in curve.points):
         axes.set_yscale("log", nonpositive="mask")
         low, high = axes.get_ylim()
-        few = high / low < NARROW  # powers of ten, then, so that those between need labels too
+        few = high / low < NARROW  # too few powers of ten, so label minor ticks too
         axes.yaxis.set_major_formatter(lambda value, _: f"{value:,g}")
         axes.yaxis.set_minor_formatter(
             lambda value, _: f"{value:,g}" if few and f"{value:e}"[0] in "25" else ""
@@ -230,7 +229,7 @@ def _lines(axes: Any, plot: Lines) -> None:
 
 
 def _scale_x(axes: Any, plot: Lines) -> None:
-    """Times begin at 0, and sizes of a logarithmic axis have the ticks at which something was measured."""
+    """Start time axes at 0, and put log axis ticks at the measured values."""
     drawn = [curve for curve in plot.curves if not curve.theory]
     ticks = sorted({x for curve in drawn for x, _ in curve.points})
     if any(curve.steps for curve in drawn):
@@ -246,13 +245,13 @@ def _scale_x(axes: Any, plot: Lines) -> None:
 
 
 def _counts(plot: Lines) -> bool:
-    """Whether the plot is of whole numbers, large enough to have ticks at some only."""
+    """Return whether the values are integers large enough for integer-only ticks."""
     values = [value for curve in plot.curves for _, value in curve.points]
     return max(values, default=0) >= 5 and all(float(value).is_integer() for value in values)
 
 
 def _dots(axes: Any, plot: Dots) -> None:
-    """Each series a little below the one before, so that neither dots nor their numbers meet."""
+    """Draw a dot plot, offsetting each series so that dots and labels do not overlap."""
     values = [value for series in plot.series.values() for value in series if 0 < value < inf]
     least, most = min(values, default=1.0), max(values, default=1.0)
     zero = least / 3

@@ -1,4 +1,4 @@
-"""Reports of scenarios, for people and for scripts."""
+"""Markdown and JSON reports of scenarios."""
 
 from __future__ import annotations
 
@@ -21,23 +21,23 @@ __all__ = ["Part", "as_json", "as_markdown", "document"]
 
 @dataclass(frozen=True)
 class Part:
-    """What came of one scenario."""
+    """The results of one scenario."""
 
     scenario: Scenario
     runs: Sequence[Run]
     findings: Findings | None
-    """None when no run gave anything."""
+    """None if every run failed."""
 
     @classmethod
     def of(cls, scenario: Scenario, runs: Iterable[Run]) -> Part:
-        """Read the runs that gave something."""
+        """Sort the runs and derive findings from the successful ones."""
         order = sorted(runs, key=lambda run: (json.dumps(run.case, sort_keys=True), run.seed))
         good = [run for run in order if not run.error]
         return cls(scenario, order, scenario.read(good) if good else None)
 
     @property
     def goals(self) -> list[Goal]:
-        """The scenario's, and that every run came to its end."""
+        """The scenario's goals, plus the goal that every run finishes."""
         ended = sum(not run.error for run in self.runs)
         every = Goal(
             "every run comes to its end", f"{ended} of {len(self.runs)}", ended == len(self.runs)
@@ -46,7 +46,7 @@ class Part:
 
     @property
     def met(self) -> bool:
-        """Whether all goals are."""
+        """Whether all goals were met."""
         return all(goal.met for goal in self.goals)
 
     def files(self) -> list[tuple[str, Plot]]:
@@ -61,7 +61,7 @@ class Part:
 
 
 def fitted(table: Table) -> Table:
-    """The same with each column of seconds in the unit that fits all of it."""
+    """Convert each column of seconds to its most readable unit."""
     head, columns = list(table.head), [list(column) for column in zip(*table.rows, strict=True)]
     for at, column in enumerate(columns):
         times = [cell for cell in column if not isinstance(cell, str)]
@@ -81,7 +81,7 @@ def _verdict(goal: Goal) -> str:
 
 
 def as_markdown(parts: Sequence[Part], size: Size, seed: int, *, with_plots: bool) -> str:
-    """The report for people."""
+    """Render the report as Markdown."""
     return "\n".join(_lines_of(parts, size, seed, with_plots=with_plots)) + "\n"
 
 
@@ -142,7 +142,7 @@ def _section(part: Part, *, with_plots: bool) -> Iterator[str]:
 
 
 def as_json(parts: Sequence[Part], size: Size, seed: int) -> dict[str, Any]:
-    """The report for scripts, as a `Document` has it."""
+    """Return the data of the JSON report."""
     return {
         "size": size.value,
         "seed": seed,

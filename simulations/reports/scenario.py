@@ -1,9 +1,9 @@
-"""What a scenario is, and how its cases are run on all cores.
+"""Scenario definitions and their parallel runner.
 
     Scenario --its cases, once per seed--> Run, Run, ... --read--> Findings: plots, a table, goals
 
-A scenario declares; a `Run` is what was measured in one case with one seed; `Findings` are what its
-report shows. Everything measured is a number by name, so a report can be made again from its JSON.
+A `Run` holds the measurements of one case and seed. `Findings` are the contents of the report.
+Measurements are named numbers, so a report can be rebuilt from its JSON.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ __all__ = [
 ]  # fmt: skip
 
 Case: TypeAlias = "dict[str, Any]"
-"""What is varied: JSON values by parameter."""
+"""The parameters of one case, as JSON values."""
 Measured: TypeAlias = "dict[str, float]"
 
 
@@ -35,7 +35,7 @@ class Size(Enum):
     """How much is run."""
 
     TINY = "tiny"
-    """Seconds: shows that it works, and little else."""
+    """A smoke test that takes seconds."""
     QUICK = "quick"
     """Minutes, for all scenarios together."""
     FULL = "full"
@@ -44,7 +44,7 @@ class Size(Enum):
 
 @dataclass(frozen=True)
 class Plan:
-    """The cases of one size, each run with so many seeds."""
+    """The cases of one size, and the number of seeds per case."""
 
     cases: Sequence[Case]
     seeds: int = 1
@@ -52,7 +52,7 @@ class Plan:
 
 @dataclass(frozen=True)
 class Run:
-    """What one case with one seed gave; `error` says why it gave nothing."""
+    """The measurements of one case and seed, or the `error` that stopped the run."""
 
     case: Case
     seed: int
@@ -63,9 +63,9 @@ class Run:
 
 @dataclass(frozen=True)
 class Curve:
-    """Points of one line; theory is drawn dashed and without marks, and so many points need none.
+    """One line of a plot. Theory is drawn dashed and without marks.
 
-    A value that holds until the next point, such as a count over time, is drawn in `steps`.
+    Turn off `marks` for dense curves. Set `steps` if each value holds until the next point.
     """
 
     label: str
@@ -77,7 +77,7 @@ class Curve:
 
 @dataclass(frozen=True)
 class Timed:
-    """A step of a plan, in a plot over time: a line at `at`, and a span where it lasts `until` later."""
+    """A plan step in a timeline plot: a line at `at`, with a span up to `until`."""
 
     at: float
     until: float
@@ -91,15 +91,11 @@ class Lines:
     """A plot of curves.
 
     Attributes:
-        name: becomes part of its file's name.
-        title: says what is shown to somebody who sees nothing but the plot.
-        x: what the axis shows, with its unit.
-        y: the same.
-        curves: what is drawn.
-        log_x: the axis is logarithmic.
-        log_y: the same.
-        note: below the title, how many runs, nodes or events the plot is made of.
-        plan: the steps of a plan that was carried out meanwhile, where `x` is its time.
+        name: part of the file name.
+        title: should make sense without the surrounding report.
+        x, y: the axis labels, with units.
+        note: the subtitle, which gives the sample size.
+        plan: steps to mark, if the x axis is the plan's time.
     """
 
     name: str
@@ -117,7 +113,7 @@ class Lines:
 class Dots:
     """A plot with a row for each group and in it a dot for each series, on a logarithmic axis.
 
-    A bar would need a beginning, which such an axis does not have. Zeros stand at its left end.
+    Bars would need a baseline, which a log axis lacks. Zeros are drawn at the left edge.
     """
 
     name: str
@@ -130,7 +126,7 @@ class Dots:
 
 @dataclass(frozen=True)
 class Lane:
-    """One member over time: from when to when it was in which state, and when its process did not run."""
+    """One member's state intervals, and the intervals in which it was not running."""
 
     name: str
     states: Sequence[tuple[float, float, str]]
@@ -139,7 +135,7 @@ class Lane:
 
 @dataclass(frozen=True)
 class Lanes:
-    """A plot over time with a lane for each member; `states` has the legend of each state that occurs."""
+    """A timeline with one lane per member. `states` maps each state to its legend text."""
 
     name: str
     title: str
@@ -165,7 +161,7 @@ class Table:
 
 @dataclass(frozen=True)
 class Goal:
-    """Something that has to come out, and what came out."""
+    """An expected result, the measured result, and whether the goal was met."""
 
     text: str
     measured: str
@@ -180,7 +176,7 @@ class Findings:
     plots: Sequence[Plot]
     goals: Sequence[Goal]
     conclusions: Sequence[str] = ()
-    """Sentences made of the figures of these runs, each with what it compares them to."""
+    """Sentences that compare the measured figures with their baselines."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -188,15 +184,14 @@ class Scenario:
     """An experiment.
 
     Attributes:
-        name: on the command line.
-        title: of its part of the report.
-        question: what it answers.
-        setup: what is fixed, in a sentence or two.
-        explanation: how it works and what theory assumes. What came out is for `Findings` to say, as runs
-            differ in size.
-        sizes: what is run.
-        run: one case with one seed, in a process of its own; so it has to be a module's function.
-        read: makes findings of the runs that gave something.
+        name: the name on the command line.
+        title: the heading in the report.
+        question: the question that the experiment answers.
+        setup: the fixed conditions, in a sentence or two.
+        explanation: the mechanism and theory. Results vary by size and belong in `Findings`.
+        sizes: the cases for each size.
+        run: measures one case and seed. It runs in a worker, so it must be picklable.
+        read: derives findings from the successful runs.
     """
 
     name: str
@@ -222,7 +217,7 @@ def select(runs: Iterable[Run], **case: Any) -> list[Run]:
 
 
 def mean(runs: Iterable[Run], name: str) -> float:
-    """The mean of what was measured under a name, over the runs that have it; NaN for none."""
+    """Average a measurement over the runs that have it. Return NaN if none does."""
     found = [run.measured[name] for run in runs if name in run.measured]
     return fmean(found) if found else float("nan")
 
@@ -235,14 +230,9 @@ def perform(
     jobs: int = 1,
     tick: Callable[[], object] = lambda: None,
 ) -> Iterator[tuple[Scenario, Run]]:
-    """Run scenarios; gives each run as it ends, in any order.
+    """Run scenarios and yield each run as it finishes.
 
-    Args:
-        scenarios: which ones.
-        size: of all of them.
-        seed: the first seed.
-        jobs: processes; one runs everything here.
-        tick: see `in_processes`.
+    Seeds count up from `seed`. See `in_processes` for `jobs` and `tick`.
     """
     tasks = [
         (scenario, case, seed + number)
@@ -255,7 +245,7 @@ def perform(
 
 
 def attempt(task: tuple[Scenario, Case, int]) -> Run:
-    """One run; a condition that never came true is its result, not the end of everything."""
+    """Run one case. Record a `NotReachedError` in the result instead of raising it."""
     scenario, case, seed = task
     started = perf_counter()
     try:

@@ -1,4 +1,4 @@
-"""Numbers for people: three digits that count, and for times the unit in which they can be read."""
+"""Number formatting and time units for reports."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ READABLE = 0.01
 
 
 def number(value: str | float | None) -> str:
-    """A value for people: three digits that count, thousands apart; a dash where there is none."""
+    """Format with at least three significant digits. None and NaN become a dash."""
     if isinstance(value, str):
         return value
     if value is None or isnan(value):
@@ -26,7 +26,7 @@ def number(value: str | float | None) -> str:
 
 
 def unit_of(seconds: Iterable[float | None]) -> tuple[str, float]:
-    """The unit that fits all of these times, and how many of it make a second."""
+    """Return a readable unit for these times, and the factor that converts seconds to it."""
     times = [abs(time) for time in seconds if time and isfinite(time)]
     if times and (min(times) < READABLE or max(times) < 1):
         return "ms", 1000.0

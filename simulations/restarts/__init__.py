@@ -1,1 +1,1 @@
-"""A node that is killed at random instants and started again, with a snapshot, while events are fired."""
+"""Kill a node at random moments and restart it from its snapshot while events are fired."""

@@ -1,4 +1,4 @@
-"""Cycles of kill and restart, and what they showed."""
+"""Run and check kill-and-restart cycles."""
 
 from __future__ import annotations
 
@@ -25,21 +25,20 @@ __all__ = ["Report", "run_cycles"]
 
 STAYS, VICTIM = "stays", "victim"
 MAX_LIFE = 0.6
-"""Seconds from a rejoin to the next kill, at most; one kill in four comes before."""
+"""The most seconds from a rejoin to the next kill. One kill in four does not wait to rejoin."""
 REJOIN_WITHIN = 35.0
-"""Seconds (G-18)."""
+"""Seconds allowed for rejoining."""
 
 
 @dataclass
 class Report:
-    """What some cycles showed; `wrong` has a sentence for each thing that must not happen."""
+    """The results of the cycles. `wrong` describes each violation."""
 
     cycles: int = 0
     events: int = 0
     """Deliveries at the node that is killed."""
     again: int = 0
-    """Deliveries of what an earlier life had got and not yet written: fewer is better, none is more
-    than a file written behind the loop's back can promise."""
+    """Redeliveries of events not yet in the snapshot. Background writes make some unavoidable."""
     worst_rejoin: float = 0.0
     """Seconds from the start of the process."""
     wrong: list[str] = field(default_factory=list)
@@ -47,19 +46,16 @@ class Report:
 
 @dataclass
 class _Life:
-    """One life of the victim, as its journal tells it."""
+    """The journal of one victim process."""
 
     joined: bool
     events: list[tuple[int, str]]
 
 
 async def run_cycles(count: int, folder: Path, *, seed: int | None = None) -> Report:
-    """Kill and restart a node `count` times; its files go to `folder`.
+    """Kill and restart a node `count` times, using the empty `folder` for its files.
 
-    Args:
-        count: how often.
-        folder: empty.
-        seed: of the instants; None takes others each time.
+    `seed` fixes the kill times. With None they differ on every run.
     """
     dice = random.Random(seed)
     report = Report()
@@ -78,9 +74,9 @@ async def run_cycles(count: int, folder: Path, *, seed: int | None = None) -> Re
 
 
 class _Seen:
-    """The victim's events, as the node that stays sees them: no time of two of them is the same.
+    """Checks at the surviving node that the victim's events have distinct Lamport times.
 
-    A time that was taken and told nobody may be taken again.
+    The victim may reuse a time that it never broadcast.
     """
 
     def __init__(self, cluster: Cluster) -> None:
@@ -129,7 +125,7 @@ async def _cycles(report: Report, count: int, folder: Path, port: int, dice: ran
 
 
 async def _live(process: Process, journal: Path, dice: random.Random, report: Report) -> None:
-    """Let it live for a while, mostly until it has found its pool and a bit longer."""
+    """Let the victim run for a random time, usually counted from its rejoin."""
     if dice.random() < 0.25:
         await asyncio.sleep(dice.uniform(0, MAX_LIFE))
         return

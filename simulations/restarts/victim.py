@@ -1,4 +1,4 @@
-"""The node that is killed: it fires events and writes down what it is told, a line each.
+"""The node that is killed. It fires events and journals those it receives.
 
                                  python -m simulations.restarts.victim NAME PORT SNAPSHOT JOURNAL
     joined NAME

@@ -1,4 +1,4 @@
-"""Every scenario; each file is one experiment and reads like it."""
+"""The scenarios, one per module."""
 
 from simulations.scenarios import (
     detection,

@@ -1,4 +1,4 @@
-"""Machines that die, and healthy ones that are accused, against packet loss."""
+"""Detection time and false accusations as a function of packet loss."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ __all__ = ["SCENARIO"]
 
 LIMIT = 300.0
 QUIET = 10.0
-"""Before the first death, until the pool is used to the loss, and after the last one, seconds."""
+"""Seconds to let the pool settle before the first death and after the last."""
 CONFIG = Config.lan("x")
 PERIOD = CONFIG.probe_interval
 FALLBACK = {True: "with pings over TCP", False: "UDP only"}
@@ -80,7 +80,7 @@ def run(case: Case, seed: int) -> Measured:
 
 
 def die(world: SharedWorld, recorder: Recorder, victim: Host) -> tuple[float, float, float]:
-    """Let a machine go silent; when it is suspected, failed first, and failed everywhere, seconds."""
+    """Kill a machine. Return the seconds to first suspicion, first and last failure report."""
     world.run(world.rng.random() * PERIOD)
     recorder.forget()
     start, name = world.now, victim.name
@@ -163,7 +163,7 @@ def read(runs: Sequence[Run]) -> Findings:
 
 
 def conclusions(runs: Sequence[Run], losses: Sequence[float]) -> Iterator[str]:
-    """What loss does, beside the least of it, and what TCP saves, beside UDP alone."""
+    """Compare the highest loss with the lowest, and TCP fallback with UDP alone."""
     low, high = losses[0], losses[-1]
     for tcp, label in FALLBACK.items():
         least, most = (

@@ -30,7 +30,7 @@ __all__ = ["SCENARIO"]
 
 SEEDS = 3
 START_WITHIN = 0.1
-"""Processes start within so long, seconds."""
+"""All processes start within this many seconds."""
 SHARE = 0.99
 LIMIT = 120.0
 LOOK_EVERY = 0.02
@@ -75,7 +75,7 @@ def read(runs: Sequence[Run]) -> Findings:
 
     theory = [(n, CONFIG.gossip_interval * rumor_rounds(n, CONFIG.gossip_nodes)) for n in sizes]
     high, slowest = of("all, s")[-1]
-    # A view costs what it costs to hear of a member once from each who tells: N messages of ~100 B.
+    # The lower bound is one message of about 100 B for each of the N members.
     least = [(n, n * 0.1) for n in sizes]
     return Findings(
         Table(
@@ -120,8 +120,8 @@ SCENARIO = Scenario(
     ),
     explanation=(
         "The theory curve is one piece of news at memberlist's ticks. Here each of N members is news at the "
-        "same time, and every node has to be told of each, so the traffic per member cannot grow slower than N; the "
-        "dashed line in the second plot is that least. A backlog raises the rate at which a node sends, "
+        "same time, and every node must learn of each, so the traffic per member cannot grow slower than N; the "
+        "dashed line in the second plot is that lower bound. A backlog raises the rate at which a node sends, "
         "so time need not grow as traffic does. Gossip may miss the last views, which the second push/pull brings that "
         "every joined node does within half a second. The simulator gives every node a CPU "
         "of its own that takes no time, so in small pools it shows the protocol alone."

@@ -1,4 +1,4 @@
-"""Lifeguard's experiment: some members are slow, and the healthy ones must not be declared dead for it."""
+"""Lifeguard's experiment: slow members must not get healthy ones declared dead."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ __all__ = ["SCENARIO"]
 SUSPICION_MULT = 5
 """The paper's alpha, and with it three confirmations; memberlist's default is 4."""
 AFTER = 20.0
-"""Watched on when the last anomaly has ended: accusations may be under way."""
+"""Seconds to keep watching after the last anomaly, for accusations still in flight."""
 GOAL = 50.0
 """The paper: more than 50 times fewer false positives."""
 COMPONENTS: dict[str, frozenset[Component]] = {
@@ -50,11 +50,11 @@ ABOUT = {
     "SWIM": "nothing is switched on: the baseline",
     "LHA-Probe": "a member whose own probes fail doubts itself, and accuses less often",
     "LHA-Suspicion": "a suspicion is long until others confirm it, so a member that hears nobody waits",
-    "Buddy System": "whoever probes a suspect tells it of the accusation, which it can refute",
+    "Buddy System": "a ping to a suspect carries the accusation, so that it can refute",
     "Lifeguard": "the three parts of the paper together",
     "Lifeguard, ours": "with the stall guard and the last word",
     "SWIM, stall guard": "a member that wakes from a stop accuses nobody",
-    "SWIM, last word": "whoever is about to declare a death tells the suspect first",
+    "SWIM, last word": "a member warns the suspect before declaring it dead",
 }
 
 
@@ -63,7 +63,7 @@ COLUMNS = (FALSE, "at healthy members", "slow members announced", "healthy membe
 
 
 def run(case: Case, seed: int) -> Measured:
-    """Hamper some members for a while, again and again, and count who is declared dead."""
+    """Block or pause some members repeatedly and count the failure reports."""
     recorder = Recorder(MemberFailed)
     with only(COMPONENTS[case["components"]]) as settings:
         world = BlockedWorld(
@@ -104,7 +104,7 @@ def total(runs: Sequence[Run], name: str) -> float:
 
 
 def ratio(without: float, with_it: float) -> float:
-    """How many times fewer; infinite for none where there were some."""
+    """Return the reduction factor, or infinity if the count fell to zero."""
     return without / with_it if with_it else (inf if without else 1.0)
 
 

@@ -1,4 +1,4 @@
-"""What membership costs one member while nothing happens, in pools of all sizes."""
+"""The traffic of an idle member as a function of pool size."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ __all__ = ["SCENARIO"]
 
 CONFIG = Config.lan("x")
 PACKETS = 2 / CONFIG.probe_interval
-"""A ping of one's own and an ack of somebody else's, per period."""
+"""Each member sends one ping and one ack per period."""
 
 
 def run(case: Case, seed: int) -> Measured:

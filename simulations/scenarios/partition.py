@@ -1,4 +1,4 @@
-"""A pool falls into two halves for a while: how long until it is one again."""
+"""Time to recover after a pool is split into two halves."""
 
 from __future__ import annotations
 
@@ -36,8 +36,11 @@ LOOK_EVERY = 0.02
 CONFIG = Config.lan("x")
 INTERVAL = CONFIG.reconnect_interval
 BRIEF, SHORT, LONG = 3, 30, 40
-"""Partitions in which nobody is declared dead; of which gossip remembers the dead; and in which it has
-forgotten them, seconds."""
+"""Partition lengths in seconds.
+
+Up to BRIEF, no member is declared dead. Below SHORT, dead members still receive gossip. From LONG,
+they no longer do.
+"""
 STARTED = {False: "one after the other", True: "all at once"}
 
 
@@ -177,9 +180,9 @@ SCENARIO = Scenario(
     explanation=(
         "While a partition is shorter than a suspicion, nobody is declared dead: the accused refute "
         "as soon as they can hear. Once the halves have declared each other dead they do not probe "
-        "each other any more. For the half minute after a death the pool goes on telling the dead of it, about twice per "
+        "each other any more. For the half minute after a death the pool keeps gossiping to the dead members, about twice per "
         "second, so that after a short cut they can refute at once, where memberlist waits for "
-        "a reconnect. After a longer one the first reconnect of anybody makes the halves one. "
+        "a reconnect. After a longer one the first reconnect merges the halves. "
         "What follows is the spread of N refutations. The reconnects of N members are due at times of their own, whether "
         "they started together or "
         "not (Serf's are due together where nodes were), so the first is expected after 30 / (N + 1) s: the "

@@ -40,7 +40,7 @@ CONFIG = Config.lan("x")
 
 
 def run(case: Case, seed: int) -> Measured:
-    """Restart everybody, one after the other, waiting each time until all see it again."""
+    """Restart each member in turn, waiting for complete views in between."""
     nodes = case["nodes"]
     recorder = Recorder(MemberFailed, MemberLeft)
     world = World(seed, watch=recorder)
@@ -88,7 +88,7 @@ def run(case: Case, seed: int) -> Measured:
 
 
 def sees(host: Host, nodes: int) -> bool:
-    """Whether a node sees so many members alive."""
+    """Return whether `host` sees exactly `nodes` members alive."""
     return host.node.members.counts[MemberStatus.ALIVE] == nodes
 
 
@@ -151,10 +151,10 @@ SCENARIO = Scenario(
         "views are complete."
     ),
     explanation=(
-        "A leave waits until its farewell is out and then as long as `leave_propagate_delay` says, so no pool "
+        "A leave waits for its broadcast and then for `leave_propagate_delay`, so no pool "
         "restarts faster than the dashed line. "
         "A process that is killed and back before its suspicion ends need not be announced at all: the new process "
-        "hears in its first push/pull at which incarnation it is remembered, and takes the lead. "
+        "learns its old incarnation in its first push/pull and announces a higher one. "
         "A return takes one push/pull with a seed, then one piece of news, so the time per member should not depend on N."
     ),
     sizes={

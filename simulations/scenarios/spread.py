@@ -1,4 +1,4 @@
-"""One user event in pools of all sizes: how long until half of them, nearly all, and all have it."""
+"""Time for a user event to reach 50 %, 99 % and all members, by pool size."""
 
 from __future__ import annotations
 
@@ -135,7 +135,7 @@ def in_ms(points: Sequence[tuple[float, float]]) -> list[tuple[float, float]]:
 
 
 def beside(measured: float, theory: float) -> str:
-    """A time with the theory that it is compared to."""
+    """Describe a measured time relative to its theoretical value."""
     return f"{measured / theory:.2f} times the {1000 * theory:,.3g} ms of theory"
 
 
@@ -155,7 +155,7 @@ SCENARIO = Scenario(
         "eager dissemination and once with `eager=False`, which sends at ticks only, as memberlist does."
     ),
     explanation=(
-        "Theory is infection by rounds: those who know become f + 1 times as many in each, and the last "
+        "Theory is infection by rounds: the informed members grow by a factor of f + 1 per round, and the last "
         "ones are found by chance: log N / log (f + 1) + ln N / f rounds. It assumes members that tick together and "
         "choose at random whom they tell. Ours tick at phases of their own, so news can make several hops in one "
         "interval, and take targets from a shuffled ring, so nobody is told twice by the same member "

@@ -1,4 +1,4 @@
-"""More and more user events per second: what arrives, how late, and how long the queues become."""
+"""Delivery ratio, latency and queue depth at rising event rates."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def run(case: Case, seed: int) -> Measured:
 
 
 def capacity(nodes: int) -> float:
-    """Events per second that memberlist's packets carry: gossip and probes, full to the brim."""
+    """Return the events per second that memberlist's gossip and probe packets can carry."""
     message = UserEventMessage(1, "storm", bytes(PAYLOAD), coalesce=True).encode()
     size = len(message) + 4 + MESSAGE_OVERHEAD
     packets = CONFIG.gossip_nodes / CONFIG.gossip_interval + 2 / CONFIG.probe_interval
@@ -87,7 +87,7 @@ def capacity(nodes: int) -> float:
 
 
 def read(runs: Sequence[Run]) -> Findings:
-    """Everything against the rate."""
+    """Tabulate and plot the measurements against the rate."""
     rates = sorted({run.case["rate"] for run in runs})
     nodes = runs[0].case["nodes"]
 
@@ -164,7 +164,7 @@ SCENARIO = Scenario(
         "ones can. Tokens saved in quiet times let a few packets more than memberlist's most pass in a short run. "
         "A long queue is not a late event: a broadcast is queued until its last copy is sent, and the "
         "last quarter of copies waits for ticks on purpose. "
-        "At the highest rates Serf's ring bounds everything: who is more than 512 Lamport times behind misses "
+        "At the highest rates Serf's ring bounds everything: a member more than 512 Lamport times behind misses "
         "events, by protocol. Here nobody waits; a `Cluster` paces its events so that the ring is never overrun."
     ),
     sizes={

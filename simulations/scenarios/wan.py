@@ -1,4 +1,4 @@
-"""Two datacenters: a LAN pool in each, and their servers in a WAN pool across a slow, lossy link."""
+"""Two LAN pools whose servers share a WAN pool across a slow, lossy link."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ LIMIT = 300.0
 LOOK_EVERY = 0.02
 LOSS = 0.01
 CUT = 240.0
-"""The link is cut for so long, seconds."""
+"""The duration of the link cut in seconds."""
 LAN, WAN = Config.lan("x"), Config.wan("x")
 WAN_SIZE = SERVERS * len(DATACENTERS)
 
 
 def profile(name: str, **settings: Any) -> Config:
-    """The WAN's settings for servers in the WAN pool, whose names end as Consul's do."""
+    """Use the WAN profile for names that end in a datacenter, and the LAN profile otherwise."""
     make = Config.wan if name.rpartition(".")[2] in DATACENTERS else Config.lan
     return make(name, **settings)
 
@@ -84,7 +84,7 @@ class _Datacenters:
         return lan
 
     def complete(self, pool: list[Host]) -> float:
-        """Wait until a pool's views are complete; how long that took."""
+        """Run until a pool's views are complete and return the elapsed seconds."""
         running = [host for host in pool if host.running]
 
         def agreed() -> bool:
@@ -94,7 +94,7 @@ class _Datacenters:
         return self.world.run_until(agreed, LIMIT, every=LOOK_EVERY)
 
     def failures(self, pool: list[Host], subject: str = "") -> list[float]:
-        """When members of a pool were told that somebody, or anybody, failed."""
+        """Return the times of the pool's failure reports, optionally only about `subject`."""
         names = {host.name for host in pool}
         return [
             told.at
@@ -106,7 +106,7 @@ class _Datacenters:
 
 
 def run(case: Case, seed: int) -> Measured:
-    """Watch both pools in peace, then lose a server, then the link."""
+    """Observe the idle pools, then kill a server, then cut the link."""
     pools = _Datacenters(case, seed)
     world, recorder, (east, west) = pools.world, pools.recorder, pools.lans.values()
     recorder.forget()
@@ -216,12 +216,12 @@ SCENARIO = Scenario(
     question="What do a slow link between datacenters, and its loss, do to the pools on both sides?",
     setup=(
         f"Two LAN pools, profile `lan`; {SERVERS} servers of each are in a third pool, profile `wan`. {100 * LOSS:g} % of all "
-        f"packets are lost. After a while of peace an event is fired, a server's machine goes silent, "
+        f"packets are lost. After an idle period an event is fired, a server's machine goes silent, "
         f"and then the link is cut for {CUT:g} s."
     ),
     explanation=(
         "The WAN pool probes every 5 s and gives suspects 30 s, so it is expected to take longer than a LAN to "
-        "announce a server; what runs on that server is known in its own datacenter before. "
+        "announce a server; the server's own datacenter learns of the failure first. "
         "The theory adds the expected first ping of that pool size in step, one period, and the shortest suspicion. "
         "Members probe at phases of their own, which is faster, but in a pool of six a "
         "suspicion is shortest only when all four others have accused too. For the same reason the two or three "

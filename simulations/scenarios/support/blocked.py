@@ -1,9 +1,7 @@
-"""Nodes whose messages are held up while their timers run, as in the experiments of Lifeguard's paper.
+"""Nodes whose messages are blocked while their timers run, as in the Lifeguard paper.
 
-    running --block--> blocked: what it sends waits, what arrives waits --its end--> running, all at once
-
-A process that is stopped as a whole (`World.pause`) does not look at its clock meanwhile; one whose
-messages alone are slow does, and takes the silence for the death of others.
+Incoming and outgoing messages are released together when the block ends. Unlike a paused process
+(`World.pause`), a blocked node keeps probing and mistakes the silence for failed peers.
 """
 
 from __future__ import annotations
@@ -26,7 +24,7 @@ __all__ = ["BlockedWorld"]
 
 
 class _BlockedNetwork(Network):
-    """A network into which a blocked host's segments come late."""
+    """A network that delays a blocked host's segments."""
 
     def __init__(self, world: BlockedWorld) -> None:
         net = world.network
@@ -48,7 +46,7 @@ class BlockedWorld(SharedWorld):
         self.network = _BlockedNetwork(self)
 
     def block(self, host: Host, seconds: float) -> None:
-        """Hold up whatever a node sends and receives for a while; its timers run."""
+        """Delay all of a node's traffic for `seconds`, without stopping its timers."""
         until = self.now + seconds
         self._blocked_until[host.name] = max(self._blocked_until.get(host.name, 0.0), until)
         self.note("block", host.name, text=f"{seconds:.3f} s")
@@ -58,7 +56,7 @@ class BlockedWorld(SharedWorld):
         return max(self._blocked_until.get(host.name, 0.0) - self.now, 0.0)
 
     def give(self, host: Host, action: Callable[..., object], *args: Any) -> None:
-        """Segments of streams wait too."""
+        """Delay a blocked host's stream input too."""
         if wait := self.wait_of(host):
             self.at(self.now + wait, self.give, host, action, *args)
         else:

@@ -1,4 +1,4 @@
-"""What an experiment writes down: when applications were told what, and who was suspected when."""
+"""Record timestamped application events and suspicions."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ __all__ = ["Recorder", "Suspected", "Told"]
 
 
 class Told(NamedTuple):
-    """A node told its application something."""
+    """An event delivered to a node's application."""
 
     at: float
     observer: str
@@ -36,11 +36,9 @@ class Suspected(NamedTuple):
 
 
 class Recorder(Watch):
-    """Watches a world without checking anything.
+    """Records events of the given `kinds` without checking invariants.
 
-    Args:
-        kinds: events to note; others pass.
-        suspicions: note them as well, which costs a look at every handler's work.
+    `suspicions` also records suspicions, which adds overhead to every message handler.
     """
 
     def __init__(
@@ -54,13 +52,13 @@ class Recorder(Watch):
         self._suspicions = suspicions
 
     def started(self, host: Host) -> None:
-        """A process started; its application's inbox is ours."""
+        """Stop the host from keeping its own copy of events."""
         host.keep_events = False
         if self._suspicions:
             super().started(host)
 
     def told(self, host: Host, event: Event) -> None:
-        """An application was told something."""
+        """Record the event if it is of a selected kind."""
         if not isinstance(event, self._kinds):
             return
         now, observer = self.world.now, host.name
@@ -77,15 +75,15 @@ class Recorder(Watch):
         if after is not None and after.status is Status.SUSPECT and not was:
             self.suspected.append(Suspected(self.world.now, change.observer.name, change.subject))
 
-    def stream_sent(self, host: Host, data: bytes) -> None:  # noqa: ARG002 - whoever it was
+    def stream_sent(self, host: Host, data: bytes) -> None:  # noqa: ARG002
         """A node wrote to a stream."""
         self.stream_bytes += len(data)
 
     def crashed(self, host: Host, text: str) -> None:
-        """The core raised an error: there is no experiment any more."""
+        """Abort the experiment when the core raises an exception."""
         raise AssertionError(f"{host.name} crashed:\n{text}")
 
     def forget(self) -> None:
-        """Begin a new page."""
+        """Clear the recorded events and suspicions."""
         self.told_events.clear()
         self.suspected.clear()

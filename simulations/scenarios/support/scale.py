@@ -1,4 +1,4 @@
-"""Scale: how fast and how large a simulated pool is, and how long large pools take to agree."""
+"""Measure simulation speed, memory use and convergence time for large pools."""
 
 from __future__ import annotations
 
@@ -19,10 +19,12 @@ if TYPE_CHECKING:
 __all__ = ["measure"]
 
 SLICE = 0.05
-"""Virtual seconds between looks whether everybody knows."""
+"""Virtual seconds between convergence checks."""
 GARBAGE = 500_000
-"""New objects between looks for unreachable cycles. Nearly all of a world's objects live as long as it
-does, and Python looks after every 700: that takes a quarter of the time."""
+"""The garbage collection threshold.
+
+Almost all objects are long-lived, so Python's default of 700 wastes a quarter of the run time.
+"""
 LIMIT = 300.0
 """Virtual seconds after which a pool is taken not to converge."""
 
@@ -36,11 +38,8 @@ def measure(
 ) -> dict[str, float | int]:
     """Simulate a settled pool: idle, then one event, one kill, one leave.
 
-    Args:
-        nodes: how many.
-        seconds: of idling, virtual.
-        idle_only: no more than that.
-        tell: hears what is going on.
+    The idle phase lasts `seconds` of virtual time. `idle_only` skips the rest. `tell` receives
+    progress messages.
     """
     tell(f"making a settled pool of {nodes:,} nodes")
     thresholds = gc.get_threshold()
@@ -133,6 +132,6 @@ def _status(host: Host, name: str) -> MemberStatus:
 
 
 def _memory() -> int:
-    """The most that this process ever used, bytes."""
+    """Return this process's peak resident memory in bytes."""
     unit = 1 if sys.platform == "darwin" else 1024
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * unit

@@ -1,7 +1,7 @@
-"""Lifeguard's components, and what we added to them, each of which an experiment can switch off.
+"""Switch off individual Lifeguard components and our additions to them.
 
-Where a setting does it, it is set; the rest is replaced in the core for as long as the experiment runs,
-as `simulations.campaign.planted` does. The core has no switches for this: nobody should run without them.
+Components without a setting are patched out for the duration of an experiment. The core has no
+switches for them, because production should always use them.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ __all__ = ["ALL", "PAPER", "Component", "only"]
 
 
 class Component(Enum):
-    """What makes a failure detector doubt itself before it accuses others."""
+    """A mechanism that reduces false accusations."""
 
     AWARENESS = "LHA-Probe"
-    """A node that hears little probes more slowly, and asks for nacks to know it."""
+    """A node that misses acks and nacks probes more slowly."""
     SUSPICION = "LHA-Suspicion"
     """A suspicion that nobody confirms waits longer; confirmations are passed on."""
     BUDDY = "Buddy System"
     """A ping to a suspect tells it of the suspicion in the same packet."""
     LAST_WORD = "last word"
-    """Ours: whoever is about to declare a death tells the suspect itself first."""
+    """Our addition: a node warns the suspect before declaring it dead."""
     STALL_GUARD = "stall guard"
     """Ours: a process that was stopped accuses nobody when it wakes (`gossip.swim.clock`)."""
 
@@ -46,7 +46,7 @@ PAPER = frozenset({Component.AWARENESS, Component.SUSPICION, Component.BUDDY})
 
 @contextmanager
 def only(components: Collection[Component]) -> Iterator[dict[str, Any]]:
-    """Inside, nodes have these components and no other; gives the settings to start them with."""
+    """Enable only these components within the block. Yield the settings for new nodes."""
     settings: dict[str, Any] = {}
     with ExitStack() as stack:
         if Component.AWARENESS not in components:
@@ -70,7 +70,7 @@ def _no_news(*_arguments: object) -> bool:
 
 
 def _nothing(*_arguments: object) -> None:
-    """In place of something that should happen."""
+    """Do nothing."""
 
 
 def _as_it_comes(_self: LocalClock, now: float, _due: float | None) -> tuple[float, float]:

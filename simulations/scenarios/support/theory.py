@@ -1,7 +1,7 @@
-"""What papers and arithmetic say about the protocol, to be drawn beside what is measured.
+"""Theoretical predictions to plot next to the measurements.
 
-References: SWIM (Das, Gupta, Motivala; DSN 2002), Pittel, "On spreading a rumor" (SIAM J. Appl. Math. 47,
-1987), memberlist's formulas where they are its own. Times are in the caller's unit, mostly periods.
+Sources: SWIM (Das, Gupta, Motivala; DSN 2002), Pittel, "On spreading a rumor" (SIAM J. Appl. Math.
+47, 1987), and memberlist's formulas. Times are in the caller's unit, usually periods.
 """
 
 from __future__ import annotations
@@ -18,29 +18,25 @@ FIRST_DETECTION_PERIODS = e / (e - 1)
 
 
 def first_ping_periods(nodes: int) -> float:
-    """The same for a pool of so many nodes, all of which choose at random once in each period."""
+    """Return the expected periods until a crashed member is pinged, with random targets."""
     others = nodes - 1
     return 1 / (1 - (1 - 1 / others) ** others) if others > 1 else 1.0
 
 
 def rumor_rounds(nodes: int, fanout: int) -> float:
-    """Rounds until everybody knows, when each who knows tells `fanout` others per round.
+    """Return the rounds to reach all nodes if each informed node sends `fanout` copies per round.
 
-    Growth by a factor of fanout + 1 while few know, then the last who are missed by chance
-    (Pittel's log2 n + ln n for a fanout of one).
+    The first term is growth by a factor of fanout + 1. The second covers the last nodes, missed by
+    chance. A fanout of one gives Pittel's log2 n + ln n.
     """
     return log(nodes) / log(fanout + 1) + log(nodes) / fanout
 
 
 def probe_failure(loss: float, helpers: int, *, tcp: bool = False) -> float:
-    """Chance that a probe of a healthy member ends in suspicion, when packets are lost independently.
+    """Return the probability that a probe of a healthy member fails under independent loss.
 
-    A direct probe needs two packets to pass, one through a helper four.
-
-    Args:
-        loss: chance of one packet.
-        helpers: members asked to ping on our behalf.
-        tcp: the ping over TCP passes always, as retransmissions make up for loss.
+    A direct probe needs two packets, and a probe through each of the `helpers` needs four. A TCP
+    ping is assumed to succeed, because TCP retransmits.
     """
     passes = 1 - loss
     return 0.0 if tcp else (1 - passes**2) * (1 - passes**4) ** helpers
@@ -54,13 +50,8 @@ def earliest_of(many: int, interval: float) -> float:
 def push_pull_bytes(nodes: int, state_bytes: float, interval: float) -> float:
     """Bytes per second that full state exchanges cost one member.
 
-    Each member begins one per interval, and sends its whole state in it; as many reach it, and it
-    answers with the same. Above 32 members memberlist stretches the interval.
-
-    Args:
-        nodes: in the pool.
-        state_bytes: of one member in a full state.
-        interval: seconds, unstretched.
+    Per `interval`, a member starts one exchange and answers one, sending `state_bytes` per member
+    in each. Above 32 members, memberlist stretches the interval.
     """
     stretch = ceil(log2(nodes) - log2(32)) + 1 if nodes > 32 else 1
     return 2 * nodes * state_bytes / (interval * stretch)

@@ -1,4 +1,4 @@
-"""asyncio programs under virtual time: the event loop, its machines, and the network between them."""
+"""Run asyncio programs in virtual time on simulated machines and networks."""
 
 from simulations.virtual.loop import StalledError, VirtualLoop
 from simulations.virtual.machine import VirtualMachine

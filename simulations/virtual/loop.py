@@ -1,11 +1,10 @@
-"""An event loop in virtual time: when nobody has anything to do, the next timer's time has come.
+"""An event loop that skips ahead to the next timer whenever it is idle.
 
-Programs run under it unchanged. ``asyncio.sleep(3600)`` takes no time at all, what ``asyncio.start_server``,
-``asyncio.open_connection`` and `gossip.Cluster` open are sockets of simulated machines, and one seed is
-one history. What it cannot simulate it leaves alone or refuses: real sockets, processes and threads of
-a program's own live in real time, and code that reads ``time.monotonic`` sees it.
+Programs run unchanged and deterministically. ``asyncio.sleep(3600)`` returns immediately.
+``asyncio.start_server``, ``asyncio.open_connection`` and `gossip.Cluster` use simulated sockets.
+Real sockets, processes, threads and ``time.monotonic`` are not simulated.
 
-Whatever is started within `on_machine` belongs to that machine, and stands still while it is paused.
+Tasks started within `on_machine` belong to that machine and stop while it is paused.
 """
 
 from __future__ import annotations
@@ -39,16 +38,16 @@ DEFAULT_LIMIT = 3600.0
 
 _T = TypeVar("_T")
 _NOBODY = Context()
-"""What the network does belongs to no machine."""
+"""The context of network callbacks, which belong to no machine."""
 _machine: ContextVar[VirtualMachine | None] = ContextVar("machine", default=None)
 
 
 class StalledError(AssertionError):
-    """The program waits for something that nothing will bring about."""
+    """The program deadlocked or exceeded its virtual time limit."""
 
 
 class _Call:
-    """A callback of a machine, which may be stopped when its time comes."""
+    """A callback that is deferred while its machine is paused."""
 
     __slots__ = ("args", "callback", "context", "handle")
 
@@ -62,7 +61,7 @@ class _Call:
 
 
 class _Selector(selectors.DefaultSelector):
-    """Looks at what is real, but does not wait for it: the loop's time is moved on instead."""
+    """Polls real file descriptors and advances virtual time instead of blocking."""
 
     skip: Callable[[float | None], None]
 
@@ -78,12 +77,12 @@ class _Selector(selectors.DefaultSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """One program's time, machines and network.
+    """An event loop with a virtual clock, machines and network.
 
     Args:
-        seed: of every choice of the network and of the nodes.
-        weather: how the network is at first.
-        limit: virtual seconds until the program is taken to hang; `limit_at` moves it.
+        seed: the random seed of the network and the nodes.
+        weather: the initial network conditions.
+        limit: virtual seconds until `StalledError`. Set `limit_at` to change it later.
     """
 
     def __init__(
@@ -114,12 +113,12 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         if seconds is None:
             raise StalledError(f"nothing is left to happen{self._waiting()}")
         if self._now + seconds > self.limit_at:
-            self._now, self.limit_at = self.limit_at, float("inf")  # what cleans up has time
+            self._now, self.limit_at = self.limit_at, float("inf")  # leave time for cleanup
             raise StalledError(f"not over at {self._now - START:g} virtual s{self._waiting()}")
         self._now += seconds
 
     def _waiting(self) -> str:
-        """Where the program's own tasks wait, for a message."""
+        """Describe where each task is waiting, for an error message."""
         lines = []
         for task in sorted(asyncio.all_tasks(self), key=lambda task: task.get_name()):
             if frames := task.get_stack(limit=1):
@@ -130,7 +129,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     # Machines
 
     def machine(self, name: str) -> VirtualMachine:
-        """The machine for the member of this name: the present one, or else one of its own."""
+        """Return the current machine or, outside `on_machine`, the one called `name`."""
         return _machine.get() or self.machine_called(name)
 
     def machine_called(self, name: str) -> VirtualMachine:
@@ -145,7 +144,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
     @contextlib.contextmanager
     def on_machine(self, machine: VirtualMachine) -> Iterator[None]:
-        """What is started within belongs to this machine: its sockets, and its tasks when it pauses."""
+        """Assign the tasks and sockets created in this block to `machine`."""
         token = _machine.set(machine)
         try:
             yield
@@ -153,7 +152,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
             _machine.reset(token)
 
     def here(self) -> VirtualMachine:
-        """The machine that the running code belongs to; that of the program itself is ``test``."""
+        """Return the current machine, which defaults to ``test``."""
         return _machine.get() or self.machine_called("test")
 
     # Callbacks of machines that may be stopped
@@ -161,7 +160,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def call_soon(  # type: ignore[override]  # typeshed spells out the arguments
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> asyncio.Handle:
-        """As asyncio's; a stopped machine's callback waits until it goes on."""
+        """Schedule a callback, deferring it while its machine is paused."""
         context = context or copy_context()
         if context.get(_machine) is None:
             return super().call_soon(callback, *args, context=context)
@@ -176,7 +175,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         *args: Any,
         context: Context | None = None,
     ) -> asyncio.TimerHandle:
-        """As asyncio's; a stopped machine's callback waits until it goes on."""
+        """Schedule a callback, deferring it while its machine is paused."""
         context = context or copy_context()
         if context.get(_machine) is None:
             return super().call_at(when, callback, *args, context=context)
@@ -196,16 +195,16 @@ class VirtualLoop(asyncio.SelectorEventLoop):
             call.callback(*call.args)
 
     def call_unbound(self, delay: float, callback: Callable[..., object], *args: Any) -> None:
-        """Have the network do something, whatever becomes of the machine that caused it."""
+        """Schedule a network callback that runs even if the current machine is paused."""
         super().call_at(self._now + delay, callback, *args, context=_NOBODY)
 
     def unpark(self, machine: VirtualMachine) -> None:
-        """A machine goes on: what it did not do while it was stopped is next."""
+        """Schedule the callbacks that were deferred while `machine` was paused."""
         parked, machine.parked = machine.parked, []
         for call in parked:
             super().call_soon(self._run_on_machine, call, context=call.context)
 
-    # asyncio's ways to the outside
+    # Networking and executors
 
     async def create_datagram_endpoint(  # type: ignore[override]
         self,
@@ -253,7 +252,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return transport, protocol
 
     async def getaddrinfo(self, host: Any, port: Any, **_: Any) -> list[Any]:
-        """Addresses, and the names of machines."""
+        """Resolve an IP address, a machine name or ``localhost``."""
         try:
             ip = str(ipaddress.ip_address(str(host).partition("%")[0]))
         except ValueError:
@@ -267,7 +266,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def run_in_executor(  # type: ignore[override]
         self, executor: object, func: Callable[..., _T], *args: Any
     ) -> asyncio.Future[_T]:
-        """Run it here, in no time: a thread would live in real time, and make every run differ."""
+        """Run `func` on the loop, because a thread would make runs nondeterministic."""
         del executor
         future: asyncio.Future[_T] = self.create_future()
 
@@ -276,7 +275,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
                 return
             try:
                 result = func(*args)
-            except Exception as error:  # noqa: BLE001 - whatever it raises is the caller's
+            except Exception as error:  # noqa: BLE001 - passed to the caller
                 future.set_exception(error)
             else:
                 future.set_result(result)

@@ -1,4 +1,4 @@
-"""A machine under a virtual loop: its clock, chance and sockets, and how well it runs."""
+"""A simulated machine for the virtual loop: clock, randomness, sockets and faults."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ NO_FILE = 2**30
 
 
 class VirtualSocket:
-    """What is known of a bound socket; it looks to asyncio-dgram like a real one."""
+    """A fake bound socket with the interface that asyncio-dgram needs."""
 
     def __init__(self, machine: VirtualMachine, kind: socket.SocketKind, address: Address) -> None:
         self.machine = machine
@@ -36,7 +36,7 @@ class VirtualSocket:
         self.family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
 
     def fileno(self) -> int:
-        """A number that no real file has: the loop watches none for it."""
+        """Return a descriptor that no real file has."""
         return NO_FILE
 
     def getsockname(self) -> tuple[Any, ...]:
@@ -44,10 +44,10 @@ class VirtualSocket:
         return self.address if self.family == socket.AF_INET else (*self.address, 0, 0)
 
     def setsockopt(self, *_: object) -> None:
-        """Nothing that can be set makes a difference here."""
+        """Ignore socket options."""
 
     def listen(self, _backlog: int) -> None:
-        """Connections do not wait to be accepted here."""
+        """Do nothing. The accept queue is not simulated."""
 
     def close(self) -> None:
         """Give the port back."""
@@ -55,13 +55,13 @@ class VirtualSocket:
 
 
 class _Worker(Worker):
-    """Works on the loop, in no time."""
+    """Runs jobs on the loop instead of in a thread."""
 
     def __init__(self, loop: VirtualLoop) -> None:
         self._loop = loop
 
     def submit(self, work: Callable[[], None], done: Callable[[OSError | None], object]) -> None:
-        """Have something done, and `done` called afterwards."""
+        """Schedule `work`, then call `done` with its OSError or None."""
         self._loop.call_soon(self._do, work, done)
 
     def _do(self, work: Callable[[], None], done: Callable[[OSError | None], object]) -> None:
@@ -73,7 +73,7 @@ class _Worker(Worker):
             done(None)
 
     def end(self, last: Callable[[], None]) -> None:
-        """Do one last thing."""
+        """Run the final job."""
         last()
 
 
@@ -81,12 +81,12 @@ class VirtualMachine(Machine):
     """One simulated machine.
 
     Attributes:
-        name: of the machine, and mostly of the member on it.
-        ip: where its sockets live that are bound to all addresses.
-        paused: nothing that belongs to it runs; what arrives waits.
-        down: nothing that it sends leaves any more.
-        loss_in, loss_out, delay: faults of its network card.
-        parked: what it has to do when it goes on.
+        name: usually the name of the member that runs on it.
+        ip: the address used for wildcard binds.
+        paused: callbacks and incoming traffic are deferred.
+        down: outgoing data is dropped.
+        loss_in, loss_out, delay: faults of the network interface.
+        parked: the deferred callbacks.
     """
 
     def __init__(self, loop: VirtualLoop, name: str, ip: str, rng: random.Random) -> None:
@@ -107,17 +107,17 @@ class VirtualMachine(Machine):
 
     @property
     def as_host(self) -> Host:
-        """Itself, to the simulated network: what that reads of a host is here too."""
+        """This machine typed as a `Host`. It has the attributes that `Network` reads."""
         return cast("Host", self)
 
-    # What a cluster takes from it
+    # The Machine interface
 
     def clock(self) -> float:
         """The loop's time."""
         return self._loop.time()
 
     def dice(self) -> random.Random:
-        """The machine's own, which follow from the seed."""
+        """Return the machine's seeded random generator."""
         return self._rng
 
     def nonce(self) -> bytes:
@@ -148,12 +148,12 @@ class VirtualMachine(Machine):
         return await self._loop.wires.open_connection(self, (ip.partition("%")[0], port))
 
     def worker(self, name: str) -> Worker:
-        """Something that works at once: a thread would live in real time."""
+        """Return a worker that runs on the loop, since threads ignore virtual time."""
         del name
         return _Worker(self._loop)
 
     def own_ip(self, bind: str) -> str:
-        """What is bound, or its own address for all addresses."""
+        """Return the bind address, or the machine's address for a wildcard."""
         return self.ip if bind in WILDCARDS else normal_ip(bind)
 
     def is_settled(self, bind: str) -> bool:  # noqa: ARG002 - its address never changes
@@ -161,23 +161,23 @@ class VirtualMachine(Machine):
         return True
 
     def release(self, sock: VirtualSocket) -> None:
-        """A socket was closed."""
+        """Unbind a closed socket."""
         self.sockets.pop(sock, None)
         if self._loop.wires.bound.get((sock.type, sock.address)) is sock:
             del self._loop.wires.bound[sock.type, sock.address]
 
     def source_ip(self) -> str:
-        """Where its connections come from: the address that its sockets are bound to."""
+        """Return the source address for outgoing connections."""
         return next((sock.address[0] for sock in self.sockets), self.ip)
 
-    # How well it runs
+    # Faults
 
     def pause(self) -> None:
-        """Stop everything that belongs to it until `resume`."""
+        """Defer the machine's callbacks until `resume`."""
         self.paused = True
 
     def resume(self) -> None:
-        """Go on, with what was missed."""
+        """Resume the machine and run its deferred callbacks."""
         if self.paused:
             self.paused = False
             self._loop.unpark(self)

@@ -24,9 +24,9 @@ __all__ = ["Stream", "VirtualServer"]
 
 FIRST_RETRY = 0.2
 LAST_RETRY = 3.2
-"""A cut segment is tried again after these times, doubled each time, seconds."""
+"""Retry delays across a cut double from FIRST_RETRY up to this many seconds."""
 EPSILON = 1e-6
-"""Segments of one direction arrive at least so far apart, seconds, and so in order."""
+"""The minimum gap between segments in seconds, which keeps them in order."""
 
 
 class VirtualServer(asyncio.AbstractServer):
@@ -39,7 +39,7 @@ class VirtualServer(asyncio.AbstractServer):
         self._factory = factory
         self.sock = sock
         self.context = copy_context()
-        """Of whoever listens: connections are accepted when that one runs."""
+        """The listener's context, so that accepts wait while its machine is paused."""
 
     def accept(self, stream: Stream) -> None:
         """Serve a connection that was made."""
@@ -51,15 +51,15 @@ class VirtualServer(asyncio.AbstractServer):
         return (self.sock,)
 
     def close(self) -> None:
-        """Refuse connections from now on; those that were made go on."""
+        """Stop listening. Established connections stay open."""
         self._loop.wires.stop_listening(self)
         self.sock.close()
 
     async def wait_closed(self) -> None:
-        """Nothing is left to wait for."""
+        """Return immediately."""
 
     async def start_serving(self) -> None:
-        """It does from the start."""
+        """Do nothing. The server listens from creation."""
 
     async def serve_forever(self) -> None:
         """Serve until the caller is cancelled."""
@@ -95,30 +95,30 @@ class Stream(asyncio.Transport):
         self._closing = False
         self._lost = False
         self._ended = False
-        self._reading = False  # what comes before it stands has to wait
+        self._reading = False  # buffer input until the connection is established
         self._unread: list[Callable[[], None]] = []
 
     def begin(self, protocol: asyncio.Protocol) -> None:
-        """The connection stands."""
+        """Attach the protocol to the established connection."""
         self._protocol = protocol
-        if not self._lost:  # given up meanwhile
+        if not self._lost:  # the connection may have been aborted
             protocol.connection_made(self)
             self.resume_reading()
 
-    # The way to the other end
+    # Delivery
 
     def carry(self, arrive: Callable[[], None]) -> None:
-        """Have something happen at the other end, behind all that was sent there before."""
+        """Schedule `arrive` at the peer, after everything sent earlier."""
         self._outgoing.append(arrive)
         if not self._stuck:
             self._transmit(FIRST_RETRY)
 
     def _transmit(self, pause: float) -> None:
-        """Send what waits, or try again after a pause."""
+        """Send the queued segments, or retry after `pause` if the link is cut."""
         loop, peer = self._loop, self.peer
         assert peer is not None  # noqa: S101 - set before anything is sent
         network, here, there = loop.network, self.machine.as_host, peer.machine.as_host
-        # Both directions: without acknowledgements nothing moves either.
+        # TCP needs both directions, because acknowledgements must get back.
         self._stuck = not (network.reaches(here, there) and network.reaches(there, here))
         if self._stuck:
             loop.covered["segments_cut"] += 1
@@ -131,7 +131,7 @@ class Stream(asyncio.Transport):
             loop.call_unbound(at - loop.time(), self._outgoing.popleft())
 
     def receive(self, action: Callable[[], None]) -> None:
-        """Something arrives here: now, or when it is read."""
+        """Run `action` now, or queue it while reading is paused."""
         if self._reading:
             action()
         else:
@@ -159,7 +159,7 @@ class Stream(asyncio.Transport):
             if self._protocol is not None:
                 self._loop.call_soon(self._protocol.connection_lost, error)
 
-    # What asyncio's streams call
+    # The Transport interface
 
     def write(self, data: Any) -> None:
         """Send bytes; they arrive in pieces and in order."""
@@ -172,14 +172,14 @@ class Stream(asyncio.Transport):
             self.carry(_bound(peer, chunk))
 
     def write_eof(self) -> None:
-        """Send nothing more."""
+        """Close the sending direction."""
         if not self._ended and self.peer is not None:
             self._ended = True
             peer = self.peer
             self.carry(lambda: peer.receive(peer.eof))
 
     def can_write_eof(self) -> bool:
-        """A connection has two directions."""
+        """Return True: half-close is supported."""
         return True
 
     def close(self) -> None:
@@ -201,36 +201,36 @@ class Stream(asyncio.Transport):
         return self._closing
 
     def pause_reading(self) -> None:
-        """Let what arrives wait."""
+        """Buffer incoming data."""
         self._reading = False
 
     def resume_reading(self) -> None:
-        """Take what has arrived, and what will."""
+        """Deliver the buffered data and continue reading."""
         self._reading = True
         unread, self._unread = self._unread, []
         for action in unread:
             self.receive(action)
 
     def is_reading(self) -> bool:
-        """Whether what arrives is taken."""
+        """Return whether incoming data is being delivered."""
         return self._reading
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
-        """Who receives from now on."""
-        assert isinstance(protocol, asyncio.Protocol)  # noqa: S101 - of a stream
+        """Replace the protocol."""
+        assert isinstance(protocol, asyncio.Protocol)  # noqa: S101 - a stream protocol
         self._protocol = protocol
 
     def get_protocol(self) -> asyncio.BaseProtocol:
-        """Who receives."""
-        assert self._protocol is not None  # noqa: S101 - asked once it stands
+        """Return the protocol."""
+        assert self._protocol is not None  # noqa: S101 - set by `begin`
         return self._protocol
 
     def get_write_buffer_size(self) -> int:
-        """The network takes everything at once."""
+        """Return 0: writes never block."""
         return 0
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """The network takes everything at once."""
+        """Ignore the limits: writes never block."""
 
 
 def _bound(peer: Stream, chunk: bytes) -> Callable[[], None]:

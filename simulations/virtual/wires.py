@@ -1,6 +1,6 @@
-"""What is between the virtual machines of one loop: who is bound where, datagrams and connections.
+"""Route datagrams and connections between the machines of a virtual loop.
 
-sendto --fate of simulations.network--> datagram_received, as soon as the machine runs
+`simulations.world.network` decides whether and when each datagram arrives.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ if TYPE_CHECKING:
 __all__ = ["Wires"]
 
 MAX_BACKLOG = 256
-"""Packets that the kernel keeps for a machine that stands still; further ones are lost."""
+"""Packets buffered for a paused machine. Further packets are dropped."""
 
 
 class Wires:
-    """Everything between the machines of one loop."""
+    """The bound sockets of one loop, and the traffic between them."""
 
     def __init__(self, loop: VirtualLoop) -> None:
         self._loop = loop
@@ -37,7 +37,7 @@ class Wires:
         self._next_port = 49152
 
     def is_free(self, address: Address, kind: socket.SocketKind | None = None) -> bool:
-        """Whether nobody has bound an address, for one kind or for both."""
+        """Return whether an address is unbound for `kind`, or for both UDP and TCP."""
         kinds = (socket.SOCK_DGRAM, socket.SOCK_STREAM) if kind is None else (kind,)
         return not any((kind, address) in self.bound for kind in kinds)
 
@@ -46,18 +46,18 @@ class Wires:
     def open_datagrams(
         self, sock: VirtualSocket, protocol: asyncio.DatagramProtocol
     ) -> asyncio.DatagramTransport:
-        """Have a protocol receive what comes to a bound socket."""
+        """Attach a protocol to a bound UDP socket."""
         transport = self._datagrams[sock.address] = _Datagrams(self._loop, sock, protocol)
         protocol.connection_made(transport)
         return transport
 
     def close_datagrams(self, transport: _Datagrams) -> None:
-        """A socket is closed; what is on its way to it is lost."""
+        """Unregister a closed socket. Packets in flight to it are lost."""
         if self._datagrams.get(transport.sock.address) is transport:
             del self._datagrams[transport.sock.address]
 
     def send(self, sock: VirtualSocket, data: bytes, address: Address) -> None:
-        """Send a datagram: it arrives when and as often as the network says."""
+        """Send a datagram, subject to delay, loss and duplication."""
         loop, target, source = self._loop, self._datagrams.get(address), sock.machine
         if source.down:
             return
@@ -111,9 +111,9 @@ class Wires:
         near = Stream(self._loop, machine, (machine.source_ip(), self._next_port), address)
         owner = self._owner(address, machine)
         accepted: asyncio.Future[None] = self._loop.create_future()
-        if owner is None:  # a router answers that nobody lives there
+        if owner is None:  # a router reports the host as unreachable
             await asyncio.sleep(self._loop.network.weather.latency)
-            raise ConnectionRefusedError(f"nobody lives at {address[0]}:{address[1]}")
+            raise ConnectionRefusedError(f"no route to {address[0]}:{address[1]}")
         far = Stream(self._loop, owner, address, near.address)
         near.peer, far.peer = far, near
 
@@ -126,7 +126,7 @@ class Wires:
                 near.begin(protocol)
                 accepted.set_result(None)
 
-        def reached() -> None:  # connections are made by the kernel, whatever the process does
+        def reached() -> None:  # the kernel accepts even if the process is paused
             server = self._servers.get(address)
             far.carry(lambda: answered(refused=server is None))
             if server is not None:
@@ -141,7 +141,7 @@ class Wires:
         return near
 
     def _owner(self, address: Address, dialer: VirtualMachine) -> VirtualMachine | None:
-        """Whose address it is, whether or not somebody listens there."""
+        """Return the machine that owns an address, even if the port is closed."""
         server = self._servers.get(address)
         if server is not None:
             return server.sock.machine
@@ -171,7 +171,7 @@ class _Datagrams(asyncio.DatagramTransport):
             self._loop.wires.send(self.sock, bytes(data), (addr[0], addr[1]))
 
     def arrived(self, data: bytes, source: Address) -> None:
-        """One has arrived: the protocol gets it as soon as the machine runs."""
+        """Deliver a datagram as soon as the machine runs."""
         if self._waiting >= MAX_BACKLOG and self.sock.machine.paused:
             self._loop.covered["packets_overflowed"] += 1
             return

@@ -1,9 +1,8 @@
-"""Chains: how many packets a message has come through with nobody on its way waiting for a clock.
+"""Track causal chains: how many packets a message crossed without waiting for a timer.
 
-A packet that is sent while another one is read may be its consequence, and the consequence of that one may
-be a third. What counts is messages, since a packet takes along what else there is to tell: news that had
-been waiting for a tick or for a token begins anew, with whatever packet it travels. What is made while a
-packet is read continues the longest chain of that packet: an answer, a refutation, an accusation.
+Depth is tracked per message, because packets also piggyback unrelated broadcasts. A broadcast that
+waited for a tick or token starts a new chain. A message created while handling a packet, such as a
+reply, refutation or accusation, extends that packet's longest chain.
 """
 
 from __future__ import annotations
@@ -20,18 +19,12 @@ if TYPE_CHECKING:
 __all__ = ["NOTHING", "Depths", "depths_of"]
 
 Depths: TypeAlias = "Mapping[bytes, int]"
-"""By message."""
+"""The chain depth of each message."""
 NOTHING: Depths = {}
 
 
 def depths_of(host: Host, data: bytes, now: float) -> dict[bytes, int]:
-    """How many packets each message in a packet has come through, this one included.
-
-    Args:
-        host: who sends it.
-        data: the packet.
-        now: virtual time.
-    """
+    """Return the depth of each message in a packet that `host` sends, counting this packet."""
     heard_at, heard = host.heard
     reading = heard if heard_at == now else NOTHING
     if not reading:
@@ -49,11 +42,11 @@ def depths_of(host: Host, data: bytes, now: float) -> dict[bytes, int]:
 def _messages(host: Host, data: bytes) -> list[bytes]:
     try:
         return host.node.membership.packet_codec.decode(data)
-    except WireError:  # it has just lost the key
+    except WireError:  # the key was just removed
         return [data]
 
 
 def _waited(host: Host, message: bytes) -> bool:
-    """Whether it came from somebody before."""
+    """Return whether the broadcast was received from a peer earlier."""
     broadcast = host.node.membership.dissemination._index.get(message)  # noqa: SLF001
     return broadcast is not None and bool(broadcast.known)

@@ -1,4 +1,4 @@
-r"""Streams of a simulated world: connections that arrive in pieces, break, and outlive cuts.
+"""Simulated TCP connections, with fragmentation, resets and retransmission.
 
     dial --first segment--> accepted --segments both ways--> finished | reset | timed out
          \--nobody listens--> refused
@@ -20,7 +20,7 @@ __all__ = ["Connection", "dial"]
 
 FIRST_RETRY = 0.2
 LAST_RETRY = 3.2
-"""A cut segment is tried again after these times, doubled each time, seconds."""
+"""Retry delays across a cut double from FIRST_RETRY up to this many seconds."""
 EPSILON = 1e-6
 
 
@@ -54,7 +54,7 @@ class Connection:
     # Both ends
 
     def _carry(self, source: End, target: End, arrive: object, *args: object) -> None:
-        """Have ``arrive(*args)`` happen at the target, behind everything sent there before."""
+        """Schedule ``arrive(*args)`` at the target, after everything sent earlier."""
         self._try(source, target, arrive, args, FIRST_RETRY)
 
     def _try(
@@ -63,7 +63,7 @@ class Connection:
         world = self._world
         if self.near.closed and self.far.closed:
             return
-        # Both directions: without acknowledgements nothing moves either.
+        # TCP needs both directions, because acknowledgements must get back.
         passes = world.network.reaches(source.host, target.host)
         if not passes or not world.network.reaches(target.host, source.host):
             world.covered["segments_cut"] += 1
@@ -79,15 +79,15 @@ class Connection:
         world.at(at, self._reach, target, arrive, args)
 
     def _reach(self, target: End, arrive: object, args: tuple[object, ...]) -> None:
-        """Something arrives at a machine: its process gets it as soon as it runs."""
+        """Deliver a segment as soon as the target process runs."""
         assert callable(arrive)  # noqa: S101 - one of the methods below
         if arrive == self._arrive_syn:
-            arrive()  # connections are made by the kernel, whatever the process does
+            arrive()  # the kernel accepts even if the process is paused
         elif target.host.running:
             self._world.give(target.host, arrive, *args)
 
     def _send_out(self, end: End) -> None:
-        """Send what an exchange has to say, and close behind it once it is done."""
+        """Send an exchange's output, and close this end if the exchange is done."""
         exchange = end.exchange
         if exchange is None or end.closed:
             return
@@ -112,7 +112,7 @@ class Connection:
             exchange.work(self._world.time_of(end.host))
         self._send_out(end)
 
-    # What arrives
+    # Receiving
 
     def _arrive_syn(self) -> None:
         world, host = self._world, self.far.host
@@ -170,7 +170,7 @@ class Connection:
         self._close(end)
 
     def broken(self, host: Host) -> None:
-        """The process at one end is gone; its machine, if it still runs, resets the connection."""
+        """Close a dead process's end. Reset the connection if its machine is still up."""
         end, other = (self.near, self.far) if host is self.near.host else (self.far, self.near)
         self._close(end)
         if host.powered:
@@ -179,7 +179,7 @@ class Connection:
     # Deadlines
 
     def _book_deadline(self, end: End) -> None:
-        assert end.exchange is not None  # noqa: S101 - the end has just got it
+        assert end.exchange is not None  # noqa: S101 - set by the caller
         at = end.exchange.deadline - end.host.skew
         self._world.at(max(at, self._world.now), self._on_deadline, end)
 
@@ -192,7 +192,7 @@ class Connection:
         if end.closed or exchange is None or exchange.done:
             return
         now = self._world.time_of(end.host)
-        if exchange.deadline > now:  # it was renewed, or the process was stopped meanwhile
+        if exchange.deadline > now:  # the deadline was renewed, or moved by a pause
             self._book_deadline(end)
             return
         self._world.covered["streams_timed_out"] += 1
@@ -211,6 +211,6 @@ def dial(world: World, host: Host, exchange: Exchange) -> None:
 
 
 def _no_such_address(world: World, host: Host, exchange: Exchange) -> None:
-    """A router answers that nobody lives there."""
+    """Refuse the connection, as if a router had reported the host unreachable."""
     if host.running:
         world.give(host, lambda: exchange.refuse(world.time_of(host)))

@@ -1,4 +1,4 @@
-"""The disk of a simulated machine: the snapshot file of its node, and what can go wrong with it."""
+"""A simulated disk that stores a node's snapshot and can fill up or be corrupted."""
 
 from __future__ import annotations
 
@@ -34,21 +34,21 @@ class Disk:
         self._booked = False
 
     def open(self) -> Snapshot:
-        """What an earlier process left, for a new one."""
+        """Load the snapshot left by the previous process."""
         self._snapshot = Snapshot.replay(self.data)
         self._whole = True
         self._booked = False
         return self._snapshot
 
     def look(self, world: World) -> None:
-        """Have what is new written soon."""
+        """Schedule a write if the snapshot has unsaved changes."""
         snapshot = self._snapshot
         if snapshot is not None and not self._booked and (self._whole or snapshot.unsaved):
             self._booked = True
             world.at(world.now + FLUSH_INTERVAL, self._write, world, snapshot)
 
     def close(self, *, clean: bool, rng: Random) -> None:
-        """The process ends: in order, or so that the last write may be torn."""
+        """Close the snapshot. Unless `clean`, the last write may be torn."""
         snapshot, self._snapshot = self._snapshot, None
         if snapshot is None or self.full:
             return
@@ -60,7 +60,7 @@ class Disk:
             self.data += lines[: rng.randrange(len(lines) + 1)]
 
     def damage(self, rng: Random) -> None:
-        """Break some bytes, or lose the end."""
+        """Corrupt or truncate the file."""
         self.sound = False
         self.data = damaged(self.data, rng)
 
@@ -85,7 +85,7 @@ class Disk:
 
 
 def damaged(data: bytes, rng: Random) -> bytes:
-    """A file of which some bytes are broken, or the end is lost."""
+    """Return `data` truncated or with a few bytes corrupted."""
     if not data:
         return data
     if rng.random() < 0.5:

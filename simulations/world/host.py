@@ -1,4 +1,4 @@
-"""One simulated machine: a node, what it told its application, and how well the machine runs."""
+"""A simulated machine: its node, delivered events and faults."""
 
 from __future__ import annotations
 
@@ -21,21 +21,19 @@ __all__ = ["Host"]
 
 
 class Host:
-    """One machine.
+    """One process on a simulated machine. A restart creates a new host with the same name.
 
     Attributes:
-        node: the process on it; a restart is another host of the same name.
-        life: which process of that name this is, from 1.
-        pool: which pool it belongs to; nobody of another one may ever get in.
-        running: the process runs.
-        powered: the machine answers a connection attempt, if only to refuse it.
-        paused_until: the process is stopped until then; its kernel keeps what arrives.
-        slowness: seconds that it takes over every input.
-        skew: its monotonic clock minus the world's.
-        loss_in, loss_out, delay: faults of its own network card.
-        disk: keeps its snapshot, if it has one.
-        resumed: member, event and query time of the snapshot that it was started with.
-        answers: what its application answers to queries.
+        life: counts the processes of this name, from 1.
+        pool: the node's pool. Members of different pools must never mix.
+        powered: the machine is up, so it refuses connections if the process is dead.
+        paused_until: when the pause ends. Input is buffered until then.
+        slowness: seconds spent on each input.
+        skew: the host's monotonic clock minus the world's.
+        loss_in, loss_out, delay: faults of the network interface.
+        disk: stores the snapshot, if any.
+        resumed: the member, event and query times loaded from the snapshot.
+        answers: the application's query handler.
     """
 
     def __init__(self, node: Node, address: Address, life: int = 1, pool: str = "") -> None:
@@ -57,7 +55,7 @@ class Host:
         self.delay = 0.0
         self.wake_at: float | None = None
         self.heard: tuple[float, Depths] = (0.0, NOTHING)
-        """When it got its last packet, and how far what that says had come; in watched worlds."""
+        """The last packet's arrival time and chain depths. Used only in watched worlds."""
         self.busy_until = 0.0
         self.backlog: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
         self.serving = False
@@ -75,9 +73,9 @@ class Host:
         return self.node.config.name
 
     def statuses(self) -> dict[str, MemberStatus]:
-        """How it sees everybody."""
+        """Return the status of each member in this node's view."""
         return {member.info.name: member.status for member in self.node.members}
 
     def told(self, kind: type[Any]) -> list[Any]:
-        """The events of one kind that its application was told."""
+        """Return the delivered events of one type."""
         return [event for event in self.events if isinstance(event, kind)]

@@ -1,7 +1,7 @@
 """The network of a simulated world: how long packets take, and which of them arrive.
 
-All dice of a packet are drawn before any fault is looked at. So turning one fault on or off, or
-changing its rate, leaves the fate of every other packet as it was.
+Every packet draws the same number of random values, whichever faults are active. Changing one fault
+therefore does not affect the draws for other packets.
 """
 
 from __future__ import annotations
@@ -20,19 +20,19 @@ if TYPE_CHECKING:
 __all__ = ["Network", "Weather"]
 
 RETRANSMIT_TIMEOUT = 0.2
-"""How long TCP waits before it sends a lost segment again, seconds; doubled at each further loss."""
+"""TCP's initial retransmission timeout in seconds. It doubles with each further loss."""
 CHUNK_SIZES = (512, 1460, 4096, 16384)
 """How many bytes one read may give; a stream arrives in pieces of these sizes."""
 
 
 @dataclass(slots=True)
 class Weather:
-    """How the whole network is at present. Times are seconds, the rest are probabilities."""
+    """Network-wide conditions. Times are in seconds, and the other fields are probabilities."""
 
     latency: float = 0.0005
-    """One way, on average; each packet takes half of it to one and a half times it."""
+    """The mean one-way latency. Each packet takes 0.5 to 1.5 times this."""
     jitter: float = 0.0
-    """Mean of what is added on top, exponentially distributed: long tails, and so reordering."""
+    """The mean of an additional exponential delay, whose long tail reorders packets."""
     loss: float = 0.0
     """Packets that do not arrive. On streams a lost segment comes later."""
     duplicate: float = 0.0
@@ -40,24 +40,18 @@ class Weather:
     reorder: float = 0.0
     """Packets that are held back behind later ones."""
     reorder_delay: float = 0.05
-    """For how long those are held back at most."""
+    """The maximum extra delay of a reordered packet."""
 
 
 class Network:
-    """Decides when packets and segments arrive, if they do.
-
-    Args:
-        rng: the dice.
-        weather: the faults that concern everybody.
-        covered: counts the faults that really happened.
-    """
+    """Decides whether and when packets and segments arrive, and counts faults in `covered`."""
 
     def __init__(self, rng: Random, weather: Weather, covered: Counter[str]) -> None:
         self.weather = weather
         self.in_pieces = True
         """Streams arrive in pieces; False hands over all that was written at once."""
         self.distance: Callable[[Host, Host], float] | None = None
-        """Adds seconds one way between hosts of different places; None for one place."""
+        """Returns the extra one-way seconds between two hosts, for multi-site networks."""
         self._rng = rng
         self._covered = covered
         self._cuts: dict[str, Callable[[Host, Host], bool]] = {}
@@ -66,23 +60,20 @@ class Network:
     # Cuts
 
     def cut(self, key: str, cuts: Callable[[Host, Host], bool], *, udp_only: bool = False) -> None:
-        """Let nothing pass from the first host to the second where `cuts` says so.
+        """Block traffic for which ``cuts(source, target)`` is true.
 
-        Args:
-            key: names the cut for `mend`; a cut of the same name is replaced.
-            cuts: tells whether nothing from the one reaches the other.
-            udp_only: streams pass.
+        `key` names the cut for `mend` and replaces an earlier cut of that name.
         """
         (self._udp_cuts if udp_only else self._cuts)[key] = cuts
 
     def partition(self, key: str, groups: Sequence[Collection[str]]) -> None:
-        """Cut groups of names from each other; whoever is in no group forms the last one."""
+        """Isolate groups of names from each other. Unlisted hosts form one more group."""
         side = {name: number for number, group in enumerate(groups) for name in sorted(group)}
         rest = len(groups)
         self.cut(key, lambda a, b: side.get(a.name, rest) != side.get(b.name, rest))
 
     def mend(self, key: str | None = None) -> None:
-        """Take back one cut, or all."""
+        """Remove one cut, or all of them."""
         for cuts in (self._cuts, self._udp_cuts):
             if key is None:
                 cuts.clear()
@@ -96,7 +87,7 @@ class Network:
     # Packets
 
     def arrivals(self, source: Host, target: Host) -> Sequence[float]:
-        """After how many seconds a packet arrives: once, not at all, or twice."""
+        """Return a packet's delays in seconds: none if it is lost, two if it is duplicated."""
         dice = self._rng.random
         spread, tail, lost, twice, late, held = dice(), dice(), dice(), dice(), dice(), dice()
         weather = self.weather

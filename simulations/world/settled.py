@@ -1,10 +1,9 @@
-"""Push/pulls between nodes of a settled pool, without the work that is known to change nothing.
+"""A fast path for push/pull in a converged pool.
 
-A push/pull of N members is N records to write, to read and to compare, on both sides, and in a settled
-pool every comparison ends with "known". The bytes still travel and are compared; but a state that many
-nodes send alike is written and read once, and of its records only those are merged that say something
-else than the roster, or about which the receiver holds something else. All other records are claims
-that a member is alive at the incarnation at which it is held alive, which the core ignores.
+A push/pull encodes, decodes and compares N records on each side, usually to no effect. Here the
+bytes still travel, but identical states are encoded and decoded only once. A record is merged only
+if the sender's or receiver's copy differs from the roster. The core would ignore the others, since
+they repeat a known alive incarnation.
 
 `tests/simulations/world/test_shared.py` shows that histories with and without this are the same.
 """
@@ -31,11 +30,11 @@ __all__ = ["SettledExchange", "States", "read_known_states"]
 _RECORD_TELLS = attrgetter("info", "incarnation", "status")
 _MEMBER_TELLS = attrgetter("status", "status_ltime")
 MAX_STATES = 64
-"""Different states remembered; the oldest goes."""
+"""The size of the state cache. The oldest entry is evicted first."""
 
 
 class KnownState(PushPull):
-    """A state as somebody sent it, encoded once; and what in it is not the roster's word."""
+    """A state with its cached encoding and its differences from the roster."""
 
     __slots__ = ("data", "intents", "places", "sync", "telling", "versions")
 
@@ -57,7 +56,7 @@ class KnownState(PushPull):
         }
 
     def encode(self) -> bytes:
-        """The message, written before."""
+        """Return the cached encoding."""
         return self.data
 
 
@@ -72,13 +71,13 @@ def _is_word_of(roster: Roster, node: Any) -> bool:
 
 
 class States:
-    """The states that were sent in one world, by what they say."""
+    """A cache of the states sent in one world, keyed by content."""
 
     def __init__(self) -> None:
         self._held: dict[object, KnownState] = {}
 
     def get(self, key: object) -> KnownState | None:
-        """The state of that content, if somebody sent it lately."""
+        """Return the cached state for `key`, if any."""
         return self._held.get(key)
 
     def put(self, key: object, state: KnownState) -> None:
@@ -88,7 +87,7 @@ class States:
         self._held[key] = state
 
     def beginning_with(self, piece: bytes) -> list[KnownState]:
-        """Those whose bytes begin so."""
+        """Return the states whose encoding starts with `piece`."""
         return [state for state in self._held.values() if state.data.startswith(piece)]
 
 
@@ -145,7 +144,7 @@ class SettledExchange(StateExchange):
         *,
         shortcut: bool,
     ) -> None:
-        """Make a node's state exchange one of these."""
+        """Switch a node's state exchange to this class."""
         exchange = node.membership.state_exchange
         exchange.__class__ = cls
         assert isinstance(exchange, cls)  # noqa: S101 - assigned above
@@ -156,7 +155,7 @@ class SettledExchange(StateExchange):
         exchange.shortcut = shortcut
 
     def own_state(self, *, join: bool) -> PushPull:
-        """Our state, the object of an earlier one that said the same if there was one."""
+        """Return our state, reusing an identical cached one if possible."""
         key = self._key(join=join) if self.shortcut else None
         if key is None:
             return super().own_state(join=join)
@@ -186,7 +185,7 @@ class SettledExchange(StateExchange):
     def merge(
         self, state: PushPull, now: float, *, join: bool, ignore_old: bool, dialed: bool
     ) -> None:
-        """Take in a state; of a known one only what may be news here."""
+        """Merge a state. For a cached state, skip the records that cannot be new."""
         own_words = self.records.differing(_RECORD_TELLS)
         if (
             join
@@ -214,7 +213,7 @@ class SettledExchange(StateExchange):
         )
 
     def _on_interval(self, now: float) -> None:
-        if not self.spread_out:  # in a settled pool the phases lie all over the stretched interval
+        if not self.spread_out:  # spread the phases over the stretched interval
             self.spread_out = True
             membership = self._membership
             later = membership.rng.randrange(push_pull_scale(len(membership.table)))

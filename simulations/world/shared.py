@@ -1,15 +1,14 @@
-"""Large joined pools: what all nodes hold alike is held once.
+"""Large converged pools whose nodes share identical state.
 
-In a settled pool of N nodes all N views say the same about everybody. Here a `Roster` says it once, and
-a node's own containers hold only what differs. The code that works on them is the production core: its
-member table, registry and gossip ring get these containers in place of the dict and lists that they
-make for themselves.
+All N views of a converged pool are equal. A `Roster` stores that view once, and each node stores
+only its differences. The production core runs unchanged, with these containers replacing the dicts
+and lists of its member table, registry and gossip ring.
 
     roster (one per world):  position -> Record alive@1, SerfMember alive
     node:                    records touched lately or different, entries of its orders that moved
 
-A record that is asked for is copied, as the core may write to it; copies that are equal to the roster's
-again, and that nobody holds, are dropped every now and then.
+A record is copied on access, because the core may modify it. Unreferenced copies that equal the
+roster's record are dropped periodically.
 """
 
 from __future__ import annotations
@@ -38,22 +37,17 @@ if TYPE_CHECKING:
 __all__ = ["Roster", "SharedWorld"]
 
 JOIN_LTIME = 1
-"""The Lamport time of everybody's join intent in a pool that was made settled."""
+"""The Lamport time of every initial member's join intent."""
 COMPACT_ABOVE = 64
-"""Copies that a node may hold before those that say nothing of their own are dropped."""
+"""The number of copies above which a node drops the unchanged ones."""
 HELD_BY_US = 2
-"""References to a copy that only the mapping and the look at it hold."""
+"""The reference count in `compact` of a copy that is not used elsewhere."""
 
 _Row = TypeVar("_Row", Record, SerfMember)
 
 
 class Roster:
-    """What a settled pool of so many nodes knows, in one order.
-
-    Args:
-        infos: everybody, in any order.
-        now: since when all of them are alive, virtual time.
-    """
+    """The shared view of a converged pool, with all members alive since virtual time `now`."""
 
     def __init__(self, infos: list[NodeInfo], now: float) -> None:
         self.infos = infos
@@ -80,13 +74,7 @@ def _member(info: NodeInfo) -> SerfMember:
 
 
 class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
-    """Rows by name: the roster's, unless this node's differ.
-
-    Args:
-        index: positions of the roster by name.
-        rows: the roster's rows.
-        copy: copies one.
-    """
+    """A mapping of names to rows that overlays one node's changes on the roster."""
 
     def __init__(
         self, index: dict[str, int], rows: list[_Row], copy: Callable[[_Row], _Row]
@@ -98,7 +86,7 @@ class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
         self._own: dict[str, _Row] = {}
         self._gone: set[str] = set()
         self.removed: dict[str, _Row] = {}
-        """The roster's members that were forgotten here, as they were then; they may be back."""
+        """The rows of roster members at the time this node removed them. They may rejoin."""
         self._limit = COMPACT_ABOVE
         self._length = len(rows)
 
@@ -112,7 +100,7 @@ class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
         return row
 
     def get(self, name: str, default: Any = None) -> Any:
-        """The row of a name, as one that this node may change."""
+        """Return this node's mutable copy of a row."""
         row = self._own.get(name)
         if row is not None:
             return row
@@ -151,7 +139,7 @@ class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
                 yield name
 
     def values(self) -> Any:
-        """Rows to look at, not to change."""
+        """Iterate over the rows without copying. Do not modify them."""
         own, gone, infos = self._own, self._gone, self._rows
         if not own and not gone:
             return iter(infos)
@@ -171,36 +159,27 @@ class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
                 yield row
 
     def items(self) -> Any:
-        """Names with rows to look at."""
+        """Iterate over (name, row) pairs. Do not modify the rows."""
         return ((row.info.name, row) for row in self.values())
 
     def own_rows(self) -> int:
         """How many rows this node holds itself."""
         return len(self._own)
 
-    def differing(self, told: Callable[[_Row], object]) -> list[NodeInfo]:
-        """Whom this node holds something else about than the roster, or holds for gone.
-
-        Args:
-            told: what counts of one row.
-        """
+    def differing(self, fields: Callable[[_Row], object]) -> list[NodeInfo]:
+        """Return the members that were added, removed or differ from the roster in `fields`."""
         rows, index = self._rows, self._index
         found = [rows[index[name]].info for name in self._gone]
         for name, row in self._own.items():
             place = index.get(name)
-            if place is None or told(row) != told(rows[place]):
+            if place is None or fields(row) != fields(rows[place]):
                 found.append(row.info)
         return found
 
-    def differences(self, told: Callable[[_Row], object]) -> tuple[object, ...] | None:
-        """What this node would tell another of its rows that the roster does not say.
+    def differences(self, fields: Callable[[_Row], object]) -> tuple[object, ...] | None:
+        """Return this node's differences from the roster as sorted (position, fields) pairs.
 
-        Args:
-            told: what is told of one row.
-
-        Returns:
-            Positions with what is told there, None for a name that is gone; in one order for all
-            nodes. None when there are rows besides the roster's.
+        A removed member's fields are None. Return None if a row is not in the roster.
         """
         index, rows = self._index, self._rows
         found: list[tuple[int, object]] = [(index[name], None) for name in self._gone]
@@ -208,15 +187,15 @@ class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
             place = index.get(name)
             if place is None:
                 return None
-            if told(row) != told(rows[place]):
-                found.append((place, told(row)))
+            if fields(row) != fields(rows[place]):
+                found.append((place, fields(row)))
         return tuple(sorted(found, key=itemgetter(0)))
 
     def _equal(self, one: _Row, other: _Row) -> bool:
         return self._values_of(one) == self._values_of(other)
 
     def compact(self) -> None:
-        """Drop copies that say what the roster says, unless somebody holds on to them."""
+        """Drop unreferenced copies that equal the roster's row."""
         index, rows = self._index, self._rows
         kept: dict[str, _Row] = {}
         names = list(self._own)
@@ -256,15 +235,10 @@ def _copied_member(row: SerfMember) -> SerfMember:
 
 
 class SharedOrder(MutableSequence[Record]):
-    """A random order of the roster, of which only the entries that were moved are held.
+    """A random order of the roster that stores only the moved entries.
 
-    Positions lead to the roster through ``(position * step + first) mod N``, a permutation that is
-    different for every node; its users permute it further as they go.
-
-    Args:
-        rows: this node's records.
-        infos: the roster.
-        rng: draws the permutation.
+    Other positions map to the roster through ``(position * step + first) mod N``, a permutation
+    drawn for each node.
     """
 
     def __init__(self, rows: SharedRows[Record], infos: list[NodeInfo], rng: Random) -> None:
@@ -305,7 +279,7 @@ class SharedOrder(MutableSequence[Record]):
         return (rows.removed and rows.removed.get(entry)) or rows.get(entry)
 
     def __setitem__(self, index: Any, record: Any) -> None:
-        # By name where the name leads back to it: then the copy need not be kept for our sake.
+        # Store the name if possible, so that this list does not keep the copy alive.
         name = record.info.name
         held = name not in self._rows.removed and self._rows.get(name) is record
         self._moved[self._position(index)] = name if held else record
@@ -331,9 +305,9 @@ class SharedOrder(MutableSequence[Record]):
 
 
 def share(node: Node, roster: Roster, rng: Random, *, shortcut: bool) -> None:
-    """Make a node that is alone a settled member of the roster's pool.
+    """Turn a lone node into a converged member of the roster's pool.
 
-    Its name has to be in the roster; its own record and registry entry stay its own.
+    The node must be in the roster. It keeps its own record and registry entry.
     """
     membership, table, own = node.membership, node.membership.table, node.membership.own
     size, name = len(roster.infos), own.info.name
@@ -344,7 +318,7 @@ def share(node: Node, roster: Roster, rng: Random, *, shortcut: bool) -> None:
     assert registered is not None  # noqa: S101 - a node knows itself from its start
     registered.status_ltime = JOIN_LTIME
     members[name] = registered
-    # The containers are private to their owners, which nobody but a simulation replaces.
+    # These containers are private because only the simulator replaces them.
     table._by_name = cast("dict[str, Record]", rows)  # noqa: SLF001
     table._pool = cast("list[Record]", SharedOrder(rows, roster.infos, rng))  # noqa: SLF001
     table._probe_order = cast(  # noqa: SLF001
@@ -361,13 +335,9 @@ def share(node: Node, roster: Roster, rng: Random, *, shortcut: bool) -> None:
 
 
 class SharedWorld(World):
-    """A world whose nodes are joined from the start, and share what they hold alike.
+    """A world of `size` nodes that start joined and share identical state.
 
-    Args:
-        size: how many nodes.
-        seed: as for `World`.
-        shortcut: leave out the work of push/pulls that changes nothing.
-        options: as for `World`.
+    `shortcut` enables the push/pull fast path. See `World` for the other arguments.
     """
 
     def __init__(self, size: int, seed: int = 1, *, shortcut: bool = True, **options: Any) -> None:

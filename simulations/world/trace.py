@@ -1,4 +1,4 @@
-"""What happened in a world, as one hash and as the last lines before something went wrong."""
+"""A world's history, kept as a hash and a buffer of recent entries."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 __all__ = ["Trace"]
 
 KEPT = 4000
-"""Entries that can still be shown; the hash is over all."""
+"""The number of entries kept for display. The hash covers all entries."""
 
 
 class Trace:
@@ -31,7 +31,7 @@ class Trace:
         self.length = 0
 
     def add(self, at: float, kind: str, source: str, target: str, data: bytes) -> None:
-        """Note one thing that happened; `data` is hashed whole and shown in short."""
+        """Append an entry. `data` is hashed in full and abbreviated for display."""
         self._hash.update(pack("<dI", at, len(data)))
         self._hash.update(f"{kind} {source} {target}\n".encode("utf-8", "surrogateescape"))
         self._hash.update(data)
@@ -45,13 +45,9 @@ class Trace:
     def around(
         self, at: float, names: frozenset[str], lines: int = 40, *, keys: Iterable[bytes] = ()
     ) -> list[str]:
-        """The last entries up to a time that concern some of these names, oldest first.
+        """Format the last `lines` entries up to virtual time `at`, oldest first.
 
-        Args:
-            at: virtual time.
-            names: nodes; none for all.
-            lines: how many at most.
-            keys: of the pool, to show what packets say.
+        A non-empty `names` selects the entries about those nodes. `keys` decrypt the packets.
         """
         shown: deque[tuple[float, str, str, str, bytes]] = deque(maxlen=lines)
         for entry in self._last:
@@ -75,7 +71,7 @@ def _line(entry: tuple[float, str, str, str, bytes], keys: tuple[bytes, ...]) ->
 
 
 def _packet(data: bytes, keys: tuple[bytes, ...]) -> str:
-    """What a packet says, in short."""
+    """Summarise a packet's messages."""
     label = data[2 : 2 + data[1]].decode(errors="replace") if data[:1] == b"\xf4" else ""
     try:
         messages = describe_packet(data, keys=keys, label=label)["messages"]

@@ -1,8 +1,7 @@
-"""Watch: shows every transition of every node to the checkers, as it happens.
+"""Report every state transition of every node to the checkers.
 
-A look at the tables now and then would miss what is wrong for a moment only. So the nodes of a watched
-world run under subclasses of the core's machines whose handlers report what they changed; the core
-itself has no hook and pays for none.
+Polling the tables would miss brief violations. Watched nodes therefore use subclasses of the core's
+classes that report their changes, and the core needs no hooks.
 """
 
 from __future__ import annotations
@@ -31,11 +30,11 @@ if TYPE_CHECKING:
 __all__ = ["Checker", "Transition", "View", "Violation", "Watch"]
 
 MAX_VIOLATIONS = 100
-"""Violations kept of one run; the first one is the interesting one."""
+"""The limit on violations kept per run."""
 
 
 class View(NamedTuple):
-    """What one node holds about a member."""
+    """One node's record of a member."""
 
     status: Status
     incarnation: int
@@ -68,11 +67,11 @@ class Violation:
 
 
 class Checker:
-    """Looks at what happens and says what should not have; each method is called when it happens.
+    """The base class of invariant checkers. Subclasses override the hooks they need.
 
     Attributes:
-        invariant: its identity in reliability.md.
-        honest: it holds only as long as no member with a valid key lies.
+        invariant: the rule number in tests/RULES.md.
+        honest: the invariant holds only if no member with a valid key lies.
     """
 
     invariant = ""
@@ -101,7 +100,7 @@ class Checker:
         """Serf's status of a member changed; NONE for unknown."""
 
     def told(self, host: Host, event: Event) -> None:
-        """A node told its application something."""
+        """A node delivered an event to its application."""
 
     def fired(self, host: Host, ltime: int, name: str, payload: bytes) -> None:
         """A node fired a user event."""
@@ -122,10 +121,10 @@ class Checker:
         """A node wrote to a stream."""
 
     def drained(self, host: Host) -> None:
-        """A node has done whatever one input led to."""
+        """A node finished processing an input."""
 
     def audit(self, host: Host) -> None:
-        """Time for a look at everything that a node holds; about once a second for each."""
+        """Check a node's whole state. Called about once per second."""
 
 
 _HOOKS = (
@@ -135,12 +134,10 @@ _HOOKS = (
 
 
 class Watch:
-    """The checkers of one world, and what they found.
+    """The checkers of one world, and their violations.
 
-    Args:
-        checkers: their classes.
-        honest: no member lies; otherwise the checkers that need honesty are left out.
-        audit_every: seconds between looks at everything.
+    With `honest` false, checkers that assume honest members are skipped. `audit_every` is the
+    interval between audits in seconds.
     """
 
     world: World
@@ -157,7 +154,7 @@ class Watch:
         self._by_hook: dict[str, list[Any]] = {}
 
     def attach(self, world: World) -> None:
-        """Watch a world; called by it."""
+        """Create the checkers. Called by the world's constructor."""
         self.world = world
         checkers = [make(self) for make in self._classes]
         for hook in _HOOKS:
@@ -175,10 +172,10 @@ class Watch:
             self.violations.append(found)
             self.world.note("violated", names[0] if names else "", text=f"{invariant} {text}")
 
-    # What the world reports
+    # Hooks called by the world
 
     def started(self, host: Host) -> None:
-        """A process started; from here on its machines report."""
+        """Instrument a newly started node."""
         _WatchedMembership.install(host, self)
         _WatchedRegistry.install(host, self)
         for clock in (host.node.member_clock, host.node.event_clock, host.node.query_clock):
@@ -208,17 +205,17 @@ class Watch:
             hook(name)
 
     def told(self, host: Host, event: Event) -> None:
-        """An application was told something."""
+        """A node delivered an event to its application."""
         for hook in self._by_hook["told"]:
             hook(host, event)
 
     def drained(self, host: Host) -> None:
-        """An input is over."""
+        """A node finished processing an input."""
         for hook in self._by_hook["drained"]:
             hook(host)
 
     def packet_sent(self, host: Host, data: bytes, address: Address) -> Depths:
-        """A packet leaves a node; gives how far what it says has come."""
+        """Report an outgoing packet and return its messages' chain depths."""
         depths = depths_of(host, data, self.world.now)
         depth = max(depths.values(), default=1)
         for hook in self._by_hook["packet_sent"]:
@@ -235,7 +232,7 @@ class Watch:
         for hook in self._by_hook["stream_sent"]:
             hook(host, data)
 
-    # What the machines report
+    # Hooks called by the instrumented core
 
     def changed(self, change: Transition) -> None:
         """A view changed."""
@@ -305,7 +302,7 @@ class _WatchedMembership(Membership):
         gone = rows > self.table.alive  # only then can anybody be reaped
         names = {record.info.name: _view(record) for record in self.table} if gone else {}
         record = super().next_to_probe(now)
-        # A probe is owed to the clock, also one that begins late because the last one's ack came late.
+        # A probe starts a new chain, even if a late ack delayed it until now.
         self.host.heard = (-inf, NOTHING)
         if len(self.table) != rows:
             for name, before in names.items():

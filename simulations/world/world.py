@@ -1,8 +1,8 @@
-"""World: a pool in virtual time. Nodes are the production core; clock, network and faults are played.
+"""A pool of production nodes with a simulated clock, network and faults.
 
-The earliest thing due is taken from one heap: a packet or a segment that arrives, a node's timeout, a
-fault that somebody booked. A node is fed, then drained, and what came out is booked in turn. Nothing
-here looks at a real clock or draws from anything but the seed, so one seed is one history.
+One heap holds all pending deliveries, timeouts and faults. The world pops the earliest, feeds it to
+a node, drains the node and schedules its output. It uses no real clock and only seeded randomness,
+so runs are deterministic.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class NotReachedError(AssertionError):
 
 
 class Asked:
-    """A query of one node, and what came back when."""
+    """A query and its timestamped replies."""
 
     def __init__(self) -> None:
         self.collector: OpenQuery | None = None
@@ -57,11 +57,11 @@ class Asked:
         self.closed_at: list[float] = []
 
     def acks(self) -> list[str]:
-        """Who acknowledged it."""
+        """Return the sorted names of the nodes that acknowledged."""
         return sorted(reply.node for _, reply in self.replies if isinstance(reply, QueryAck))
 
     def answers(self) -> dict[str, bytes]:
-        """Who answered what."""
+        """Return the response payloads by node."""
         return {r.node: r.payload for _, r in self.replies if isinstance(r, QueryAnswer)}
 
 
@@ -69,13 +69,13 @@ class World:
     """Simulated machines, the network between them, and their time.
 
     Args:
-        seed: every choice of the network and of the nodes.
-        profile: makes a node's configuration from its name and `settings`.
-        weather: how the network is at first.
-        trace: gets every packet, event and fault.
-        watch: sees every transition of every node; without one, errors of the core are raised.
-        start: virtual time at the beginning, seconds.
-        settings: of all nodes.
+        seed: the random seed of the network and the nodes.
+        profile: builds a node's configuration from its name and `settings`.
+        weather: the initial network conditions.
+        trace: records every packet, event and fault.
+        watch: observes every transition. Without it, exceptions from the core propagate.
+        start: the initial virtual time in seconds.
+        settings: configuration fields for all nodes.
     """
 
     def __init__(
@@ -91,7 +91,7 @@ class World:
     ) -> None:
         self.seed = seed
         self.rng = random.Random(f"faults {seed}")
-        """For those who make up faults; the network and the nodes have dice of their own."""
+        """Randomness for faults. The network and the nodes have their own generators."""
         self.now = start
         self.profile = profile
         self.settings = settings
@@ -102,7 +102,7 @@ class World:
         """The newest process of every name."""
         self.by_address: dict[Address, Host] = {}
         self.known_addresses: set[Address] = set()
-        """Where somebody lives or has lived; packets from elsewhere come from strangers."""
+        """The addresses of all current and former nodes."""
         self.trace = trace
         self.watch = watch
         self.max_backlog = MAX_BACKLOG
@@ -134,15 +134,15 @@ class World:
         """Start a node on a machine of its own.
 
         Args:
-            name: its name; a process of that name must not run.
-            ip: its address; None chooses the next free one.
-            port: its port.
+            name: must not belong to a running node.
+            ip: the address, or None for the next free one.
+            port: the gossip port.
             pool: members of different pools must never see each other.
-            keyring: its keys; each node needs a keyring of its own.
-            admit: who may be a member.
-            disk: keeps its snapshot, and has that of an earlier process.
-            snapshot: of an earlier process, where the caller plays the disk.
-            settings: on top of the world's.
+            keyring: must not be shared with another node.
+            admit: decides which members to accept.
+            disk: loads and stores the snapshot.
+            snapshot: an earlier snapshot, for callers that manage storage themselves.
+            settings: override the world's settings.
         """
         ip = ip or self.new_address()
         self._lives[name] += 1
@@ -175,17 +175,17 @@ class World:
         return host
 
     def new_address(self) -> str:
-        """An address that nobody had before."""
+        """Return an unused IP address."""
         number = self._addresses
         self._addresses += 1
         return f"10.{number // 62500}.{number // 250 % 250}.{number % 250 + 1}"
 
     def running(self) -> list[Host]:
-        """Everybody whose process runs, in the order of their first start."""
+        """Return the running hosts in order of first start."""
         return [host for host in self.hosts.values() if host.running]
 
     def kill(self, host: Host, *, machine: bool = False) -> None:
-        """End a process without a word; with `machine` nothing refuses connections there either."""
+        """Kill a process. With `machine`, connections time out instead of being refused."""
         if not host.running:
             return
         host.running = False
@@ -203,13 +203,9 @@ class World:
     def restart(
         self, host: Host, *, ip: str | None = None, with_memory: bool = False, **options: Any
     ) -> Host:
-        """Start a new process of the same name, at the same address or another.
+        """Kill `host` and start a new process with its name, at `ip` or the old address.
 
-        Args:
-            host: the old process, killed if it still runs.
-            ip: the new address, or None for the old one.
-            with_memory: it finds the snapshot of the old one, if that had a disk.
-            options: as for `add`.
+        `with_memory` keeps the old disk and its snapshot. `options` are passed to `add`.
         """
         self.kill(host)
         if self.by_address.get(host.address) is host:
@@ -226,7 +222,7 @@ class World:
         return new
 
     def pause(self, host: Host, seconds: float) -> None:
-        """Stop a process for a while; what arrives meanwhile waits in its kernel."""
+        """Pause a process for `seconds` and buffer its input."""
         host.paused_until = max(host.paused_until, self.now + seconds)
         self.note("pause", host.name, text=f"{seconds:.3f} s")
 
@@ -243,7 +239,7 @@ class World:
         if host.running:
             self.at(self.now, self._check_timeout, host)
 
-    # What nodes are asked to do
+    # Node actions
 
     def join(self, host: Host, *others: Host, **options: Any) -> list[Exchange]:
         """Have a node join through others."""
@@ -262,7 +258,7 @@ class World:
         return ltime
 
     def ask(self, host: Host, name: str, payload: bytes = b"", **question: Any) -> Asked:
-        """Have a node ask a query; returns what comes back."""
+        """Send a query from a node. The returned object collects the replies."""
         asked = Asked()
         asked.collector = host.node.query(
             Question(name, payload, **question),
@@ -282,7 +278,7 @@ class World:
         self.drain(host)
 
     def force_leave(self, host: Host, name: str, *, prune: bool = False) -> bool:
-        """Have a node declare that somebody left; False when nobody has that name."""
+        """Force-leave a member through `host`. Return False if the name is unknown."""
         self.note("force", host.name, name)
         if self.watch is not None:
             self.watch.leaving(name)
@@ -302,30 +298,30 @@ class World:
     # Time
 
     def time_of(self, host: Host) -> float:
-        """What a machine's monotonic clock shows."""
+        """Return the host's monotonic time."""
         return self.now + host.skew
 
     def at(self, when: float, action: Callable[..., object], *args: Any) -> None:
-        """Have ``action(*args)`` happen then."""
+        """Schedule ``action(*args)`` for virtual time `when`."""
         self._sequence += 1
         heappush(self._heap, (when, self._sequence, action, args))
 
     def run(self, seconds: float) -> None:
-        """Let time pass."""
+        """Run for `seconds` of virtual time."""
         self.run_to(self.now + seconds)
 
     def run_to(self, end: float) -> None:
-        """Let time pass until then."""
+        """Run until virtual time `end`."""
         heap = self._heap
         while heap and heap[0][0] <= end:
             at, _, action, args = heappop(heap)
-            if at > self.now:  # noqa: PLR1730 - the loop that everything passes through
+            if at > self.now:  # noqa: PLR1730 - hot loop
                 self.now = at
             action(*args)
         self.now = max(self.now, end)
 
     def step(self) -> None:
-        """Let the next thing happen."""
+        """Run the next scheduled action."""
         at, _, action, args = heappop(self._heap)
         self.now = max(self.now, at)
         action(*args)
@@ -333,15 +329,12 @@ class World:
     def run_until(
         self, condition: Callable[[], bool], limit: float, *, every: float = 0.0
     ) -> float:
-        """Run until a condition holds; returns how long that took.
+        """Run until `condition` holds and return the elapsed seconds.
 
-        Args:
-            condition: looked at after every step, or `every` so many seconds.
-            limit: seconds until it has to hold.
-            every: for conditions that cost more than a step.
+        The condition is checked after each step. For a costly one, set the interval `every`.
 
         Raises:
-            NotReachedError: it does not hold in time, or nothing is left to happen.
+            NotReachedError: `limit` seconds passed, or no actions remain.
         """
         start = self.now
         while not condition():
@@ -358,7 +351,7 @@ class World:
     # Feeding and draining
 
     def give(self, host: Host, action: Callable[..., object], *args: Any) -> None:
-        """Let a process do something with its input as soon as it runs, then drain it."""
+        """Run `action` as soon as the host is neither paused nor busy, then drain the host."""
         if not host.running:
             return
         if host.backlog or host.paused_until > self.now or host.busy_until > self.now:
@@ -370,7 +363,7 @@ class World:
         self._feed(host, action, *args)
 
     def drain(self, host: Host) -> None:
-        """Take everything a node put out, and book its next timeout."""
+        """Process a node's output and schedule its next timeout."""
         node = host.node
         membership = node.membership
         for data, address in membership.take_packets():
@@ -395,18 +388,18 @@ class World:
         due = node.next_timeout()
         if due is not None:
             due -= host.skew
-            if due != host.wake_at:  # a wake-up that was booked before it finds that it is not it
+            if due != host.wake_at:  # `_wake` ignores superseded wake-ups
                 host.wake_at = due
                 self._sequence += 1
                 heappush(self._heap, (due, self._sequence, self._wake, (host, due)))
 
     def note(self, kind: str, source: str, target: str = "", *, text: str = "") -> None:
-        """Put something into the trace."""
+        """Add an entry to the trace."""
         if self.trace is not None:
             self.trace.add(self.now, kind, source, target, text.encode("utf-8", "surrogateescape"))
 
     def opened(self, exchange: Exchange) -> None:
-        """A connection got its exchange; for worlds that prepare them."""
+        """Let subclasses prepare the exchange of a new connection."""
 
     def stream_sent(self, host: Host, data: bytes) -> None:
         """A node wrote to a stream."""
@@ -432,7 +425,7 @@ class World:
                 self.drain(host)
 
     def _feed(self, host: Host, action: Callable[..., object], *args: Any) -> bool:
-        """Give a process its input; tells whether it still runs."""
+        """Run `action` and drain the host. Return whether the host is still running."""
         if self.watch is None:
             action(*args)
         else:
@@ -442,10 +435,10 @@ class World:
         return host.running
 
     def _watched(self, host: Host, action: Callable[..., object], *args: Any) -> None:
-        assert self.watch is not None  # noqa: S101 - asked by the caller
+        assert self.watch is not None  # noqa: S101 - checked by the caller
         try:
             action(*args)
-        except Exception:  # noqa: BLE001 - whatever the core raises is what is looked for
+        except Exception:  # noqa: BLE001 - any exception is a violation
             self.watch.crashed(host, traceback.format_exc())
             self.kill(host)
 
@@ -458,7 +451,7 @@ class World:
     def _check_timeout(self, host: Host) -> None:
         if host.backlog or host.slowness or host.paused_until > self.now:
             self.give(host, self._timeout, host)
-        elif self.watch is None:  # as for packets, see `_arrive`
+        elif self.watch is None:  # fast path, as in `_arrive`
             host.node.handle_timeout(self.now + host.skew)
             self.drain(host)
         else:
@@ -473,7 +466,7 @@ class World:
             self.at(max(host.paused_until, host.busy_until), self._serve, host)
 
     def _serve(self, host: Host) -> None:
-        """A process that did not run gets its backlog: all of it, or one by one if it is slow."""
+        """Process a host's backlog, one input at a time if the host is slow."""
         host.serving = False
         if not host.running:
             return
@@ -515,7 +508,7 @@ class World:
                 return
             self.give(target, self._read, target, data, source.address, depths)
             return
-        if self.watch is None:  # what most of a large world's time goes into
+        if self.watch is None:  # fast path: large worlds spend most of their time here
             target.node.receive_packet(data, source.address, self.now + target.skew)
             self.drain(target)
         else:

@@ -2,6 +2,6 @@
 
 from pkgutil import extend_path
 
-# A project that this package is installed for may have a folder ``simulations`` without an __init__.py.
-# Python would not look into it any more: the modules there are found beside ours.
+# A user's project may have its own ``simulations`` folder without an __init__.py. Extend the path
+# so that this package does not hide its modules.
 __path__ = extend_path(__path__, __name__)

@@ -1,4 +1,4 @@
-"""``python -m simulations``: agents on this machine, and experiments in virtual time and on processes."""
+"""``python -m simulations``: local demo clusters and experiments."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ if TYPE_CHECKING:
 COMMANDS = (agents, simulate, campaign, planted, fuzz, scale, scenario, model, cluster)
 """Modules that add their subcommands, in the order of the help."""
 EXAMPLES = """examples:
-  python -m simulations agents -n 3                          agents to look at, until Ctrl-C
+  python -m simulations agents -n 3                          a demo cluster, until Ctrl-C
   python -m simulations simulate                             a large pool, slow members, real processes: one report
   python -m simulations campaign --seeds 60 --minutes 5      many pools under faults, on all cores
-  python -m simulations campaign --replay 17 --minutes 5     one of them again, with the trace of what failed
+  python -m simulations campaign --replay 17 --minutes 5     replay a seed and trace its failure
   python -m simulations plan 17 --minutes 5                  the faults of that seed, as a file
   python -m simulations run faults.toml --seed 3             faults of your own
-  python -m simulations planted                              do the checkers see what is wrong on purpose?
-  python -m simulations fuzz --inputs 2000000                bytes that nobody should send, at every entry
+  python -m simulations planted                              test the checkers with planted bugs
+  python -m simulations fuzz --inputs 2000000                fuzz the network and disk decoders
   python -m simulations scale --nodes 1000                   speed and memory of a large pool
   python -m simulations scenario all --quick                 experiments beside theory, with a report
   python -m simulations scenario lifeguard --seed 7 --out reports/lifeguard
@@ -48,7 +48,7 @@ INTERRUPTED = 130
 
 
 def command_line() -> argparse.ArgumentParser:
-    """The parser of everything; what it gives has `do`, a function of itself that gives the exit status."""
+    """Build the parser. Calling ``options.do(options)`` runs the chosen subcommand."""
     parser = argparse.ArgumentParser(
         prog="python -m simulations", epilog=EXAMPLES,
         description="Agents on this machine, and experiments in virtual time and on processes.",
@@ -61,7 +61,7 @@ def command_line() -> argparse.ArgumentParser:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The command; gives the exit status, and exits with 2 when the command line is wrong."""
+    """Run the command and return its exit status. Exit with status 2 on bad usage."""
     options = command_line().parse_args(arguments)
     try:
         status: int = options.do(options)
@@ -70,7 +70,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         sys.stderr.write("\nInterrupted.\n")
         return INTERRUPTED
     except BrokenPipeError:
-        # Whoever read our output has enough; what is still in the buffer must not be tried again at exit.
+        # The reader closed the pipe. Redirect stdout so that the flush at exit does not fail.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 0
     except OSError as error:
@@ -82,7 +82,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 if __name__ == "__main__":
     exit_status = main()
     if exit_status == INTERRUPTED:
-        # Python would first wait for threads that wait for workers, which have been ended.
+        # A normal exit would wait for threads that are blocked on the terminated workers.
         sys.stdout.flush()
         os._exit(exit_status)
     sys.exit(exit_status)

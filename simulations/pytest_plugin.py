@@ -1,7 +1,7 @@
-"""pytest plugin: a fixture ``gossip_cluster``, members of a pool that a test can hurt.
+"""A pytest plugin with the ``gossip_cluster`` fixture: a pool with injectable faults.
 
-It is there wherever this package is installed. In virtual time, the default, every member is a real
-`gossip.Cluster` under an event loop whose hours pass in milliseconds, and one seed is one history::
+Installing the package enables the plugin. By default, each member is a real `gossip.Cluster` on a
+virtual-time event loop, and the same seed gives the same run::
 
     import pytest
 
@@ -13,8 +13,8 @@ It is there wherever this package is installed. In virtual time, the default, ev
         await gossip_cluster.heal()
         await gossip_cluster.settled(within=120)
 
-A service of yours is tested in the same network, with no change to it. Whatever is started ``on`` a
-machine of its own can be paused, partitioned and lose packets like the other members::
+Your own service runs unchanged on the same network. Start it ``on`` a machine to subject it to
+pauses, partitions and packet loss::
 
     async def test_my_service(gossip_cluster):
         with gossip_cluster.on("web"):
@@ -25,18 +25,14 @@ machine of its own can be paused, partitioned and lose packets like the other me
 
 With ``kind="processes"`` the members are agents on loopback, and time is real.
 
-* Verbs, all coroutines: ``partition``, ``loss``, ``heal``, ``pause``, ``resume``, ``kill``, ``restart``,
-  ``leave``, ``add``, ``fire``; what is seen: ``members``, ``events``, ``address``, ``names``, ``running``;
-  waiting: ``until``, ``settled``. `simulations.fixture.base.GossipCluster` describes them.
-* ``@pytest.mark.gossip_cluster(kind=, nodes=, seed=, config=, limit=)``: see
-  `simulations.fixture.base.Options`.
-* ``--gossip-seed N`` runs every such test with that seed.
-* A failure shows the seed, how the members see each other, and the last packets or lines of the logs.
+`simulations.fixture.base.GossipCluster` documents the fixture's methods, and
+`simulations.fixture.base.Options` the marker's arguments. ``--gossip-seed N`` overrides every
+test's seed. A failure report shows the seed, the members' views and the last packets or log lines.
 
-The plugin runs coroutine tests that ask for the fixture itself, whatever other plugins do about the rest;
-so asynchronous fixtures of others live on another loop. ``gossip_cluster.run(coroutine)`` serves a plain
-fixture or test instead. In virtual time threads, processes, real sockets, and code that reads
-``time.monotonic`` stay in real time; executors run what they are given at once.
+The plugin runs coroutine tests that use the fixture on its own loop. Async fixtures of other
+plugins therefore run on a different loop; use ``gossip_cluster.run(coroutine)`` in a plain fixture
+or test instead. Virtual time does not apply to threads, processes, real sockets or
+``time.monotonic``. Executor jobs run immediately.
 """
 
 from __future__ import annotations
@@ -72,14 +68,14 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers",
         "gossip_cluster(kind='virtual', nodes=3, seed=1, config={}, limit=3600): "
-        "what the fixture gossip_cluster gives",
+        "configure the gossip_cluster fixture",
     )
 
 
 @pytest.fixture
 def gossip_cluster(request: pytest.FixtureRequest) -> Iterator[GossipCluster]:
     """A joined pool under test; the module `simulations.pytest_plugin` says how it is used."""
-    # Imported here: most runs of pytest where this is installed do not need any of it.
+    # Imported lazily, because most pytest runs do not use the fixture.
     import asyncio  # noqa: PLC0415
 
     options = options_of(request.node, request.config.getoption("--gossip-seed"))
@@ -96,7 +92,7 @@ def gossip_cluster(request: pytest.FixtureRequest) -> Iterator[GossipCluster]:
 
 
 def options_of(item: pytest.Item, seed: int | None) -> Options:
-    """What the markers of a test, and the command line, ask for; raises pytest.UsageError."""
+    """Merge a test's markers with the command-line seed. Raise UsageError if invalid."""
     from simulations.fixture.base import Options  # noqa: PLC0415
 
     settings: dict[str, Any] = {}
@@ -137,7 +133,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
     if held is None or not inspect.iscoroutinefunction(held[1]):
         return None
     cluster, test = held
-    names = pyfuncitem._fixtureinfo.argnames  # noqa: SLF001 - what pytest's own implementation passes
+    names = pyfuncitem._fixtureinfo.argnames  # noqa: SLF001 - as pytest itself does
     cluster.run(test(**{name: pyfuncitem.funcargs[name] for name in names}))
     return True
 

@@ -1,13 +1,11 @@
-"""Loads the pytest plugin whatever folders the tested project has.
+"""Load the pytest plugin without clashing with the tested project's packages.
 
-pytest imports every installed plugin at its start. This package is installed with ``gossip``, ``agent``
-and ``simulations``, and many projects have folders of those names: imported there, the plugin would be
-missing, or its packages would hide the project's own. So this module has a name of its own and imports
-none of them by name. `plugin` is `simulations.pytest_plugin`, loaded from where it is installed::
+pytest imports every installed plugin at startup. Many projects have their own ``gossip``, ``agent``
+or ``simulations`` folder, which would hide our package or be hidden by it. This uniquely named
+module therefore loads `simulations.pytest_plugin` from its install location.
 
-    import simulations.fixture.base     in the plugin and what it loads
-      the name leads to our package     imported as usual, so that a test sees the same classes
-      it leads to the project's own     ours is imported as gossip_agent_simulations.fixture.base
+If a package name resolves to our package, the plugin imports it normally, so tests see the same
+classes. Otherwise it imports ours under an alias such as ``gossip_agent_simulations``.
 """
 
 from __future__ import annotations
@@ -29,20 +27,20 @@ __all__ = ["plugin"]
 
 PACKAGES = ("agent", "gossip", "simulations")
 PREFIX = "gossip_agent_"
-"""Put before the name of a package whose own name leads elsewhere."""
+"""The alias prefix for a shadowed package."""
 ROOT = next(
     folder
     for folder in Path(__file__).resolve().parents
     if (folder / "simulations" / "pytest_plugin.py").is_file()
 )
-"""The folder that has our packages: ``site-packages``, or the sources of an editable installation."""
+"""The folder with our packages: ``site-packages``, or the source of an editable install."""
 
 
 @cache
 def hidden(package: str) -> bool:
-    """Whether a package of ours, or ``gossip``, which all build on, cannot be imported by its name.
+    """Return whether our `package`, or ``gossip``, on which it depends, is shadowed.
 
-    Judged once, at its first use.
+    The result is cached at first use.
     """
     module = sys.modules.get(package)
     spec = find_spec(package) if module is None else module.__spec__
@@ -54,7 +52,7 @@ def hidden(package: str) -> bool:
 
 def _import(
     name: str,
-    globals: Any = None,  # noqa: A002 - the names are those of the function that this replaces
+    globals: Any = None,  # noqa: A002 - matches __import__
     locals: Any = None,  # noqa: A002
     fromlist: Sequence[str] | None = (),
     level: int = 0,
@@ -75,7 +73,7 @@ class _Loader(SourceFileLoader):
 
 
 class _Finder:
-    """Finds our packages, and all in them, by their names with `PREFIX`."""
+    """Finds our packages and their modules under their `PREFIX` aliases."""
 
     @staticmethod
     def find_spec(

@@ -1,4 +1,4 @@
-"""``python -m simulations``: its help says what each command is for, and what it shows can be typed."""
+"""Help texts, examples and error handling of ``python -m simulations``."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def commands() -> dict[str, argparse.ArgumentParser]:
 
 
 def shown(text: str) -> list[list[str]]:
-    """The command lines in a text, without what is said beside them."""
+    """Extract the example commands from a text, without their descriptions."""
     lines = re.findall(r"^ *python -m simulations (.*?)(?:   .*| [#>].*)?$", text, re.MULTILINE)
     return [shlex.split(line) for line in lines]
 
@@ -55,7 +55,7 @@ def test_the_help_of_a_command_that_runs_for_a_while_says_how_long(name: str) ->
 
 
 @pytest.mark.parametrize("text", [command_line().format_help(), PAGE], ids=["help", "page"])
-def test_what_is_shown_elsewhere_can_be_typed(text: str) -> None:
+def test_examples_in_help_and_docs_parse(text: str) -> None:
     examples = shown(text)
 
     assert len(examples) > 8
@@ -63,7 +63,7 @@ def test_what_is_shown_elsewhere_can_be_typed(text: str) -> None:
         command_line().parse_args(example)
 
 
-def test_the_help_of_commands_that_take_a_plan_says_what_a_plan_may_say(
+def test_help_describes_the_plan_format(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     for name in ("run", "cluster"):
@@ -79,7 +79,7 @@ def test_the_help_of_commands_that_take_a_plan_says_what_a_plan_may_say(
         (["--http-port", "70000"], "'70000' is not a whole number between 1 and 65,535"),
     ],
 )
-def test_agents_refuses_what_cannot_be(
+def test_agents_rejects_out_of_range_options(
     arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit) as ended:
@@ -109,14 +109,14 @@ def test_progress_moves_while_no_run_ends(
     ]
 
 
-def test_agents_refuses_more_of_them_than_a_machine_takes(
+def test_agents_rejects_more_than_100_agents(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     assert main(["agents", "-n", "60", "--datacenters", "2"]) == 2
     assert "-n 60 is not between 1 and 50, 100 agents in all" in capsys.readouterr().err
 
 
-def test_a_reader_that_is_gone_is_no_traceback() -> None:
+def test_broken_pipe_exits_quietly() -> None:
     process = subprocess.Popen(
         [sys.executable, "-m", "simulations", "plan", "17", "--minutes", "1000"],
         stdout=subprocess.PIPE, stderr=subprocess.PIPE,
@@ -130,7 +130,7 @@ def test_a_reader_that_is_gone_is_no_traceback() -> None:
     assert (process.returncode, errors) == (0, b"")
 
 
-def test_a_report_that_fails_to_be_written_after_all_is_an_error_and_no_traceback(
+def test_report_write_failure_is_reported_without_a_traceback(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def full(*_: object) -> Path:

@@ -1,4 +1,4 @@
-"""G-3 at the size that every change can afford; ``python -m simulations fuzz`` does more."""
+"""A short fuzzing run for G-3. ``python -m simulations fuzz`` runs longer ones."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ ENTRIES = [*targets(), Target("query", QUERIES, query)]
 
 
 @pytest.mark.parametrize("target", ENTRIES, ids=lambda target: target.name)
-def test_g03_no_bytes_make_an_entry_raise_stall_or_hoard(target: Target) -> None:
+def test_g03_no_input_causes_an_exception_stall_or_memory_growth(target: Target) -> None:
     report = fuzz(target, INPUTS)
 
     assert report.findings == []
@@ -49,7 +49,7 @@ def test_g03_no_bytes_make_an_entry_raise_stall_or_hoard(target: Target) -> None
 
 
 @pytest.mark.parametrize("target", ENTRIES, ids=lambda target: target.name)
-def test_the_corpus_is_what_the_entry_is_for(target: Target) -> None:
+def test_target_accepts_most_of_its_corpus(target: Target) -> None:
     accepted = sum(not target.feed(data) for data in target.corpus)
 
     assert accepted >= 0.8 * len(target.corpus)
@@ -62,7 +62,7 @@ def planted(feed: Callable[[bytes], bool]) -> fuzzing.Report:
     return fuzz(Target("planted", [b"a well-formed message", b"another"], feed), 5_000)
 
 
-def test_an_entry_that_raises_is_found_and_given_up() -> None:
+def test_exceptions_are_reported_and_stop_the_target_early() -> None:
     def fragile(data: bytes) -> bool:
         return data[3] == 0
 
@@ -82,7 +82,7 @@ def test_a_refusal_is_no_finding() -> None:
     assert (report.findings, report.refused) == ([], 5_000)
 
 
-def test_an_entry_that_is_slow_again_and_again_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_consistently_slow_input_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fuzzing, "SLOWEST", 0.002)
 
     def slow_at_zero(data: bytes) -> bool:
@@ -95,14 +95,14 @@ def test_an_entry_that_is_slow_again_and_again_is_found(monkeypatch: pytest.Monk
     assert report.slowest > fuzzing.SLOWEST, "the table says how slow"
 
 
-def test_an_entry_that_hoards_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_memory_growth_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fuzzing, "MAX_GROWTH", -1)
 
     assert "grew by" in planted(lambda _data: False).findings[0]
 
 
 def hoard(megabytes: int) -> tuple[int, int]:
-    """The process that did it, and by how much it grew."""
+    """Allocate memory in a fuzz target. Return the pid and the measured growth."""
     kept: list[bytes] = []
 
     def keep(_data: bytes) -> bool:
@@ -112,10 +112,8 @@ def hoard(megabytes: int) -> tuple[int, int]:
     return os.getpid(), fuzz(Target("hoard", [b"one"], keep), 1).growth
 
 
-def test_an_entry_hoards_in_a_process_that_held_nothing_before() -> None:
-    ballast = b"x" * (
-        150 << 20
-    )  # a process is said to have used what its parent did when it started
+def test_memory_growth_is_measured_in_a_fresh_process() -> None:
+    ballast = b"x" * (150 << 20)  # getrusage would report the parent's peak in the child
 
     found = [result for _, result in in_processes(hoard, [100, 70], 1, fresh=True)]
 
@@ -124,7 +122,7 @@ def test_an_entry_hoards_in_a_process_that_held_nothing_before() -> None:
     assert all(growth > fuzzing.MAX_GROWTH for _, growth in found), found
 
 
-def test_damage_is_the_same_in_every_run_and_seldom_none() -> None:
+def test_mutations_are_deterministic_and_rarely_leave_input_unchanged() -> None:
     corpus = [b"a well-formed message", b"another"]
 
     first, second = (
@@ -145,7 +143,7 @@ def test_the_command_reports_every_entry(capsys: pytest.CaptureFixture[str]) -> 
     assert all(report["inputs"] == 200 for report in reports)
 
 
-def test_the_command_knows_its_entries(capsys: pytest.CaptureFixture[str]) -> None:
+def test_unknown_entry_is_rejected(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as caught:
         main(["fuzz", "--entry", "kitchen"])
 

@@ -1,4 +1,4 @@
-"""The vectorised model of large pools: what it says, and that the exact simulator says the same."""
+"""The vectorised model, and its agreement with the exact simulator."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_events_spread_as_in_the_exact_simulator_at_memberlists_ticks() -> None:
 def test_events_spread_as_in_the_exact_simulator_under_loss() -> None:
     rows = compare_spread("event", pool(100, loss=0.05), 6)
 
-    assert [row for row in rows[:2] if not row.holds] == []  # the last member is anybody's luck
+    assert [row for row in rows[:2] if not row.holds] == []  # the last arrival varies too much
 
 
 def test_a_death_is_detected_as_in_the_exact_simulator() -> None:
@@ -72,7 +72,7 @@ def test_probes_of_living_members_fail_as_often_as_in_the_exact_simulator() -> N
 @pytest.mark.parametrize(
     "wrong", [{"eager": False}, {"retransmit_mult": 1}], ids=["other-rules", "fewer-copies"]
 )
-def test_a_model_that_parts_from_the_simulator_is_noticed(wrong: dict[str, Any]) -> None:
+def test_diverging_model_is_detected(wrong: dict[str, Any]) -> None:
     exact = [exact_spread(pool(100), seed) for seed in range(4)]
     other = pool(100, **wrong)
     model = [spread(other, event(other), dice(seed)).known_at for seed in range(16)]
@@ -80,7 +80,7 @@ def test_a_model_that_parts_from_the_simulator_is_noticed(wrong: dict[str, Any])
     assert not all(row.holds for row in compare("event", 100, exact, model))
 
 
-def test_members_that_only_one_of_the_two_does_not_reach_are_noticed() -> None:
+def test_members_unreached_on_only_one_side_are_a_mismatch() -> None:
     all_told = [np.arange(10.0), np.arange(10.0) + 0.1]
     one_missed = [np.append(times[:-1], inf) for times in all_told]
 
@@ -91,7 +91,7 @@ def test_members_that_only_one_of_the_two_does_not_reach_are_noticed() -> None:
         compare("event", 10, all_told[:1], all_told)
 
 
-# What it says by itself
+# Properties of the model
 
 
 def test_every_member_learns_in_time_that_grows_with_the_logarithm() -> None:
@@ -123,7 +123,7 @@ def test_nothing_arrives_sooner_than_a_packet_takes(eager: bool) -> None:
     assert known_at[1] >= settled.latency / 2
 
 
-def test_members_that_know_by_themselves_need_no_copy() -> None:
+def test_source_members_need_no_copy() -> None:
     settled = pool(100)
     everybody = np.linspace(3.0, 3.0001, 100)
 
@@ -180,7 +180,7 @@ def test_the_same_seed_gives_the_same_figures() -> None:
     assert plan(pool(200), [3]) == plan(pool(200), [3])
 
 
-def test_news_that_leaves_at_once_is_far_ahead_of_the_ticks_for_no_more_packets() -> None:
+def test_eager_mode_is_faster_without_more_packets() -> None:
     figures = plan(pool(300), [1]).figures
 
     ours, ticks = figures[OURS], figures[TICKS]
@@ -194,7 +194,7 @@ def test_a_pool_that_cannot_be_modelled_is_refused(wrong: dict[str, Any]) -> Non
         replace(pool(100), **wrong)
 
 
-def test_a_long_run_tells_how_far_it_is_and_never_the_same_twice() -> None:
+def test_progress_messages_are_distinct() -> None:
     told: list[str] = []
 
     plan(pool(300), [1], tell=told.append)
@@ -230,9 +230,7 @@ def test_the_command_prints_and_writes_the_figures(
     assert "500 members, 0.5 ms" in (tmp_path / "report.md").read_text()
 
 
-def test_a_time_that_is_never_is_null_for_scripts(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_infinite_time_is_null_in_json(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     def no_such_number(name: str) -> None:
         pytest.fail(f"JSON has no {name}")
 
@@ -249,6 +247,6 @@ def test_a_time_that_is_never_is_null_for_scripts(
     "arguments",
     [["--members", "2"], ["--loss", "0.9"], ["--latency", "0"], ["--seeds", "0"]],
 )
-def test_the_command_refuses_what_makes_no_sense(arguments: list[str]) -> None:
+def test_command_rejects_out_of_range_options(arguments: list[str]) -> None:
     with pytest.raises(SystemExit, match="2"):
         main(["model", *arguments])

@@ -1,4 +1,4 @@
-"""The nodes of an experiment on processes: what a kill forgets, and what processor time is told."""
+"""Kills, key rotation and CPU accounting in a pool of processes."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def host(tmp_path: Path) -> Host:
 
 
 async def test_a_pause_ends_with_the_process_that_was_paused(pool: Pool, tmp_path: Path) -> None:
-    """The next process of the node may be paused for a shorter time than was left to the old one."""
+    """A leftover deadline would prolong a shorter pause of the next process."""
     killed = host(tmp_path)
     killed.paused_until = 100.0
 
@@ -47,7 +47,7 @@ async def test_a_pause_ends_with_the_process_that_was_paused(pool: Pool, tmp_pat
     assert killed.paused_until == 0.0
 
 
-async def test_keys_are_rotated_where_nobody_runs_any_more(pool: Pool) -> None:
+async def test_key_rotation_succeeds_with_no_running_nodes(pool: Pool) -> None:
     record, observer = Record("processes"), Observer()
     faults = RealFaults(pool, Network(None, dict, Path()), observer, record)
 
@@ -60,7 +60,7 @@ async def test_keys_are_rotated_where_nobody_runs_any_more(pool: Pool) -> None:
 @pytest.mark.skipif(
     sys.platform != "linux", reason="the processor time of others is Linux's to tell"
 )
-def test_processor_time_is_told_in_finer_steps_than_ten_milliseconds(
+def test_cpu_time_is_finer_than_ten_milliseconds(
     pool: Pool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     alive, dead = host(tmp_path), host(tmp_path)

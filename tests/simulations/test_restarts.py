@@ -15,7 +15,7 @@ CYCLES = int(os.environ.get("RESTART_CYCLES", "20"))
 """``python -m simulations.restarts -cycles 1000`` makes more of them."""
 
 
-async def test_r37_g18_no_kill_brings_back_an_event_that_was_written_or_breaks_the_file(
+async def test_r37_g18_kills_never_redeliver_persisted_events_or_corrupt_the_snapshot(
     tmp_path: Path,
 ) -> None:
     report = await run_cycles(CYCLES, tmp_path)
@@ -26,7 +26,7 @@ async def test_r37_g18_no_kill_brings_back_an_event_that_was_written_or_breaks_t
     assert report.worst_rejoin <= 35
 
 
-def test_what_must_not_happen_is_found() -> None:
+def test_check_detects_redelivered_events() -> None:
     report = Report()
     _check(report, 3, _Life(True, [(8, "a"), (8, "b")]), written=7)
     assert report.wrong == []

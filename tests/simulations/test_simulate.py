@@ -71,7 +71,7 @@ def test_one_report_has_both_kinds_of_experiment(
 
 @pytest.mark.parametrize("place", ["file", "folder that takes no file"])
 @pytest.mark.parametrize("command", ["simulate", "cluster", "compare", "scenario spread"])
-def test_a_report_that_cannot_be_written_is_told_before_the_work(
+def test_unwritable_report_folder_is_rejected_before_the_run(
     command: str,
     place: str,
     tmp_path: Path,
@@ -84,7 +84,7 @@ def test_a_report_that_cannot_be_written_is_told_before_the_work(
     monkeypatch.setattr(scenario, "run_scenarios", lambda *_: pytest.fail("it must not start"))
     out = tmp_path / "file"
     if place != "file":
-        out = Path("/proc")  # whose mode says that root may write there
+        out = Path("/proc")  # unwritable even for root
         if not out.is_dir():
             pytest.skip("there is no such folder on this system")
 
@@ -131,7 +131,7 @@ def test_joined_documents_keep_their_order_and_their_plots() -> None:
     assert whole.data == {"one": {"a": 1}, "two": {"b": 2}}
 
 
-def test_a_report_replaces_the_one_that_was_there_with_its_plots_and_nothing_else(
+def test_saving_replaces_old_plots_and_keeps_unrelated_files(
     tmp_path: Path,
 ) -> None:
     plot = Lines("a", "A", "x", "y", [Curve("c", [(0, 1.0)])])
@@ -146,7 +146,7 @@ def test_a_report_replaces_the_one_that_was_there_with_its_plots_and_nothing_els
     assert found == ["a.png", "mine.png", "report.html", "report.json", "report.md"]
 
 
-def test_a_report_in_one_file_has_its_pictures_inside_and_requests_nothing(tmp_path: Path) -> None:
+def test_html_report_is_self_contained(tmp_path: Path) -> None:
     plot = Lines("a", "A", "x", "y", [Curve("c", [(0, 1.0)])])
     lines = [
         "# One <two>", "", "**Bold** and `*code*`,", "next.", "", "![A](a.png)", "",
@@ -170,7 +170,7 @@ def test_a_report_in_one_file_has_its_pictures_inside_and_requests_nothing(tmp_p
         assert part in page
 
 
-def test_who_stops_has_a_report_of_the_parts_that_were_done(
+def test_interrupted_run_reports_the_finished_parts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     processes = Document(["# Processes", "fine"], [], {"fine": True})

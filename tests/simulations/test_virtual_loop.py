@@ -50,7 +50,7 @@ def test_timers_fire_in_order_and_deadlines_hold() -> None:
     assert run(work) == [1.0, 2.0, 2.5]
 
 
-def test_waiting_for_what_cannot_come_is_an_error_that_says_where() -> None:
+def test_deadlock_error_reports_where_tasks_wait() -> None:
     async def work(loop: VirtualLoop) -> None:
         await loop.create_future()
 
@@ -67,7 +67,7 @@ def test_a_program_that_does_not_end_is_stopped_at_the_limit() -> None:
         run(work, limit=50)
 
 
-def test_a_paused_machine_does_what_it_missed_when_it_goes_on_but_nothing_cancelled() -> None:
+def test_resume_runs_deferred_callbacks_except_cancelled_ones() -> None:
     async def work(loop: VirtualLoop) -> list[Any]:
         machine, did = loop.machine_called("web"), list[Any]()
 
@@ -109,7 +109,7 @@ def test_executors_work_at_once_and_pass_errors_on() -> None:
     assert run(work) == 4
 
 
-def test_datagrams_of_others_pass_and_those_of_a_paused_machine_wait_within_a_bound() -> None:
+def test_datagrams_to_a_paused_machine_are_buffered_up_to_a_limit() -> None:
     async def work(loop: VirtualLoop) -> tuple[bytes, int, int]:
         machine = loop.machine_called("sink")
         with loop.on_machine(machine):
@@ -182,7 +182,7 @@ def test_a_slow_reader_gets_everything_in_order() -> None:
     assert run(work) == b"".join(bytes([number]) * 20_000 for number in range(50))
 
 
-def test_names_are_those_of_machines() -> None:
+def test_getaddrinfo_resolves_machine_names() -> None:
     async def work(loop: VirtualLoop) -> list[str]:
         machine = loop.machine_called("web")
         with pytest.raises(socket.gaierror, match="no machine is called nowhere"):

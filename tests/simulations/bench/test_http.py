@@ -1,4 +1,4 @@
-"""The HTTP bench at a tiny size: everything is measured, and what is asked for exists."""
+"""Smoke tests of the HTTP benchmark."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def test_every_quantity_of_our_agent_is_measured() -> None:
         assert times == sorted(times)
 
 
-def test_a_catalog_has_its_services_on_its_nodes_and_one_on_each() -> None:
+def test_catalog_spreads_services_over_nodes_with_web_on_each() -> None:
     catalog = Catalog(nodes=20, services=5)
     bodies = [json.loads(body) for body in catalog.registrations()]
 
@@ -57,7 +57,7 @@ def test_a_catalog_has_its_services_on_its_nodes_and_one_on_each() -> None:
 @pytest.mark.parametrize(
     "arguments", [["-cases", "nope"], ["-systems", "serf"], ["-nodes", "0"], ["-seconds", "inf"]]
 )
-def test_mistakes_on_the_command_line_are_told(
+def test_invalid_arguments_are_reported(
     arguments: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit) as ended:

@@ -21,7 +21,7 @@ def lab(size: int) -> Lab:
 
 
 def ignore(_text: str) -> None:
-    """Progress is for people."""
+    """Discard progress messages."""
 
 
 async def test_nodes_join_hear_an_event_and_see_one_leave() -> None:
@@ -48,7 +48,7 @@ def heard(
     return lambda: len(reported(kind, subject, observers)) == len(observers)
 
 
-async def test_a_join_that_fails_is_told_with_its_reason() -> None:
+async def test_failed_join_reports_its_reason() -> None:
     async with lab(1).pool("node", joined=False) as pool:
         with pytest.raises(OSError, match=r"join: .*127\.0\.0\.1:1"):
             await pool.agents[0].join(("127.0.0.1", 1))

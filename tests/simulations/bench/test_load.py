@@ -1,4 +1,4 @@
-"""The load generator: answers are found whatever pieces they come in, and none that failed is counted."""
+"""The load generator's response parsing and error handling."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_an_answer_is_found_in_pieces_of_any_size(data: bytes, answer: Answer, s
 @pytest.mark.parametrize(
     "data", [b"HTTP/1.1 200 OK\r\nServer: x\r\n\r\n", b"SSH-2.0\r\nContent-Length: 1\r\n\r\n"]
 )
-def test_what_has_no_end_or_is_not_http_is_an_error(data: bytes) -> None:
+def test_non_http_or_unframed_response_is_an_error(data: bytes) -> None:
     with pytest.raises(LoadError):
         AnswerReader().feed(data)
 
@@ -65,7 +65,7 @@ async def serving(answer: Callable[[], bytes]) -> AsyncIterator[tuple[str, int]]
         yield host, port
 
 
-async def test_every_connection_asks_again_until_nothing_is_left() -> None:
+async def test_load_sends_every_request() -> None:
     async with serving(lambda: WITH_LENGTH) as address, connected(address, 3) as clients:
         requests = repeat(encode(address, "GET", "/x"), 50)
         timing = await load(clients, lambda: next(requests, None), within=30)

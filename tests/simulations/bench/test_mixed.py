@@ -1,4 +1,4 @@
-"""The figure about genuine agents among ours: who is looked at, and how their use is counted."""
+"""Agent selection and accounting in the mixed-pool benchmark."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ if TYPE_CHECKING:
 
 
 def ignore(_text: str) -> None:
-    """Progress is for people."""
+    """Discard progress messages."""
 
 
 LAB = Lab(5, seconds=0.1, trials=1, say=ignore, traffic=None)
 
 
 class Idle(Participant):
-    """An agent that only takes note of what it is told."""
+    """A fake agent that only records calls."""
 
     def __init__(self, name: str, ports: Ports, folder: Path) -> None:
         self.name, self.gossip = name, ("127.0.0.1", ports.take())
@@ -55,7 +55,7 @@ class Idle(Participant):
 
 
 class Genuine(Idle, SerfParticipant):
-    """One that is looked at."""
+    """A fake Serf agent that the benchmark measures."""
 
     depth = 0
 
@@ -71,7 +71,7 @@ def kinds(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("kinds")
-async def test_the_same_places_are_genuine_in_the_pure_and_in_the_mixed_pool() -> None:
+async def test_pure_and_mixed_pools_measure_the_same_positions() -> None:
     for system, others in (("node", ["node-2", "node-4"]), ("serf", ["serf-2", "serf-4"])):
         async with LAB.pool(system, beside="serf", joined=False) as pool:
             watched = mixed.genuine(pool)
@@ -81,7 +81,7 @@ async def test_the_same_places_are_genuine_in_the_pure_and_in_the_mixed_pool() -
 
 
 @pytest.mark.usefixtures("kinds")
-async def test_an_event_that_does_not_reach_an_observer_took_for_ever() -> None:
+async def test_undelivered_event_has_infinite_delay() -> None:
     async with LAB.pool("serf", joined=False) as pool:
         one, two = pool.agents[:2]
         two.news.add(News(0.0, Kind.EVENT, "deploy"))
@@ -93,7 +93,7 @@ async def test_an_event_that_does_not_reach_an_observer_took_for_ever() -> None:
 
 
 @pytest.mark.usefixtures("kinds")
-async def test_queues_are_looked_at_again_and_again_until_the_block_ends() -> None:
+async def test_queues_are_polled_until_the_block_ends() -> None:
     async with LAB.pool("serf", joined=False) as pool:
         watched = mixed.genuine(pool)
         async with mixed.queue_depths(watched, "event", every=0.001) as depths:
@@ -105,7 +105,7 @@ async def test_queues_are_looked_at_again_and_again_until_the_block_ends() -> No
     assert all(each[:4] == [0, 1, 2, 3] for each in seen)
 
 
-def test_a_window_is_told_per_agent_and_without_a_counter_has_no_packets() -> None:
+def test_meter_reports_per_agent_and_omits_traffic_without_a_counter() -> None:
     earlier = mixed.Meter(10.0, [1.0, 2.0], Traffic(100, 1000, 0, 0))
     later = mixed.Meter(40.0, [1.5, 2.25], Traffic(160, 7000, 0, 0))
 
@@ -124,7 +124,7 @@ async def test_consul_refuses_serf_members_and_so_is_not_measured() -> None:
     assert report.as_json()["figures"] == []
 
 
-def test_failures_are_counted_about_agents_that_run() -> None:
+def test_only_running_agents_count_as_falsely_accused() -> None:
     feed = NewsFeed(json_news)
     for name in ("killed", "runs"):
         feed.add(News(1.0, Kind.FAILED, name))

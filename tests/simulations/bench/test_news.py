@@ -1,4 +1,4 @@
-"""News from logs and from our node: whole lines only, the first time counts, the last view holds."""
+"""Parsing observations from agent logs and library member output."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def test_lines_cut_anywhere_are_read_whole_with_the_time_of_their_end(size: int)
     assert feed.first(Kind.EVENT) == {"deploy": float(end // size)}
 
 
-def test_a_node_reports_its_own_times_and_answers_are_no_news() -> None:
+def test_json_feed_uses_embedded_times_and_skips_command_replies() -> None:
     feed = NewsFeed(json_news)
     feed.watch(99.0, b'=ok\n[1.25,"join","a"]\n[1.5,"event","deploy"]\n[2.0,"join","a"]\n')
 
@@ -75,7 +75,7 @@ def test_a_node_reports_its_own_times_and_answers_are_no_news() -> None:
     assert feed.first(Kind.EVENT) == {"deploy": 1.5}
 
 
-def test_the_view_is_the_last_word_on_each_member() -> None:
+def test_view_has_the_latest_status_of_each_member() -> None:
     feed = NewsFeed(json_news)
     feed.watch(
         0.0, b'[1,"join","a"]\n[1,"join","b"]\n[2,"failed","a"]\n[3,"join","a"]\n[4,"leave","b"]\n'

@@ -1,4 +1,4 @@
-"""The report: medians, ratios to peers of the same run, goals judged, and what cannot be told left out."""
+"""Medians, ratios and verdicts in the benchmark report."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_values_are_medians_over_all_rounds_and_ratios_ours_to_theirs() -> None:
     assert report().ratio("event", "all", "node", "serf") == pytest.approx(0.06)
 
 
-def test_there_is_no_ratio_to_what_never_happened_or_was_not_measured() -> None:
+def test_ratio_is_none_for_infinite_or_missing_values() -> None:
     assert report().ratio("join", "complete", "node", "serf") is None
     assert report().ratio("event", "all", "node", "consul") is None
 
@@ -71,7 +71,7 @@ def test_goals_are_judged_in_their_direction(goal: Goal, value: float, verdict: 
 @pytest.mark.parametrize(
     ("part", "expected"), [(0.0, 1.0), (0.5, 5.0), (0.51, 6.0), (0.99, 10.0), (1.0, 10.0)]
 )
-def test_share_is_the_time_by_which_that_part_had_passed(part: float, expected: float) -> None:
+def test_share_returns_the_quantile(part: float, expected: float) -> None:
     assert share([float(i) for i in range(1, 11)], part) == expected
 
 
@@ -97,7 +97,7 @@ def test_a_wrong_command_line_is_refused(
 
 
 @pytest.mark.parametrize("name", FIGURES)
-def test_quantities_of_a_figure_have_keys_of_their_own(name: str) -> None:
+def test_quantity_keys_are_unique_within_a_figure(name: str) -> None:
     keys = [quantity.key for quantity in FIGURES[name].quantities]
 
     assert len(set(keys)) == len(keys)

@@ -17,7 +17,7 @@ def test_operation_is_called_in_every_round() -> None:
     assert next(calls) > 3
 
 
-def test_speed_is_told_for_operations_with_a_size() -> None:
+def test_throughput_is_reported_only_for_sized_operations() -> None:
     sized, unsized = timing.run(
         [Case("a", lambda: sum(range(100)), 1000), Case("b", lambda: sum(range(100)))],
         seconds=0.001,

@@ -1,4 +1,4 @@
-"""A cluster of our agents as processes: joined within seconds, followed through faults, never left."""
+"""Startup, faults and cleanup of local agent clusters."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ async def test_an_agent_that_left_is_shown_as_left_and_comes_back_after_a_restar
     await gossip_cluster.settled(within=10)
 
 
-async def test_a_killed_agent_finds_its_cluster_again_without_being_told_where_it_is() -> None:
+async def test_killed_agent_rejoins_from_its_snapshot() -> None:
     async with LocalCluster(2) as cluster:
         stays, killed = cluster.agents
         snapshot = killed.folder / "data" / "serf" / "local.snapshot"
@@ -126,7 +126,7 @@ async def test_an_agent_that_cannot_start_fails_with_the_end_of_its_log() -> Non
             pytest.fail("it must not start")
 
 
-async def test_everything_ends_with_the_block_and_its_folder_goes() -> None:
+async def test_exit_stops_all_agents_and_removes_the_folder() -> None:
     async with LocalCluster(2, join=False) as cluster:
         folder, agents = cluster.folder, cluster.agents
         assert folder.is_dir()
@@ -137,7 +137,7 @@ async def test_everything_ends_with_the_block_and_its_folder_goes() -> None:
         await agents[0].call("GET", "/v1/agent/members")
 
 
-async def test_http_errors_carry_the_agents_words() -> None:
+async def test_http_errors_include_the_response_body() -> None:
     async with LocalCluster(1) as cluster:
         with pytest.raises(HttpError, match=r"400 Missing name"):
             await cluster.agents[0].call("PUT", "/v1/event/fire/")
@@ -164,7 +164,7 @@ async def finished(child: asyncio.subprocess.Process) -> tuple[str, str]:
 
 async def test_make_run_exit_shows_the_cluster_and_succeeds() -> None:
     with Ports() as ports:
-        port = ports.take()  # free, and nobody else's while this runs
+        port = ports.take()  # reserved for this test
     child = await demo("-n", "3", "--exit", "--json", "--http-port", str(port))
     output, errors = await finished(child)
 
@@ -207,7 +207,7 @@ async def test_interrupting_make_run_ends_every_agent() -> None:
     assert not [pid for pid in pids if exists(pid)]
 
 
-async def test_interrupting_agents_that_would_have_ended_by_themselves_is_no_success() -> None:
+async def test_interrupting_with_exit_flag_returns_130() -> None:
     with Ports() as ports:
         port = ports.take()
     child = await demo("-n", "2", "--exit", "--json", "--http-port", str(port))

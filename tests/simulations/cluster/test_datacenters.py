@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 async def datacenters() -> AsyncIterator[LocalDatacenters]:
-    """Two datacenters of a server and a client, joined; the WAN pool hurries as the LAN pool does."""
+    """Two joined datacenters of one server and one client, with fast WAN timings."""
     hurry = [f"-config-file={Path(__file__).with_name('hurry.json')}"]
     async with LocalDatacenters(2, 2, arguments=hurry) as joined:
         await joined.join()
@@ -154,7 +154,7 @@ async def test_one_rotation_moves_the_keys_of_all_datacenters(tmp_path: Path) ->
 
 
 async def test_r24_s12_a_thousand_cross_joins_mix_nothing(datacenters: LocalDatacenters) -> None:
-    """Every agent tries every address of a pool that is not its own, again and again."""
+    """Every agent repeatedly tries to join every pool that it does not belong to."""
     agents = [agent for cluster in datacenters.clusters for agent in cluster.agents]
     before = [await agent.members(wan=wan) for agent in agents for wan in (False, True)]
     attempts = [*wrong_joins(datacenters)] * 42
@@ -175,7 +175,7 @@ async def test_r24_s12_a_thousand_cross_joins_mix_nothing(datacenters: LocalData
 
 
 def wrong_joins(datacenters: LocalDatacenters) -> Any:
-    """Who, which address, and with which pool."""
+    """Yield (agent, address, wan) for each invalid join."""
     for cluster in datacenters.clusters:
         for agent in cluster.agents:
             for other in datacenters.clusters:

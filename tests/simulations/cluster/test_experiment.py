@@ -1,4 +1,4 @@
-"""Plans on real agents: every kind of fault does something, and nothing is left, however a run ends."""
+"""Plans on real agents: the effect of each fault, and cleanup after a run."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def root() -> None:
 
 @pytest.fixture
 def scratch() -> Iterator[Path]:
-    """A folder with a short path, since sockets have no long ones."""
+    """A folder whose path is short enough for Unix sockets."""
     folder = Path(tempfile.mkdtemp(prefix="x-", dir="/tmp"))
     yield folder
     shutil.rmtree(folder, ignore_errors=True)
@@ -80,11 +80,11 @@ def used_namespaces() -> set[int]:
 
 
 @pytest.mark.usefixtures("root")
-async def test_faults_of_processes_network_disk_and_keys_do_what_they_say_to_real_agents(
+async def test_process_network_disk_and_key_faults_affect_real_agents(
     scratch: Path,
 ) -> None:
     plan = a_plan(
-        {"at": 0.1, "do": "rotate_key"},  # needs every disk and all packets, for as long as it takes
+        {"at": 0.1, "do": "rotate_key"},  # must finish before disk faults and loss
         {"at": 3.5, "do": "loss", "rate": 0.2, "seconds": 2},
         {"at": 3.6, "do": "fire", "nodes": "all", "name": "lossy"},
         {"at": 3.8, "do": "plaintext", "nodes": "all", "count": 3},
@@ -123,7 +123,7 @@ async def test_faults_of_processes_network_disk_and_keys_do_what_they_say_to_rea
     assert list((scratch / "tmp").iterdir()) == []
 
 
-def test_what_applications_and_operators_do_needs_no_namespace(scratch: Path) -> None:
+def test_application_and_operator_steps_need_no_namespace(scratch: Path) -> None:
     plan = a_plan(
         {"at": 0.1, "do": "ask", "nodes": "first:1", "name": "uptime"},
         {"at": 0.2, "do": "tags", "nodes": "node-001", "tags": {"zone": "b"}},
@@ -190,9 +190,7 @@ async def test_an_interrupted_or_killed_run_leaves_no_process_namespace_or_folde
         ({"settings": {"compress": True}}, "settings.compress cannot be set for processes"),
     ],
 )  # fmt: skip
-def test_what_cannot_be_done_to_processes_is_refused_before_anything_starts(
-    fields: dict[str, Any], text: str
-) -> None:
+def test_unsupported_plan_is_rejected_before_startup(fields: dict[str, Any], text: str) -> None:
     def no_row(_: Row) -> None:
         pytest.fail("it must not start")
 

@@ -1,4 +1,4 @@
-"""Machines with a network between them: rules drop what they name and nothing else."""
+"""nftables rules between network namespaces."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ asyncio.run(main())
 """
 
 
-def test_rules_drop_what_they_name_between_machines_of_a_namespace_of_its_own() -> None:
+def test_rules_drop_only_matching_packets() -> None:
     done = subprocess.run(
         [sys.executable, "-c", SCRIPT], capture_output=True, text=True, timeout=60, check=False
     )

@@ -1,4 +1,4 @@
-"""What an experiment is found to have done, from a history made by hand."""
+"""Figures and reports derived from constructed records."""
 
 from __future__ import annotations
 
@@ -45,9 +45,9 @@ def killed(record: Record, *, noticed: dict[str, float]) -> Record:
     return record
 
 
-def test_an_event_counts_from_when_it_was_fired_at_the_other_nodes_that_run_on() -> None:
+def test_event_delays_count_from_firing_at_other_surviving_nodes() -> None:
     record = three()
-    record.arrived("1", "b", 5.2)  # the answer to who fired it may come later
+    record.arrived("1", "b", 5.2)  # may precede the response to the fire request
     record.fired("1", "deploy", "a", 5.0)
     record.arrived("1", "a", 5.1)
     record.arrived("1", "c", 5.4)
@@ -73,14 +73,14 @@ def test_an_event_that_a_node_never_showed_is_missing() -> None:
     assert record.undelivered() == 1, "others have it to pass on"
 
 
-def test_a_kill_is_noticed_once_by_each_node_that_runs_on() -> None:
+def test_kill_is_detected_once_per_surviving_node() -> None:
     record = killed(three(), noticed={"a": 4.0, "b": 5.0})
     record.saw("a", "c", FAILED, 30.0)
     assert record.detections() == {"c at 10.0 s": [4.0, 5.0]}
     assert record.false_alarms() == 0
 
 
-def test_a_node_that_is_back_before_it_was_noticed_is_no_detection() -> None:
+def test_restart_before_detection_counts_as_no_detection() -> None:
     record = killed(three(), noticed={})
     record.began("c", 12.0)
     record.saw("a", "c", FAILED, 20.0)
@@ -88,7 +88,7 @@ def test_a_node_that_is_back_before_it_was_noticed_is_no_detection() -> None:
     assert record.false_alarms() == 1, "it runs"
 
 
-def test_who_says_a_paused_node_failed_is_not_wrong() -> None:
+def test_failure_of_a_paused_node_is_not_a_false_alarm() -> None:
     record = three()
     record.paused("b", 5.0, 8.0)
     record.saw("a", "b", FAILED, 7.0)
@@ -96,14 +96,14 @@ def test_who_says_a_paused_node_failed_is_not_wrong() -> None:
     assert record.false_alarms() == 1
 
 
-def test_views_are_right_again_when_the_last_one_is() -> None:
+def test_recovery_ends_when_the_last_view_is_correct() -> None:
     record = killed(three(), noticed={"a": 4.0, "b": 5.0})
     (deed, took), *_ = record.recoveries()
     assert (deed.what, took) == ("kill", 5.0)
     assert record.settled()
 
 
-def test_views_that_are_not_right_before_the_next_step_count_for_none() -> None:
+def test_recovery_is_none_if_the_next_step_comes_first() -> None:
     record = killed(three(), noticed={"a": 4.0, "b": 5.0})
     record.did(12.0, 12.0, "fire", ["a"])
     assert [took for _, took in record.recoveries()] == [None, pytest.approx(3.0)]
@@ -121,7 +121,7 @@ def test_a_restarted_node_has_to_see_everybody_and_be_seen() -> None:
     assert record.recoveries()[-1][1] == pytest.approx(3.0)
 
 
-def test_a_fault_that_lasts_counts_from_its_end() -> None:
+def test_recovery_counts_from_the_end_of_a_fault() -> None:
     record = three()
     record.did(10.0, 30.0, "partition", ["a"])
     record.did(20.0, 20.0, "fire", ["a"])
@@ -157,7 +157,7 @@ def test_a_comparison_names_the_figures_that_are_far_apart() -> None:
     )  # fmt: skip
 
 
-def test_a_figure_that_only_one_side_has_is_far_and_one_that_neither_has_is_not() -> None:
+def test_figure_is_far_if_missing_on_exactly_one_side() -> None:
     noticed = killed(three(), noticed={"a": 4.0, "b": 5.0})
     nobody_noticed = killed(three(), noticed={})
     missing = [
@@ -171,7 +171,7 @@ def test_a_figure_that_only_one_side_has_is_far_and_one_that_neither_has_is_not(
     assert Comparison(Plan(), nobody_noticed, [nobody_noticed]).far() == []
 
 
-def test_the_report_of_a_run_says_what_every_figure_is_and_how_to_get_it_again() -> None:
+def test_report_labels_figures_and_gives_the_replay_command() -> None:
     record = three()
     record.did(1.0, 4.5, "partition", ["node-000"])
     record.facts |= {"CPU of an agent, %": 0.5, "packets_delayed": 3}
@@ -200,7 +200,7 @@ def test_events_fired_together_are_all_counted() -> None:
     assert len(events.curves) == 3
 
 
-def test_an_event_is_not_said_to_have_taken_until_a_partition_was_over() -> None:
+def test_fire_step_has_no_recovery_time() -> None:
     record = killed(three(), noticed={"a": 4.0, "b": 5.0})
     record.did(12.0, 12.0, "fire", ["a"])
 
@@ -210,7 +210,7 @@ def test_an_event_is_not_said_to_have_taken_until_a_partition_was_over() -> None
     assert "| 12.0 | fire | a |  |" in report
 
 
-def test_times_of_one_table_have_one_unit_that_fits_them_and_counts_a_table_of_their_own() -> None:
+def test_time_tables_share_a_unit_and_counts_are_separate() -> None:
     record = killed(three(), noticed={"a": 4.0, "b": 5.0})
     record.fired("1", "deploy", "a", 5.0)
     record.arrived("1", "b", 5.0006)
@@ -225,7 +225,7 @@ def test_times_of_one_table_have_one_unit_that_fits_them_and_counts_a_table_of_t
     assert dict(kills.rows)[MEANINGS["kill noticed by all, s"]] == [5.0]
 
 
-def test_the_story_of_a_run_has_a_lane_for_each_member_with_what_the_others_say_of_it() -> None:
+def test_timeline_has_one_lane_per_member() -> None:
     record = killed(three(), noticed={"a": 4.0, "b": 5.0})
     record.began("late", 20.0)
     record.saw("a", "late", ALIVE, 21.0)
@@ -246,7 +246,7 @@ def test_the_story_of_a_run_has_a_lane_for_each_member_with_what_the_others_say_
     assert [(step.at, step.what, step.whom) for step in story.plan] == [(10.0, "kill", "c")]
 
 
-def test_a_large_pool_has_lanes_for_members_to_which_something_happened() -> None:
+def test_large_timeline_shows_only_members_that_changed() -> None:
     record = Record("processes")
     record.begin(f"node-{number:03}" for number in range(100))
     record.paused("node-050", 1.0, 2.0)
@@ -258,7 +258,7 @@ def test_a_large_pool_has_lanes_for_members_to_which_something_happened() -> Non
     assert story.note.startswith("1 of n = 100 members; the rest ran all the time")
 
 
-def test_a_share_counts_nodes_that_never_knew_and_begins_at_0() -> None:
+def test_share_plot_includes_uninformed_nodes_and_starts_at_zero() -> None:
     record = killed(three(), noticed={"a": 4.0})
 
     document = record_document(Plan(name="mine"), record, "the command")
@@ -270,7 +270,7 @@ def test_a_share_counts_nodes_that_never_knew_and_begins_at_0() -> None:
     assert plot.note.startswith("n = 2: 1 kill ")
 
 
-def test_problems_of_either_side_are_told_and_make_the_command_fail(
+def test_problems_on_either_side_fail_the_comparison(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     calm, troubled = three(), three()
@@ -291,7 +291,7 @@ def test_problems_of_either_side_are_told_and_make_the_command_fail(
     assert main(["compare", "--out", str(tmp_path)]) == 0
 
 
-def test_who_stops_a_comparison_has_the_report_of_the_agents(
+def test_interrupted_comparison_keeps_the_process_report(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def stopped(*_: object, **_options: object) -> Record:
@@ -310,7 +310,7 @@ def test_who_stops_a_comparison_has_the_report_of_the_agents(
 
 
 @pytest.mark.parametrize("command", ["cluster", "compare", "simulate"])
-def test_who_stops_a_plan_has_the_report_of_what_happened_until_then(
+def test_interrupted_plan_writes_a_partial_report(
     command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     record = killed(three(), noticed={"a": 4.0})
@@ -329,7 +329,7 @@ def test_who_stops_a_plan_has_the_report_of_what_happened_until_then(
     assert "| 10.0 | kill | c |" in report
 
 
-def test_simulated_nodes_that_do_not_find_together_are_an_error_and_no_traceback(
+def test_simulated_join_failure_is_reported_without_a_traceback(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def apart(*_: object) -> Comparison:

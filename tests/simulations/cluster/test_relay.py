@@ -1,4 +1,4 @@
-"""The relay: packets arrive when the weather says so, unchanged, segments of a connection in order."""
+"""Delay, duplication and ordering of packets in the relay."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ UDP, TCP = 17, 6
 
 
 def packet(protocol: int, number: int, *, port: int = 1000) -> bytes:
-    """An IPv4 packet of that protocol, as far as the relay looks."""
+    """Build an IPv4 packet with only the fields that the relay reads."""
     header = bytes([0x45, 0, 0, 32]) + bytes(5) + bytes([protocol]) + bytes(2)
     addresses = bytes([10, 77, 0, 1, 10, 77, 0, 2])
     return header + addresses + port.to_bytes(2, "big") + bytes(2) + number.to_bytes(4, "big")
@@ -80,7 +80,7 @@ def test_packets_on_their_way_are_bounded() -> None:
     assert len(relay.arrived(20.0)) == MAX_HELD
 
 
-def test_what_is_no_ipv4_packet_is_dropped() -> None:
+def test_non_ipv4_data_is_dropped() -> None:
     relay = relay_with()
     for data in (b"", b"\x45", bytes([0x60]) + bytes(60)):
         relay.take(data, 0.0)

@@ -1,4 +1,4 @@
-"""The tour of a datacenter: one server and two clients as processes, what they run, and what becomes of it."""
+"""A service's life cycle in a datacenter of one server and two client processes."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def settings(folder: Path) -> Path:
 async def at_all(
     agents: list[LocalAgent], path: str, right: Callable[[Any], bool], *, within: float, what: str
 ) -> None:
-    """Wait until every agent answers so."""
+    """Wait until every agent's response satisfies `right`."""
     answers: dict[str, Any] = {}
 
     async def shown() -> bool:
@@ -63,7 +63,7 @@ async def register(agent: LocalAgent) -> None:
 
 
 def statuses(rows: Any) -> dict[str, dict[str, str]]:
-    """What the checks of each instance say, by node."""
+    """Return the check statuses by node."""
     return {
         row["Node"]["Node"]: {check["CheckID"]: check["Status"] for check in row["Checks"]}
         for row in rows
@@ -91,7 +91,7 @@ async def test_the_tour_of_a_datacenter(tmp_path: Path) -> None:
             what="every node is in the catalog",
         )
 
-        # A service that runs on a client is seen at every agent, with what its check says.
+        # Every agent sees a client's service and its check status.
         await register(web)
         for status, verb in (("critical", ""), ("passing", "pass"), ("warning", "warn")):
             if verb:
@@ -104,7 +104,7 @@ async def test_the_tour_of_a_datacenter(tmp_path: Path) -> None:
                 what=f"the check is {status} everywhere",
             )
 
-        # When the client is killed serfHealth tells so; what it ran is still listed.
+        # Killing the client fails serfHealth, but the service stays listed.
         await web.process.kill()
         begin = time.monotonic()
         left = [server, other]
@@ -124,7 +124,7 @@ async def test_the_tour_of_a_datacenter(tmp_path: Path) -> None:
         assert check["Output"] == "Agent not live or unreachable"
         assert (await other.call("GET", f"{instances}?passing")).json() == []
 
-        # Forced to leave, it is gone with all that it had.
+        # Force-leave removes the node and its services.
         await other.force_leave(web.name)
         await at_all(
             left, instances, lambda rows: rows == [], within=20, what="its service is gone"
@@ -137,7 +137,7 @@ async def test_the_tour_of_a_datacenter(tmp_path: Path) -> None:
             what="it is gone",
         )
 
-        # It comes back with what it ran, as it was.
+        # A restart restores the service and its check status.
         await web.restart()
         await dc.complete(within=20)
         await at_all(
@@ -148,7 +148,7 @@ async def test_the_tour_of_a_datacenter(tmp_path: Path) -> None:
             what="the service is back",
         )
 
-        # An event for a service arrives where that runs, and nowhere else.
+        # An event filtered by service reaches only the nodes that run it.
         await other.fire("deploy", b"v3", service="^web$", tag="v2")
         await other.fire("everywhere")
         for agent in dc.agents:

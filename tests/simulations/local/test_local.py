@@ -94,7 +94,7 @@ async def test_a_bad_status_is_an_error_with_the_body_unless_allowed() -> None:
         assert (await request(address, "PUT", "/x", check=False)).status == 400
 
 
-async def test_what_is_not_http_is_an_error() -> None:
+async def test_non_http_response_is_an_error() -> None:
     async with await answering(b"SSH-2.0-nonsense\r\n") as server:
         with pytest.raises(HttpError):
             await request(server.sockets[0].getsockname(), "GET", "/")

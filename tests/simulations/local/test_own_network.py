@@ -1,4 +1,4 @@
-"""Where a network of one's own cannot be made, the tests that need it say so."""
+"""Tests skip or fail clearly when no private network is available."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_a_missing_network_skips_elsewhere(monkeypatch: pytest.MonkeyPatch) -> N
         run_in_own_network("nat", "tests/x.py", within=1)
 
 
-def test_a_system_without_namespaces_is_told(
+def test_missing_namespace_support_is_reported(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(own_network, "isolate", lambda: False)
@@ -46,7 +46,7 @@ def test_a_system_without_namespaces_is_told(
     assert capsys.readouterr().err == ("no network of our own: no network namespace can be made\n")
 
 
-def test_a_kernel_that_refuses_the_nat_is_told() -> None:
+def test_nftables_rejection_raises_oserror() -> None:
     refusal = struct.pack("=IHHIIi16x", 36, 2, 0, 0, 0, -1)
 
     with pytest.raises(OSError, match="nftables: Operation not permitted"):

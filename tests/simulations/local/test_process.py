@@ -1,4 +1,4 @@
-"""Child processes: ended with their owner whatever happens, their output kept and handed on."""
+"""Lifetime and output of child processes."""
 
 from __future__ import annotations
 
@@ -39,10 +39,10 @@ asyncio.run(main())
 
 
 def python(code: str, log: Path, **settings: object) -> Process:
-    return Process("child", [sys.executable, "-c", code], log=log, **settings)  # type: ignore[arg-type]  # test settings
+    return Process("child", [sys.executable, "-c", code], log=log, **settings)  # type: ignore[arg-type]
 
 
-async def test_an_exception_in_the_block_ends_the_child_and_what_it_started(tmp_path: Path) -> None:
+async def test_exception_kills_the_child_and_its_descendants(tmp_path: Path) -> None:
     log = tmp_path / "log"
     child = python(WITH_CHILD, log)
 

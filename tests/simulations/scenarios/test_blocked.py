@@ -30,7 +30,7 @@ def pool(size: int = 6, **options: Any) -> BlockedWorld:
     return world
 
 
-def test_what_a_blocked_node_sends_leaves_at_the_end_of_the_block() -> None:
+def test_block_delays_outgoing_packets_until_it_ends() -> None:
     world = pool()
     blocked, *others = world.hosts.values()
     world.block(blocked, 2.0)
@@ -44,7 +44,7 @@ def test_what_a_blocked_node_sends_leaves_at_the_end_of_the_block() -> None:
     assert [len(host.told(UserEvent)) for host in others] == [1] * 5
 
 
-def test_what_arrives_at_a_blocked_node_is_read_at_the_end_of_the_block() -> None:
+def test_block_delays_incoming_packets_until_it_ends() -> None:
     world = pool()
     blocked, other, *_ = world.hosts.values()
     world.block(blocked, 2.0)
@@ -112,7 +112,7 @@ def pieces() -> list[object]:
     return [Suspicions.confirm, Membership._warn, LocalClock.enter, status]
 
 
-def test_inside_everything_is_as_chosen_and_afterwards_as_before() -> None:
+def test_only_patches_the_core_and_restores_it() -> None:
     originals = pieces()
 
     with only(set()) as settings:
@@ -127,7 +127,7 @@ def test_inside_everything_is_as_chosen_and_afterwards_as_before() -> None:
 
 
 class Seen(Recorder):
-    """Notes packets of exactly these messages, and how long after the suspicion somebody failed."""
+    """Records sent messages as well as suspicions and failures."""
 
     def __init__(self) -> None:
         super().__init__(MemberFailed, suspicions=True)
@@ -142,7 +142,7 @@ class Seen(Recorder):
 def silenced(
     components: set[Component] | frozenset[Component], size: int = 6
 ) -> tuple[Seen, float]:
-    """One machine of a pool dies; how long its suspicion lasted, and what was sent."""
+    """Kill one machine. Return the recording and the duration of the suspicion."""
     seen = Seen()
     with only(components) as settings:
         world = BlockedWorld(size, 1, watch=seen, **settings)
@@ -192,7 +192,7 @@ def test_the_buddy_system_tells_a_suspect_in_the_ping() -> None:
     assert with_it > without
 
 
-def test_the_last_word_is_a_packet_before_the_death() -> None:
+def test_last_word_sends_one_extra_accusation() -> None:
     def lone_accusations(components: set[Component]) -> int:
         seen, _ = silenced(components, size=2)
         return sum(len(m) == 1 and isinstance(m[0], Suspect) for _, m in seen.packets)

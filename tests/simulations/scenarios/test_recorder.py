@@ -1,4 +1,4 @@
-"""What experiments write down, and distances between places."""
+"""The experiment recorder, and latency between sites."""
 
 from __future__ import annotations
 

@@ -100,7 +100,7 @@ def test_a_scenario_of_the_smallest_size_meets_its_goals(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_a_scenario_says_what_it_asks_and_explains(name: str) -> None:
+def test_scenario_has_a_question_explanation_and_sizes(name: str) -> None:
     scenario = SCENARIOS[name]
 
     assert scenario.name == name
@@ -128,7 +128,7 @@ def test_a_seed_gives_the_same_numbers_again() -> None:
 # Running
 
 
-def test_runs_on_all_cores_are_those_of_one() -> None:
+def test_parallel_and_serial_runs_agree() -> None:
     def measured(jobs: int) -> list[tuple[int, int, float]]:
         return sorted(
             (run.case["nodes"], run.seed, run.measured["time, s"])
@@ -175,7 +175,7 @@ def test_the_report_in_markdown() -> None:
     assert text == golden
 
 
-def test_the_report_in_json_has_everything_and_no_number_that_json_lacks(tmp_path: Path) -> None:
+def test_json_report_is_complete_and_has_no_nan_or_infinity(tmp_path: Path) -> None:
     odd = Findings(Table(("x",), [(nan,), (inf,)]), [], [])
     part = replace(part_of(EXAMPLE), findings=odd)
 
@@ -194,7 +194,7 @@ def test_the_report_in_json_has_everything_and_no_number_that_json_lacks(tmp_pat
     [(3, "3"), (0.0, "0"), (0.00123, "0.00123"), (1234.5, "1,234"), (12.345, "12.3"), (nan, "-"),
      ("a", "a"), (inf, "inf")],
 )  # fmt: skip
-def test_numbers_have_three_digits_that_count(value: float | str, text: str) -> None:
+def test_numbers_have_three_significant_digits(value: float | str, text: str) -> None:
     assert number(value) == text
 
 
@@ -244,13 +244,13 @@ def test_a_plot_is_a_png(plot: Plot, tmp_path: Path) -> None:
     ],
     ids=["no curve", "no point", "zeros", "nan", "never", "no dots", "no lanes"],
 )
-def test_a_plot_of_little_or_nothing_is_drawn_too(plot: Plot, tmp_path: Path) -> None:
+def test_empty_and_degenerate_plots_are_drawn(plot: Plot, tmp_path: Path) -> None:
     plots.draw(plot, tmp_path / "plot.png")
 
     assert (tmp_path / "plot.png").read_bytes().startswith(PNG)
 
 
-def test_a_plot_names_only_curves_that_are_seen_and_shows_a_theory_of_one_point() -> None:
+def test_plot_omits_empty_curves_and_marks_single_point_theory() -> None:
     curves = [
         Curve("measured", [(1, 2.0)]),
         Curve("not tried", [(1, nan)]),
@@ -265,7 +265,7 @@ def test_a_plot_names_only_curves_that_are_seen_and_shows_a_theory_of_one_point(
     assert axes.get_lines()[1].get_marker() == "_"
 
 
-def test_the_steps_of_a_plan_stand_in_a_plot_over_time_with_their_names() -> None:
+def test_timeline_labels_plan_steps() -> None:
     for plot in (LANES, replace(LINES, log_x=False, log_y=False, plan=LANES.plan)):
         strip, axes = plots.figure_of(plot).axes
 
@@ -276,7 +276,7 @@ def test_the_steps_of_a_plan_stand_in_a_plot_over_time_with_their_names() -> Non
         assert 2 in spans, "the pause lasts"
 
 
-def test_steps_that_follow_each_other_closely_are_counted_and_not_written_over_each_other() -> None:
+def test_close_steps_share_a_count_label() -> None:
     often = [Timed(at, at, "fire", "node-000") for at in (1.0, 1.1, 1.2)]
 
     strip, _ = plots.figure_of(replace(LANES, plan=often)).axes
@@ -302,7 +302,7 @@ def test_a_share_over_time_is_a_staircase_from_0() -> None:
     assert (axes.get_xlim()[0], axes.get_ylim()[0]) == (0, 0)
 
 
-def test_a_logarithmic_axis_has_dots_whose_zeros_are_named() -> None:
+def test_dot_plot_uses_a_log_axis_and_labels_zeros() -> None:
     (axes,) = plots.figure_of(DOTS).axes
 
     assert axes.get_xscale() == "log"
@@ -321,7 +321,7 @@ def labels(plot: Lines) -> list[str]:
     ]
 
 
-def test_a_logarithmic_axis_has_labels_enough_and_counts_have_whole_ones() -> None:
+def test_narrow_log_axis_has_minor_labels_and_counts_have_integer_ticks() -> None:
     few = [Curve("a", [(1, 30.0), (2, 230.0)])]
     counts = [Curve("a", [(1, 0.0), (2, 18.0)])]
 
@@ -428,7 +428,7 @@ def test_the_list_names_every_scenario(capsys: pytest.CaptureFixture[str]) -> No
     assert [scenario["name"] for scenario in listed] == list(SCENARIOS)
 
 
-def test_goals_and_rows_speak_of_what_was_run_alone(
+def test_goals_and_rows_cover_only_cases_that_ran(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert (

@@ -27,12 +27,12 @@ def test_the_first_ping_in_small_pools(nodes: int, periods: float) -> None:
     assert first_ping_periods(nodes) == pytest.approx(periods)
 
 
-def test_a_rumor_told_to_one_other_per_round_takes_pittels_rounds() -> None:
+def test_fanout_one_matches_pittels_formula() -> None:
     assert rumor_rounds(1024, 1) == pytest.approx(10 + log(1024))
     assert rumor_rounds(1, 3) == 0
 
 
-def test_rumor_rounds_are_those_of_a_played_rumor() -> None:
+def test_rumor_rounds_match_a_simulation() -> None:
     rng = random.Random(1)
 
     def rounds(nodes: int, fanout: int) -> int:
@@ -56,7 +56,7 @@ def test_probe_failure(loss: float, helpers: int, expected: float) -> None:
     assert probe_failure(loss, helpers, tcp=True) == 0
 
 
-def test_probe_failure_is_that_of_thrown_dice() -> None:
+def test_probe_failure_matches_random_sampling() -> None:
     rng = random.Random(1)
 
     def passes(packets: int) -> bool:

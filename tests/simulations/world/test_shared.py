@@ -1,4 +1,4 @@
-"""Large worlds, whose nodes share what they hold alike, and what that leaves unchanged."""
+"""State sharing in large worlds must not change their behaviour."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def history(*, shortcut: bool) -> tuple[str, int]:
     """Half a minute of a settled pool in which somebody dies, leaves, returns and fires."""
     trace = Trace()
     world = SharedWorld(24, 7, shortcut=shortcut, trace=trace, push_pull_interval=3.0)
-    world.network.in_pieces = False  # the pieces' dice are drawn per stream, with either
+    world.network.in_pieces = False  # both modes must draw the same random numbers
     world.run(2)
     hosts = list(world.hosts.values())
     world.fire(hosts[3], "one", b"x")
@@ -53,7 +53,7 @@ def test_the_shortcut_through_push_pulls_does_not_change_history() -> None:
     assert history(shortcut=True) == history(shortcut=False)
 
 
-def test_a_settled_pool_tells_what_happens_to_everybody() -> None:
+def test_shared_world_delivers_events_to_every_member() -> None:
     world = SharedWorld(60, 3)
     hosts = list(world.hosts.values())
     world.run(3)
@@ -69,7 +69,7 @@ def test_a_settled_pool_tells_what_happens_to_everybody() -> None:
         assert [event.member.name for event in host.told(MemberLeft)] == ["node-00002"]
 
 
-def test_who_is_gone_is_forgotten_by_a_settled_pool_too() -> None:
+def test_shared_world_reaps_left_members() -> None:
     world = SharedWorld(8, 3, tombstone_timeout=20.0, gossip_to_the_dead_time=5.0)
     hosts = list(world.hosts.values())
     world.leave(hosts[2])
@@ -83,7 +83,7 @@ def test_who_is_gone_is_forgotten_by_a_settled_pool_too() -> None:
         assert "node-00002" not in {record.info.name for record in host.node.membership.table}
 
 
-def test_views_that_say_the_same_are_held_once() -> None:
+def test_identical_views_share_storage() -> None:
     world = SharedWorld(300, 1)
 
     world.run(10)
@@ -101,7 +101,7 @@ def test_the_figures_of_a_scale_run() -> None:
     assert figures["bytes per view of a member"] >= 0
 
 
-# The containers, beside those that they stand in for
+# The shared containers, compared with dicts and lists
 
 
 def roster(size: int) -> Roster:
@@ -149,7 +149,7 @@ def test_the_rosters_own_rows_are_never_changed() -> None:
     assert shared.records[1].status is Status.ALIVE
 
 
-def test_a_row_that_somebody_holds_stays_the_same_object() -> None:
+def test_referenced_row_survives_compaction() -> None:
     shared = roster(3)
     rows: SharedRows[Record] = SharedRows(shared.index, shared.records, _copied)
     held = rows["m1"]
@@ -164,9 +164,7 @@ def test_a_row_that_somebody_holds_stays_the_same_object() -> None:
 
 @settings(deadline=None)
 @given(st.integers(1, 30), st.integers(0, 1000))
-def test_a_shared_order_is_a_permutation_that_the_tables_choice_permutes(
-    size: int, seed: int
-) -> None:
+def test_shared_order_stays_a_permutation(size: int, seed: int) -> None:
     shared = roster(size)
     rows: SharedRows[Record] = SharedRows(shared.index, shared.records, _copied)
     rng = random.Random(seed)

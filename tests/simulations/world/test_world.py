@@ -67,7 +67,7 @@ def test_a_connection_that_is_cut_for_too_long_times_out_at_its_deadline() -> No
 
 
 @pytest.mark.parametrize(("machine", "error"), [(False, "connection refused"), (True, "timed out")])
-def test_a_machine_refuses_connections_of_a_dead_process_unless_it_is_dead_itself(
+def test_dead_process_refuses_connections_and_dead_machine_times_out(
     machine: bool, error: str
 ) -> None:
     world = World(1)
@@ -94,7 +94,7 @@ def test_a_killed_process_resets_its_connections() -> None:
     assert exchange.error in {"connection reset by peer", "the peer closed the connection"}
 
 
-def test_what_arrives_while_a_process_is_stopped_waits_in_its_kernel_up_to_a_bound() -> None:
+def test_input_to_a_paused_process_is_buffered_up_to_a_limit() -> None:
     world = World(1)
     hosts = joined(world, 2)
     world.pause(hosts[1], 30)
@@ -164,7 +164,7 @@ def test_a_restart_without_its_disk_remembers_nothing() -> None:
     assert new.life == 2
 
 
-def test_s19_whatever_is_on_the_disk_a_node_starts() -> None:
+def test_s19_node_starts_with_a_damaged_snapshot() -> None:
     world = World(4)
     hosts = joined(world, 3)
     disk, dice = Disk(), random.Random(1)
@@ -223,7 +223,7 @@ def test_an_error_of_the_core_is_raised_unless_the_world_is_watched() -> None:
     assert not host.running
 
 
-def test_a_checker_sees_every_transition_also_one_that_lasts_no_time() -> None:
+def test_checker_sees_even_momentary_transitions() -> None:
     seen: list[tuple[str, str | None, str | None, str]] = []
 
     class Recorder(Checker):
@@ -252,8 +252,7 @@ def test_a_checker_sees_every_transition_also_one_that_lasts_no_time() -> None:
     ]
 
 
-def test_a_pause_that_ends_early_ends_then_also_for_what_waits() -> None:
-    """Seed 1975 of the campaign of 15 minutes: a node stood still until a pause would have ended."""
+def test_early_resume_delivers_buffered_input() -> None:
     world = World(1)
     one, two = joined(world, 2)
     world.pause(two, 60)
@@ -292,7 +291,7 @@ def test_the_end_of_a_trace_is_shown_for_the_nodes_concerned() -> None:
     assert all("n1" in line for line in lines)
 
 
-def test_the_push_pulls_of_a_world_are_the_cores() -> None:
+def test_world_uses_the_production_push_pull_exchange() -> None:
     world = World(1)
     one, two = world.add("one"), world.add("two")
 

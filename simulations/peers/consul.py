@@ -67,7 +67,6 @@ class ConsulAgent(LocalAgent):
             ],
             watch=watch,
         )
-        self._server = server
 
     async def __aenter__(self) -> Self:
         try:

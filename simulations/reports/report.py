@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from simulations.reports.scenario import Plot
 
-__all__ = ["Part", "as_json", "as_markdown", "document"]
+__all__ = ["Part", "as_json", "document"]
 
 
 @dataclass(frozen=True)
@@ -78,11 +78,6 @@ def _row(cells: Iterable[str | float]) -> str:
 
 def _verdict(goal: Goal) -> str:
     return "met" if goal.met else "**missed**"
-
-
-def as_markdown(parts: Sequence[Part], size: Size, seed: int, *, with_plots: bool) -> str:
-    """Render the report as Markdown."""
-    return "\n".join(_lines_of(parts, size, seed, with_plots=with_plots)) + "\n"
 
 
 def _lines_of(parts: Sequence[Part], size: Size, seed: int, *, with_plots: bool) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Simulated TCP connections, with fragmentation, resets and retransmission.
+r"""Simulated TCP connections, with fragmentation, resets and retransmission.
 
     dial --first segment--> accepted --segments both ways--> finished | reset | timed out
          \--nobody listens--> refused

@@ -218,6 +218,6 @@ class SettledExchange(StateExchange):
             membership = self._membership
             later = membership.rng.randrange(push_pull_scale(len(membership.table)))
             if later:
-                self._book(now + membership.config.push_pull_interval * later)
+                self._schedule(now + membership.config.push_pull_interval * later)
                 return
         super()._on_interval(now)

@@ -8,7 +8,6 @@ from zlib import crc32
 
 from gossip.config import Config
 from gossip.serf.node import Node
-from gossip.swim.delegate import NullDelegate
 from gossip.swim.members import NodeInfo, Status
 from gossip.swim.membership import Membership, own_versions
 from gossip.wire.address import format_address
@@ -58,7 +57,7 @@ def alive(name: str, incarnation: int = 1, **fields: Any) -> Alive:
     return Alive(incarnation, name, **(given | fields))
 
 
-class Recorder(NullDelegate):
+class Recorder:
     """A delegate that records its calls and returns the values that the test sets."""
 
     def __init__(self) -> None:
@@ -86,8 +85,8 @@ class Recorder(NullDelegate):
     def notify_update(self, record: Record, now: float) -> None:
         self.calls.append(("update", record.info.name))
 
-    def notify_conflict(self, held: NodeInfo, other: NodeInfo, now: float) -> None:
-        self.conflicts.append((held, other))
+    def notify_conflict(self, existing: NodeInfo, other: NodeInfo, now: float) -> None:
+        self.conflicts.append((existing, other))
 
     def notify_message(
         self, data: bytes, source: Address | None, now: float, *, sealed: bool

@@ -103,7 +103,7 @@ def dies_when_told(self: Membership, incarnation: int, now: float) -> None:
 def same_incarnation(self: Membership, meta: bytes, now: float) -> None:
     info = self.own.info
     self.own.info = NodeInfo(info.name, info.addr, info.port, meta, info.vsn)
-    self._tell_alive(self.own, None, now)
+    self._broadcast_alive(self.own, None, now)
 
 
 def second_row(self: Membership, alive: Alive, source: Any, now: float) -> None:

@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from agent.config.reload import Reloader
     from agent.config.schema import AgentConfig
     from agent.leadership.leader import Leader
+    from agent.leadership.shared import SharedServer
     from agent.pools.coordinates import DatacenterCoordinates
     from agent.pools.servers import Server
     from agent.store.entries import NodeEntry
@@ -83,6 +84,7 @@ class Agent:
         local: this agent's services and checks.
         leading: runs the election; None if this agent cannot lead.
         store: the catalog, served while leading; None if this agent cannot lead.
+        shared: `leading`, if this server uses etcd.
         coordinate_table: the coordinates served while leading; None if this agent cannot lead.
         servers: the known servers of each datacenter.
         forwarder: sends requests to those servers.
@@ -116,8 +118,13 @@ class Agent:
         self.hide_secrets: Callable[[], None] = lambda: None
         self.connections: dict[str, Callable[[], Mapping[str, int]]] = {}  # counts of each listener
         self.finished: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self.leading: Leader | None = None
-        if config.leads:
+        self.shared: SharedServer | None = None
+        self.leading: Leader | SharedServer | None = None
+        if config.store:
+            from agent.leadership.shared import SharedServer  # noqa: PLC0415 - only with etcd
+
+            self.leading = self.shared = SharedServer(config, node_id, changed=self._follow_leader)
+        elif config.leads:
             from agent.leadership.leader import Leader  # noqa: PLC0415 - clients need no SQLite
 
             self.leading = Leader(config, node_id, changed=self._follow_leader)
@@ -153,9 +160,7 @@ class Agent:
             source="" if ip_address(config.bind_addr).is_unspecified else config.bind_addr,
             tls=lambda: self.tls,
         )
-        self.acl = Resolver(
-            lambda: self.config, lambda: self.store if self.leads else None, self.forwarder
-        )
+        self.acl = Resolver(lambda: self.config, lambda: self.serving_store, self.forwarder)
         catalog = ForwardedCatalog(self.forwarder, lambda: self.config)
         self.sync = Syncer(
             self.local,
@@ -377,6 +382,11 @@ class Agent:
         """Whether this agent currently leads its datacenter, and so serves the catalog."""
         return self.leading is not None and self.leading.leads
 
+    @property
+    def serving_store(self) -> Store | None:
+        """The store, if this agent answers from it: as the leader, or as any server on etcd."""
+        return self.store if self.shared or self.leads else None
+
     def _claiming(self, pool: Config) -> Config:
         """Add the leadership tag to a pool's settings, so that the first packet carries it."""
         return pool.replace(tags={**pool.tags, **self.leading.tags}) if self.leading else pool
@@ -388,10 +398,15 @@ class Agent:
 
     def leader(self) -> str:
         """Return ``ip:port`` of our datacenter's leader, or "" if there is none."""
+        if self.shared is not None:
+            leader = self.shared.engine.election.leader
+            return leader.address if leader else ""
         return self.servers.leader(ourselves=self.leads)
 
     def peers(self) -> list[str]:
         """``ip:port`` of the leader and of the other servers; empty without a leader."""
+        if self.shared is not None:
+            return [peer.address for peer in self.shared.engine.election.peers]
         return self.servers.peers(ourselves=self.leads)
 
     async def announce_server_port(self, port: int) -> None:

@@ -55,6 +55,7 @@ COMMANDS = {
     "rtt": "Estimate the round trip time between two nodes",
     "services": "List, register or deregister the services of the agent",
     "session": "List, show or destroy sessions",
+    "store": "Copy a datacenter between catalog.db and etcd",
     "tls": "Make certificates for TLS between agents",
     "version": "Show the version",
     "watch": "Run a program whenever something changes",

@@ -73,7 +73,7 @@ class Resolver:
 
     Args:
         config: returns the configuration in force.
-        store: returns the store while this agent leads its datacenter, else None.
+        store: returns the store if this agent answers from one, else None.
         forwarder: reaches the ACL datacenter.
     """
 
@@ -127,6 +127,14 @@ class Resolver:
         config, store, token = self._config(), self._store(), token or ANONYMOUS
         if store is None or config.datacenter != config.acl_datacenter:
             return await self._remote(token)
+        is_missing = not store.index or (token != ANONYMOUS and store.tokens.get(token) is None)
+        if is_missing or (config.acl_down_policy == "deny" and not store.engine.contact()[0]):
+            try:
+                await store.confirm("consistent")  # another server may have just created it
+            except GossipError:
+                if config.acl_down_policy == "allow":
+                    return Grant(allow=True)
+                raise AclError(UNREACHABLE) from None
         if entry := store.tokens.get(token):
             return Grant(entry.rules, config.acl_allows, entry.management)
         if token == ANONYMOUS:

@@ -295,7 +295,11 @@ class Reconciler:
         """Log other leaders. Each has its own catalog, so clients would get conflicting answers."""
         for member in self._cluster.members():
             server = server_of(member)
-            is_rival = server is not None and server.bootstrap and not server.follows
+            is_rival = (
+                server is not None
+                and server.bootstrap
+                and not (server.follows or server.is_elected)
+            )
             if member.status is MemberStatus.ALIVE and is_rival and member.name != self._own_name:
                 log.error(
                     "two servers are in bootstrap mode, and only one may be other=%s",
@@ -314,11 +318,10 @@ class Reconciler:
             log.warning("cannot reconcile a member error=%s", Value(error))
 
     async def _write_one(self, write: CatalogWrite) -> None:
+        await self._store.write(write, as_leader=True)
         match write:
             case Registration(node=node, checks=checks):
-                await self._store.register(write)
                 status = checks[0].status
                 log.info("member in the catalog node=%s status=%s", Value(node.node), status)
             case Deregistration(node=name):
-                await self._store.deregister(write)
                 log.info("member gone from the catalog node=%s", Value(name))

@@ -9,6 +9,7 @@ from agent.commands.support.requests import heading
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from agent.commands.support.base import Context
+    from agent.commands.support.client import Client
 
 __all__ = ["COMMAND"]
 
@@ -17,11 +18,14 @@ def run(context: Context) -> int:
     """Print ``Stats`` of the agent."""
     no_args(context)
     with heading("Error querying agent"):
-        response = context.client().get("/v1/agent/self")
+        client = context.client()
+        response = client.get("/v1/agent/self")
         document = response.json()
         stats = document.get("Stats") if isinstance(document, dict) else None
         if not isinstance(stats, dict) or not all(isinstance(s, dict) for s in stats.values()):
             raise ApiError(f"the answer of {response.address} has no Stats")
+    if "etcd_reloads" in stats.get("catalog", {}):
+        stats["servers"] = _server_health(client)
     if context.json:
         context.print_json(stats)
         return 0
@@ -30,6 +34,29 @@ def run(context: Context) -> int:
         for key, value in sorted(values.items()):
             context.print(f"\t{printable(key)} = {printable(str(value))}")
     return 0
+
+
+def _server_health(client: Client) -> dict[str, str]:
+    """Summarize the servers and etcd members, one line each."""
+    try:
+        health = client.request("GET", "/v1/operator/autopilot/health", accept=429).json()
+    except ApiError as error:
+        return {"error": str(error)}
+    lines = {
+        "healthy": str(health["Healthy"]).lower(),
+        "failure_tolerance": str(health["FailureTolerance"]),
+    }
+    newest = max((one["LastIndex"] for one in health["Servers"]), default=0)
+    for one in health["Servers"]:
+        state = f"{'leader' if one['Leader'] else 'follower'}, {newest - one['LastIndex']} writes behind, last contact {one['LastContact']}"
+        lines[f"server {one['Name']}"] = (
+            state if one["LastIndex"] else f"unavailable, {one['SerfStatus']} in gossip"
+        )
+    for one in health["Etcd"]:
+        lines[f"etcd {one['Address']}"] = one["Problem"] or (
+            "leader" if one["Leader"] else "follower"
+        )
+    return lines
 
 
 COMMAND = Command(

@@ -17,6 +17,7 @@ from agent.catalog.definitions import MAX_CHECKS, MAX_SERVICES
 from agent.catalog.metadata import meta_problem
 from agent.config.acl_rules import acl_problems, acl_warnings
 from agent.config.addresses import UNIX, bind_problem, decode_rpc_addr, ip_problem
+from agent.config.store_rules import store_problems
 from agent.durations import format_duration
 from agent.forward.messages import MAX_BODY
 from agent.leadership.claims import LEAD_TAG, LONGEST_TAG
@@ -439,6 +440,7 @@ _RULES = (
     _rpc_problems,
     tls_problems,
     acl_problems,
+    store_problems,
     _own_problems,
     _log_problems,
 )

@@ -372,6 +372,27 @@ class AgentConfig:
         reloadable=True,
     )
 
+    store: str = setting(
+        "",
+        "The etcd members that several servers share, nearest first: `etcd://HOST:PORT,...`,"
+        " `etcds://` for TLS, or `etcd+unix:///path`.",
+        default_text="catalog.db in the data directory",
+        flag="store",
+        value="url",
+        heading="Several servers",
+    )
+    store_user: str = setting("", "User for etcd.")
+    store_password: str = setting("", "That user's password.", secret=True)
+    store_ca_file: str = setting(
+        "", "CA that signed etcd's certificate.", default_text="the system's CAs"
+    )
+    store_cert_file: str = setting("", "Client certificate for etcd.")
+    store_key_file: str = setting("", "Its private key.")
+    store_compact: bool = setting(
+        True,
+        "Discard etcd's history after a minute. Turn this off if other programs use the same etcd.",
+    )
+
     tls: TlsSettings = block(TlsSettings(), reloadable=True, heading="TLS on the server port")
 
     acl_datacenter: str = setting(
@@ -589,7 +610,7 @@ class AgentConfig:
     @property
     def leads(self) -> bool:
         """Whether this agent may lead its datacenter; `Agent.leads` says whether it does now."""
-        return self.server and (self.bootstrap or self.dev)
+        return self.server and (self.bootstrap or self.dev or bool(self.store))
 
     @property
     def acl_allows(self) -> bool:

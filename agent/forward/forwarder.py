@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from agent.tls.contexts import Tls
     from gossip.wire.address import Address
 
-__all__ = ["ACROSS", "NO_PATH", "NO_SERVERS", "Forwarder"]
+__all__ = ["ACROSS", "NO_PATH", "NO_SERVERS", "Forwarder", "NotSentError", "is_leaderless"]
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -72,6 +72,10 @@ UNREACHED = "rpc error getting client: failed to get conn: "
 
 UNSEALED = "keys travel sealed with the gossip key of the pool in between, which has none"
 """Why a secret request was not sent."""
+
+
+class NotSentError(GossipError):
+    """No server has processed the request."""
 
 
 class _FailedError(Exception):
@@ -138,6 +142,7 @@ class Forwarder:
         secret: bool = False,
         from_client: bool = True,
         bare_errors: bool = False,
+        server: str = "",
     ) -> Answer:
         """Send a request to a server and return its answer.
 
@@ -153,20 +158,26 @@ class Forwarder:
             secret: fail rather than send the request unsealed.
             from_client: false for the agent's own requests, which may use blocked endpoints.
             bare_errors: return the server's errors without Consul's prefix.
+            server: ask only the server with this name.
 
         Raises:
             GossipError: no server is known, or none answered in time. The text is Consul's.
         """
         if hops >= (MAX_HOPS if leader else MAX_HOPS - 1):
             self.stats["loops"] += 1
-            raise GossipError(f"{NO_PATH}: the request came through {hops} agents already")
+            raise NotSentError(f"{NO_PATH}: the request came through {hops} agents already")
         datacenter = dc if self._is_server else self.servers.datacenter
         # Other servers of our own datacenter would only pass the request on to the leader.
         only = leader and self._is_server and dc == self.servers.datacenter
-        candidates = self._candidates(datacenter, leader=leader, only=only)
+        if server:
+            candidates = [
+                one for one in self.servers.of(datacenter) if one.name == server and one.ours
+            ]
+        else:
+            candidates = self._candidates(datacenter, leader=leader, only=only)
         if not candidates:
             nobody = NO_PATH if self._is_server else NO_SERVERS
-            raise GossipError(NO_LEADER if only else nobody)
+            raise NotSentError(NO_LEADER if only else nobody)
         headers = {TOKEN_HEADER: token} if token else {}
         request = Request(
             method, without_token(target), headers, body, hops + 1, from_client=from_client
@@ -209,13 +220,17 @@ class Forwarder:
         repeats = request.method in {"GET", "HEAD"}
         for left, server in zip(range(len(candidates) - 1, -1, -1), candidates, strict=True):
             try:
-                return await self._ask(server, request, secret=secret)
+                answer = await self._ask(server, request, secret=secret)
             except _FailedError as error:
                 self.stats["failed_attempts"] += 1
                 _remember(self._failed_at, server, asyncio.get_running_loop().time())
                 log.warning("no answer server=%s error=%s", Value(server.name), Value(error))
                 if not left or (error.processed and not repeats):
-                    raise GossipError(str(error)) from None
+                    raise (GossipError if error.processed else NotSentError)(str(error)) from None
+            else:
+                # A server that has lost etcd did nothing, and the next one may still reach it.
+                if not (left and server.is_elected and is_leaderless(answer)):
+                    return answer
         raise AssertionError("there is a candidate")
 
     async def _ask(self, server: Server, request: Request, *, secret: bool) -> Answer:
@@ -245,6 +260,11 @@ class Forwarder:
                 return received
             _remember(self._challenges, server, received.value)
         raise _FailedError(f"{ACROSS}{where}: too many challenges", processed=False)
+
+
+def is_leaderless(answer: Answer) -> bool:
+    """Whether a server refused a request, without effect, for lack of a leader or quorum."""
+    return answer.status == 500 and answer.body.removeprefix(ACROSS.encode()) == NO_LEADER.encode()
 
 
 def _open(envelope: bytes, key: bytes | None, salt: bytes) -> Received:

@@ -20,12 +20,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from agent.acl.resolver import NEEDS_TLS
 from agent.acl.rights import ANONYMOUS, AclError
 from agent.catalog.definitions import DefinitionError
 from agent.decode import DecodeError
+from agent.forward.forwarder import NotSentError, is_leaderless
 from agent.forward.messages import Answer
 from agent.http.access import OPEN, run_authorized
 from agent.http.access_log import redact
@@ -34,7 +36,7 @@ from agent.http.endpoint import NOTHING, Forwards
 from agent.http.error_responses import HttpError
 from agent.http.guard import Caller, Guard
 from agent.http.query import blocking, check_scope, parse_parameters, token_of
-from agent.http.reading import JITTER, with_own_name
+from agent.http.reading import JITTER, confirm_read, store_of, with_own_name
 from agent.http.routing import Router, Target
 from agent.overload import BusyError
 from agent.secrets.credentials import can_be_sent
@@ -46,6 +48,7 @@ if TYPE_CHECKING:
     from agent.agent import Agent
     from agent.http.endpoint import Call, Route
     from agent.http.gate import Gate
+    from agent.leadership.shared import SharedServer
 
 __all__ = ["FORWARD_TIMEOUT", "Dispatcher"]
 
@@ -53,6 +56,8 @@ log = logging.getLogger(__name__)
 
 FORWARD_TIMEOUT = 10.0
 """Timeout of a forwarded request in seconds. A blocking query's wait is added to it."""
+
+_USES_STORE = (Forwards.LEADER, Forwards.ACL)
 
 IN_THE_CLEAR = "Permission denied: this request must be sealed with the gossip key"
 UNVERIFIED_SERVERS = (
@@ -168,6 +173,12 @@ class Dispatcher:
         datacenter = await self._datacenter(route, call)
         if self._must_forward(route, datacenter):
             return await self._forward(route, call, datacenter)
+        if self._agent.shared and route.forwards in _USES_STORE:
+            if route.writes and (
+                answer := await self._offer_to_leader(route, call, self._agent.shared)
+            ):
+                return answer
+            await (store_of(call).confirm() if route.writes else confirm_read(call))
         has_acls = self._agent.config.acl_datacenter
         reply = await (run_authorized(route, call) if has_acls else route.handler(call))
         if reply.lines is not None:
@@ -200,13 +211,28 @@ class Dispatcher:
                 return False
             case Forwards.SERVER:
                 return not self._agent.config.server
-            case Forwards.LEADER | Forwards.LEADER_IF_ANY | Forwards.ACL:
-                return not self._agent.leads and (
-                    route.forwards is not Forwards.LEADER_IF_ANY
-                    or self._agent.servers.has_leader_of_ours()
-                )
+            case Forwards.LEADER | Forwards.ACL:
+                return self._agent.serving_store is None
+            case Forwards.LEADER_IF_ANY:
+                return not self._agent.leads and self._agent.servers.has_leader_of_ours()
 
-    async def _forward(self, route: Route, call: Call, datacenter: str) -> Answer:
+    async def _offer_to_leader(
+        self, route: Route, call: Call, shared: SharedServer
+    ) -> Answer | None:
+        """Forward a write, because one batch is faster than several that race for etcd.
+
+        Return None if the leader has certainly not processed it. This server then writes by itself.
+        """
+        leader = None if shared.leads else shared.engine.election.leader
+        if leader is not None and leader.name != self._agent.config.node_name:
+            with suppress(NotSentError, AclError):  # the latter: a token cannot be sent without TLS
+                answer = await self._forward(
+                    route, call, self._agent.config.datacenter, leader.name
+                )
+                return None if is_leaderless(answer) else answer
+        return None
+
+    async def _forward(self, route: Route, call: Call, datacenter: str, server: str = "") -> Answer:
         wait = 0.0
         if route.blocks:
             query = blocking(call.parameters)  # rejects invalid parameters before forwarding
@@ -226,6 +252,7 @@ class Dispatcher:
             hops=call.hops,
             from_client=call.from_client,
             leader=route.forwards in {Forwards.LEADER, Forwards.LEADER_IF_ANY, Forwards.ACL},
+            server=server,
             bare_errors=route.bare_errors,
         )
 

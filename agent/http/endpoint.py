@@ -82,7 +82,7 @@ class Forwards(enum.Enum):
     SERVER = enum.auto()
     """On a server of that datacenter."""
     LEADER = enum.auto()
-    """On the leader of that datacenter, which keeps the catalog."""
+    """Where that datacenter's store is: on the leader or, with etcd, on any server."""
     LEADER_IF_ANY = enum.auto()
     """Like `LEADER` if our datacenter's leader is a gossip-agent, else like `DATACENTER`."""
     ACL = enum.auto()

@@ -1,7 +1,4 @@
-"""Helpers for catalog reads: consistency, blocking, filters, ``?near=`` and headers.
-
-The leader serves all reads, so no consistency mode ever returns stale data.
-"""
+"""Helpers for catalog reads: consistency, blocking, filters, ``?near=`` and headers."""
 
 from __future__ import annotations
 
@@ -11,6 +8,7 @@ from math import inf
 from typing import TYPE_CHECKING, TypeVar
 from urllib.parse import quote
 
+from agent.durations import parse_duration
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking, consistency
 from agent.store.entries import folded
@@ -28,6 +26,7 @@ __all__ = [
     "FAILED_READ",
     "JITTER",
     "check_read",
+    "confirm_read",
     "index_headers",
     "instance_filter",
     "nearness",
@@ -80,9 +79,19 @@ def require_name(missing: str) -> Callable[[Call], None]:
 
 
 def store_of(call: Call) -> Store:
-    """Return the agent's store. Only for handlers that run on the leader."""
+    """Return the agent's store. Only for handlers of `Forwards.LEADER` and `Forwards.ACL`."""
     assert call.agent.store is not None  # noqa: S101 - see `Forwards.LEADER`
     return call.agent.store
+
+
+async def confirm_read(call: Call) -> None:
+    """Wait until the store is as recent as ``?consistent``, ``?stale`` or ``?max_stale=`` demands."""
+    store, mode = store_of(call), consistency(call.parameters)
+    is_too_old = (
+        mode == "stale"
+        and 0 < parse_duration(call.get("max_stale") or "0") < store.engine.contact()[1]
+    )
+    await store.confirm("leader" if is_too_old else mode)
 
 
 async def index_headers(call: Call, topic: Topic, *, block: bool = True) -> dict[str, str]:
@@ -91,11 +100,14 @@ async def index_headers(call: Call, topic: Topic, *, block: bool = True) -> dict
     if block and call.has("index"):
         query = blocking(call.parameters, default=WAIT)
         exceeding, wait = query.index, query.wait * (1 + random.uniform(0, JITTER))
-    index = await store_of(call).index_of(topic, exceeding=exceeding, wait=wait)
+    stale = bool(call.parameters) and consistency(call.parameters) == "stale"
+    store = store_of(call)
+    index = await store.index_of(topic, exceeding=exceeding, wait=wait, stale=stale)
+    known_leader, seconds = store.engine.contact()
     return {
         "X-Consul-Index": str(index),
-        "X-Consul-KnownLeader": "true",
-        "X-Consul-LastContact": "0",
+        "X-Consul-KnownLeader": "true" if known_leader else "false",
+        "X-Consul-LastContact": str(round(seconds * 1000)),
     }
 
 

@@ -27,12 +27,15 @@ if TYPE_CHECKING:
     from gossip.events import Member
 
 __all__ = [
+    "ELECTED",
     "LEAD_TAG",
     "LONGEST_TAG",
+    "MAX_TERM",
     "Claim",
     "Rank",
     "Record",
     "follows",
+    "is_elected",
     "load_record",
     "may_lead",
     "rank_of",
@@ -44,6 +47,8 @@ Rank: TypeAlias = "tuple[int, int, str, str]"
 
 LEAD_TAG = "glead"
 """Short, because all tags of a member share 512 bytes."""
+ELECTED = 0
+"""`Claim.since` of the servers on etcd. They outrank a server that bootstraps by mistake."""
 MAX_SINCE = 10**14 - 1
 DOUBTFUL = 5 * 10**13
 """Added to `Claim.since` to rank a claim behind every line that began at a known time."""
@@ -102,6 +107,11 @@ class Claim:
         """Parse a member's tags into its claim and whether it leads; None without a claim."""
         found = _TAG.fullmatch(tags.get(LEAD_TAG, ""))
         return found and (cls(int(found[1]), int(found[2])), found[3] == "1")
+
+
+def is_elected(member: Member) -> bool:
+    """Whether a server takes part in elections through etcd."""
+    return rank_of(member)[0] == ELECTED and "bootstrap" not in member.tags
 
 
 def may_lead(member: Member) -> bool:

@@ -21,9 +21,7 @@ from agent.leadership.claims import LEAD_TAG, Claim, Record, load_record, may_le
 from agent.leadership.election import Election
 from agent.local.anti_entropy.catalogs import LeadersCatalog, StoredCatalog
 from agent.logs.lines import Value
-from agent.store.entries import TokenEntry
 from agent.store.store import Store
-from agent.store.writes import PutToken
 from gossip.errors import ConfigError, GossipError
 from gossip.events import (
     Gap,
@@ -123,9 +121,7 @@ class Leader:
     async def open(self) -> None:
         """Open the catalog. Raise `ConfigError` if it or the leadership file is unusable."""
         await self.store.start()
-        if self._master_token and self.store.tokens.get(self._master_token) is None:
-            token = TokenEntry(id=self._master_token, name="Master Token", management=True)
-            await self.store.write(PutToken(token))
+        await self.store.ensure_master_token(self._master_token)
         record = self._election.record
         if not record.leads:
             self.store.suspend(_reason(record))
@@ -153,7 +149,7 @@ class Leader:
                 await self.judge()
                 await self._wait_for_change(events)
                 if self.leads:
-                    self.store.mark_all_changed()  # a rival that steps down sends its clients here
+                    self.store.mirror.mark_all_changed()  # a rival that steps down sends its clients here
         except StopAsyncIteration:
             pass
         finally:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from agent.leadership.claims import follows, may_lead, rank_of
+from agent.leadership.claims import follows, is_elected, may_lead, rank_of
 from gossip.events import MemberStatus
 from gossip.wire.address import join_host_port
 
@@ -48,6 +48,7 @@ class Server:
         ours: it supports `agent.forward`; genuine Consul servers do not.
         bootstrap: it is a candidate for leadership.
         follows: it is a candidate that follows another server.
+        is_elected: it uses etcd.
         rank: if two servers lead, the smaller rank wins.
     """
 
@@ -58,6 +59,7 @@ class Server:
     bootstrap: bool
     follows: bool = False
     rank: Rank = field(default=(0, 0, "", ""), compare=False)
+    is_elected: bool = False
 
 
 def server_of(member: Member) -> Server | None:
@@ -74,6 +76,7 @@ def server_of(member: Member) -> Server | None:
         may_lead(member),
         follows(member),
         rank_of(member),
+        is_elected(member),
     )
 
 

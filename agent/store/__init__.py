@@ -1,17 +1,16 @@
-"""The state of a datacenter, kept by its leader: the catalog, keys, sessions and ACL tokens.
+"""The state of a datacenter: the catalog, keys, sessions and ACL tokens.
 
-    write --queue--> rules, in SQLite on a thread --committed--> mirrors in memory --> readers
-                                                         |
-                                                         +--> blocking queries, timers
+    write --queue--> engine: rules, then durable storage --changes--> mirror --> readers, timers
 
-A write is validated, stored and synced to disk before it is acknowledged or visible. Reads use the
-mirrors on the event loop and never touch the disk.
+A write is validated and durable before it is acknowledged or visible. Reads use the mirror.
 
     entries, writes, changes          what is stored, what is requested, what a write did
     rules/                            turns a write into changes; has no clock
-    sqlite, rows                      the engine and its tables
-    catalog_file, copies              the file, its checks and its backup
-    catalog, keys, sessions, tokens   the mirrors
+    sqlite, rows, tables              the database that the rules work on
+    engine                            the interface of `embedded` (one server) and `etcd/` (several)
+    catalog_file, copies              the embedded engine's file, its checks and its backup
+    mirror                            catalog, keys, sessions and tokens in memory
     watch, timers                     blocking queries; session TTLs and lock delays
+    transfer                          copies a datacenter between engines
     store                             puts them together
 """

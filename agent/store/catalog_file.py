@@ -130,7 +130,7 @@ class CatalogFile:
                 "is a symbolic link to a file that does not exist: is its disk mounted?"
                 " To begin with an empty catalog, delete the link"
             )
-        if self._existing():
+        if self.existing():
             raise self._lost("is missing")
         make_private_folder(self.path.parent)
         with (
@@ -149,9 +149,7 @@ class CatalogFile:
         """
         with suppress(PermissionError):  # the ownership check below explains it
             self._verify_header()
-        found = (
-            problem_with(file, "the catalog's file", private=True) for file in self._existing()
-        )
+        found = (problem_with(file, "the catalog's file", private=True) for file in self.existing())
         if problems := list(filter(None, found)):
             raise ConfigError("; ".join(problems))
 
@@ -202,7 +200,7 @@ class CatalogFile:
                 f"To keep the catalog as it is, delete the copy:{self._commands(['rm', self.copy])}"
             )
 
-    def _existing(self) -> list[Path]:
+    def existing(self) -> list[Path]:
         """The files of the catalog that exist, the copy last."""
         beside = map(self._beside, ("-wal", "-shm", "-journal"))
         return [file for file in (self.path, *beside, self.copy) if file.exists()]
@@ -221,7 +219,7 @@ class CatalogFile:
         return self._unusable(
             f"{how}, although it existed before. {remedy}\n"
             "To begin with an empty catalog instead, delete all its files:"
-            f"{self._commands(['rm', *self._existing()])}"
+            f"{self._commands(['rm', *self.existing()])}"
         )
 
     def _remedy(self) -> str:
@@ -233,7 +231,7 @@ class CatalogFile:
         at = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(made))
         back: Words = ["cp", "-p", self.copy, self.path]
         copy = f"back to the checked copy, which has all writes until {at} ({age} ago):"
-        old = [file for file in self._existing() if file != self.copy]
+        old = [file for file in self.existing() if file != self.copy]
         if not old:
             return f"Go {copy}{self._commands(back)}"
         folder = f"{self.path.stem}.damaged-{time.strftime('%Y%m%d-%H%M%S', time.gmtime())}"

@@ -7,7 +7,17 @@ from typing import TypeAlias
 
 from agent.store.entries import Entry, KeyEntry, SessionEntry, TokenEntry
 
-__all__ = ["Change", "KeysRemoved", "LockDelay", "Removed", "SessionEnded", "TokenRemoved"]
+__all__ = [
+    "BootstrapClosed",
+    "Change",
+    "KeysRemoved",
+    "LockDelay",
+    "LockDelayEnded",
+    "Removed",
+    "SessionEnded",
+    "SessionRenewed",
+    "TokenRemoved",
+]
 
 
 @dataclass(slots=True, frozen=True)
@@ -42,10 +52,32 @@ class SessionEnded:
 
 @dataclass(slots=True, frozen=True)
 class LockDelay:
-    """The keys that an ended session held cannot be locked for `seconds`."""
+    """A key that an ended session held cannot be locked for `seconds`."""
 
+    key: str
     session: str
     seconds: float
+
+
+@dataclass(slots=True, frozen=True)
+class LockDelayEnded:
+    """The keys of an ended session can be locked again."""
+
+    session: str
+
+
+@dataclass(slots=True, frozen=True)
+class SessionRenewed:
+    """A session was renewed at a server that does not lead."""
+
+    id: str
+
+
+@dataclass(slots=True, frozen=True)
+class BootstrapClosed:
+    """The first management token was created at this index."""
+
+    index: int
 
 
 @dataclass(slots=True, frozen=True, repr=False)
@@ -62,7 +94,10 @@ Change: TypeAlias = (
     | KeysRemoved
     | SessionEntry
     | SessionEnded
+    | SessionRenewed
     | LockDelay
+    | LockDelayEnded
+    | BootstrapClosed
     | TokenEntry
     | TokenRemoved
 )

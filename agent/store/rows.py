@@ -10,7 +10,7 @@ import json
 from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 
-from agent.store.changes import Change, LockDelay
+from agent.store.changes import BootstrapClosed, Change, LockDelay
 from agent.store.entries import (
     CheckEntry,
     Entry,
@@ -198,8 +198,10 @@ def load(db: sqlite3.Connection) -> Iterator[Change]:
     yield from map(key_from, db.execute(f"{KEYS} ORDER BY key"))
     yield from map(session_from, db.execute(f"{select} sessions"))
     yield from map(token_from, db.execute(f"{select} tokens"))
-    for row in db.execute("SELECT DISTINCT session, seconds FROM lock_delays"):
+    for row in db.execute("SELECT key, session, seconds FROM lock_delays"):
         yield LockDelay(*row)
+    for row in db.execute("SELECT write FROM acl_bootstrap"):
+        yield BootstrapClosed(*row)
 
 
 def _body(row: tuple[str, int, int]) -> dict[str, Any]:

@@ -10,14 +10,15 @@ import contextlib
 import logging
 import sqlite3
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from agent.store.catalog_file import CatalogFile, last_index
+from agent.store.engine import Committed, Outcome
 from agent.store.entries import DiskError, StoreError
 from agent.store.rows import load, upgrade
 from agent.store.rules.apply import apply
 from agent.store.rules.draft import Draft
-from agent.store.writes import KeyOperation, Result, Write
+from agent.store.writes import KeyOperation, Write
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
     from agent.store.changes import Change
 
 
-__all__ = ["MAX_BYTES", "Committed", "Loaded", "Outcome", "SqliteEngine"]
+__all__ = ["MAX_BYTES", "PAGE", "Database", "Loaded", "attempt"]
 
 log = logging.getLogger(__name__)
 
@@ -43,25 +44,7 @@ class Loaded:
     entries: list[Change]
 
 
-@dataclass(slots=True)
-class Committed:
-    """What a write did; no changes when it was idempotent.
-
-    Attributes:
-        index: of the last write that changed anything, this one included.
-        changes: in the order in which they were made.
-        results: the entries that a key operation or a transaction returns.
-    """
-
-    index: int
-    changes: Sequence[Change]
-    results: Sequence[Result]
-
-
-Outcome: TypeAlias = Committed | StoreError
-
-
-class SqliteEngine:
+class Database:
     """One catalog. Every method runs on the same thread.
 
     Args:
@@ -133,31 +116,37 @@ class SqliteEngine:
         return outcomes
 
     def _do(self, db: sqlite3.Connection, write: Write) -> Outcome:
-        draft = Draft(db, self._index + 1)
-        needs_savepoint = not isinstance(write, KeyOperation)  # see `agent.store.rules.keys`
+        outcome = attempt(db, write, self._index)
+        if isinstance(outcome, Committed):
+            self._index = outcome.index
+        return outcome
+
+
+def attempt(db: sqlite3.Connection, write: Write, index: int) -> Outcome:
+    """Run a write after the one with `index`, in an open transaction. A rejected one is undone."""
+    draft = Draft(db, index + 1)
+    needs_savepoint = not isinstance(write, KeyOperation)  # see `agent.store.rules.keys`
+    if needs_savepoint:
+        db.execute("SAVEPOINT one")
+    try:
+        results = apply(draft, write)
+    except sqlite3.Error:
+        raise  # the disk, or a catalog that is full: nothing of the batch is done
+    except Exception as error:
         if needs_savepoint:
-            db.execute("SAVEPOINT one")
-        try:
-            results = apply(draft, write)
-        except sqlite3.Error:
-            raise  # the disk, or a catalog that is full: nothing of the batch is done
-        except Exception as error:
-            if needs_savepoint:
-                db.execute("ROLLBACK TO one")
-                db.execute("RELEASE one")
-            match error:
-                case StoreError():
-                    return error
-                case UnicodeEncodeError():  # the name of a member, which gossip takes as bytes
-                    return StoreError("the catalog stores text only, in UTF-8")
-                case _:
-                    log.exception("a write that cannot be stored")
-                    return StoreError("the catalog cannot store this")
-        if needs_savepoint:
+            db.execute("ROLLBACK TO one")
             db.execute("RELEASE one")
-        if draft.changes:
-            self._index = draft.index
-        return Committed(self._index, draft.changes, results)
+        match error:
+            case StoreError():
+                return error
+            case UnicodeEncodeError():  # the name of a member, which gossip takes as bytes
+                return StoreError("the catalog stores text only, in UTF-8")
+            case _:
+                log.exception("a write that cannot be stored")
+                return StoreError("the catalog cannot store this")
+    if needs_savepoint:
+        db.execute("RELEASE one")
+    return Committed(draft.index if draft.changes else index, draft.changes, results)
 
 
 def _read(db: sqlite3.Connection) -> Loaded:

@@ -15,7 +15,17 @@ from gossip.waiters import Waiters
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-__all__ = ["ANY_STATE", "MAX_TOPICS", "NODES", "SERVICES", "SESSIONS", "TOKENS", "Topic", "Watch"]
+__all__ = [
+    "ANY_STATE",
+    "ANY_WRITE",
+    "MAX_TOPICS",
+    "NODES",
+    "SERVICES",
+    "SESSIONS",
+    "TOKENS",
+    "Topic",
+    "Watch",
+]
 
 MAX_TOPICS = 65536
 """Topics whose own index is remembered, about 200 bytes each."""
@@ -33,6 +43,7 @@ class Topic(NamedTuple):
     name: str = ""
 
 
+ANY_WRITE = Topic("writes")
 NODES = Topic("nodes")
 SERVICES = Topic("services")
 ANY_STATE = Topic("state", "any")

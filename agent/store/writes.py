@@ -18,6 +18,7 @@ __all__ = [
     "KeyOperation",
     "Operation",
     "PutToken",
+    "RenewSession",
     "Result",
     "Txn",
     "TxnError",
@@ -105,6 +106,13 @@ class CreateSession:
 
 
 @dataclass(slots=True, frozen=True)
+class RenewSession:
+    """Notify the leader of a renewal. An unknown ID is skipped."""
+
+    id: str
+
+
+@dataclass(slots=True, frozen=True)
 class EndSessions:
     """End sessions and free their locks. Unknown IDs are skipped."""
 
@@ -138,6 +146,7 @@ Write: TypeAlias = (
     | KeyOperation
     | Txn
     | CreateSession
+    | RenewSession
     | EndSessions
     | EndLockDelay
     | PutToken

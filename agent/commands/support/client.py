@@ -181,6 +181,7 @@ class Client:
         body: bytes | None = None,
         timeout: float = DEFAULT_TIMEOUT,
         missing_ok: bool = False,
+        accept: int = 200,
     ) -> Response:
         """Send a request and return the response. `timeout` limits each read, in seconds.
 
@@ -204,7 +205,7 @@ class Client:
             raise ApiError(f"the answer of {self.address} exceeds {MAX_BODY} bytes", sent=True)
         if missing_ok and answer.status == 404 and "X-Consul-Index" in answer.headers:
             return Response(self.address, answer.headers, b"null")
-        if answer.status != 200:
+        if answer.status != 200 and not (answer.status == accept and data.startswith(b"{")):
             raise _refusal(answer.status, data)
         if answer.headers.get_content_type() == "text/html":  # this 200 does not mean success
             raise ApiError(f"{self.address} answers with a web page and is not an agent", sent=True)

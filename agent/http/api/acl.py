@@ -118,6 +118,7 @@ async def destroy(call: Call) -> Reply:
     if call.rest == ANONYMOUS:
         raise AclError(f"{DENIED}: Cannot delete anonymous token")
     store = store_of(call)
+    await store.confirm("consistent")
     if token := store.tokens.get(call.rest):
         await store.write(DeleteToken(token.id))
         log.info("ACL token destroyed name=%s", Value(token.name))
@@ -139,6 +140,7 @@ async def list_all(call: Call) -> Reply:
 
 async def bootstrap(call: Call) -> Reply:
     """Create the first management token."""
+    await store_of(call).ensure_master_token(call.agent.config.acl_master_token)
     token = TokenEntry(id=str(uuid.uuid4()), name="Bootstrap Token", management=True)
     try:
         index = (await store_of(call).write(PutToken(token, bootstrap=True))).index

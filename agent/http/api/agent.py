@@ -234,7 +234,7 @@ def _stats(agent: Agent) -> dict[str, dict[str, str]]:
         "serf_lan": agent.cluster.stats(),
         "serf_wan": agent.wan.cluster.stats() if agent.wan else {},
         "forward": _texts(dict(sorted(agent.forwarder.stats.items()))),
-        "catalog": _texts(agent.store.stats()) if agent.store and agent.leads else {},
+        "catalog": _texts(store.stats()) if (store := agent.serving_store) else {},
         "checks": _texts(agent.local.stats()),
         "sync": {"in_step": _truth(agent.sync.in_step)} | _texts(agent.sync.stats),
         "watches": _texts(agent.watches.stats()) if agent.watches else {},

@@ -6,6 +6,7 @@ from agent.http.access import OPEN
 from agent.http.api import (
     acl,
     agent,
+    autopilot,
     catalog,
     checks,
     coordinate,
@@ -50,6 +51,7 @@ ROUTES = (
     *acl.routes(),
     *status.routes(),
     *coordinate.routes(),
+    *autopilot.routes(),
     *operator.routes(),
     *serf_query.routes(),
 )

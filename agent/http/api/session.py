@@ -69,8 +69,15 @@ async def _to_create(call: Call, _rights: Rights) -> list[Need]:
 
 
 async def _to_change(call: Call, _rights: Rights) -> list[Need]:
-    session = store_of(call).sessions.get(call.rest)
+    session = await _find(call)
     return [Need("session", Policy.WRITE, session.node)] if session else []
+
+
+async def _find(call: Call) -> SessionEntry | None:
+    store = store_of(call)
+    if store.sessions.get(call.rest) is None:
+        await store.confirm("consistent")  # another server may have just created it
+    return store.sessions.get(call.rest)
 
 
 async def create(call: Call) -> Reply:
@@ -87,15 +94,14 @@ async def create(call: Call) -> Reply:
 
 async def destroy(call: Call) -> Reply:
     """End a session and free its locks. An unknown session is not an error."""
-    store = store_of(call)
-    if session := store.sessions.get(call.rest):
-        await store.write(EndSessions((session.id,)))
+    if session := await _find(call):
+        await store_of(call).write(EndSessions((session.id,)))
     return Reply(data=True)
 
 
 async def renew(call: Call) -> Reply:
     """Restart the TTL of a session; 404 if it has ended."""
-    session = store_of(call).renew(call.rest)
+    session = await store_of(call).renew(call.rest)
     if session is None:
         raise HttpError(404, f"Session id '{call.rest}' not found")
     return Reply([_render(session)])

@@ -1,4 +1,4 @@
-"""``/v1/status``: the leader and its peers, as known from gossip."""
+"""``/v1/status``: the leader and its peers, from etcd's markers or else from gossip."""
 
 from __future__ import annotations
 

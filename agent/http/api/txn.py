@@ -109,7 +109,7 @@ def _result(call: Call, entry: Result) -> dict[str, Any]:
         case ServiceEntry():
             return {"Service": service_data(entry)}
         case CheckEntry():
-            return {"Check": check_data(entry)}
+            return {"Check": check_data(entry) | {"ServiceTags": entry.service_tags or None}}
 
 
 def _check(call: Call) -> None:

@@ -97,6 +97,7 @@ class StoredCatalog:
 
     async def read(self) -> NodeState:
         """See `CatalogOfNode`."""
+        await self._store.confirm()
         found = self._store.catalog.node(self._node)
         if found is None:
             return NodeState()

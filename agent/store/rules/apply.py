@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from agent.store.changes import LockDelayEnded, SessionRenewed, TokenRemoved
 from agent.store.entries import Deregistration, Registration
 from agent.store.rules import keys, sessions, tokens, txn
 from agent.store.rules.catalog import CatalogRules
@@ -14,6 +15,7 @@ from agent.store.writes import (
     EndSessions,
     KeyOperation,
     PutToken,
+    RenewSession,
     Result,
     Txn,
     Write,
@@ -27,7 +29,7 @@ if TYPE_CHECKING:
 __all__ = ["apply"]
 
 
-def apply(draft: Draft, write: Write) -> Sequence[Result]:
+def apply(draft: Draft, write: Write) -> Sequence[Result]:  # noqa: C901 - one case per kind
     """Make the changes of a write. Only key operations and transactions have results.
 
     Raises:
@@ -43,13 +45,15 @@ def apply(draft: Draft, write: Write) -> Sequence[Result]:
                 CatalogRules(draft).apply(write)
         case CreateSession():
             sessions.create(draft, write.session)
+        case RenewSession():
+            draft.make(SessionRenewed(write.id))
         case EndSessions():
             for session in write.ids:
                 sessions.end(draft, session)
         case EndLockDelay():
-            keys.end_lock_delay(draft, write.session)
+            draft.make(LockDelayEnded(write.session))
         case PutToken():
             tokens.put(draft, write)
         case DeleteToken():
-            tokens.delete(draft, write.id)
+            draft.make(TokenRemoved(write.id))
     return ()

@@ -21,7 +21,6 @@ from agent.store.entries import (
     CatalogWrite,
     CheckEntry,
     Deregistration,
-    Entry,
     NameTakenError,
     NodeEntry,
     Registration,
@@ -31,7 +30,7 @@ from agent.store.entries import (
     are_two_nodes,
     folded,
 )
-from agent.store.rows import body_of, check_from, node_from, service_from
+from agent.store.rows import check_from, node_from, service_from
 
 if TYPE_CHECKING:
     from agent.store.rules.draft import Draft
@@ -45,22 +44,6 @@ _CHECK = "SELECT body, create_index, modify_index FROM checks WHERE node = ? AND
 _CHECKS_OF = "SELECT body, create_index, modify_index FROM checks WHERE node = ? AND service = ?"
 _SERVICES_ON = "SELECT body, create_index, modify_index FROM services WHERE node = ?"
 _CHECKS_ON = "SELECT body, create_index, modify_index FROM checks WHERE node = ?"
-_PUT_NODE = (
-    "INSERT INTO nodes (node, id, body, create_index, modify_index) VALUES (?, ?, ?, ?, ?)"
-    " ON CONFLICT (node) DO UPDATE SET id = excluded.id, body = excluded.body,"
-    " create_index = excluded.create_index, modify_index = excluded.modify_index"
-)
-_PUT_SERVICE = (
-    "INSERT INTO services (node, id, body, create_index, modify_index) VALUES (?, ?, ?, ?, ?)"
-    " ON CONFLICT (node, id) DO UPDATE SET body = excluded.body,"
-    " create_index = excluded.create_index, modify_index = excluded.modify_index"
-)
-_PUT_CHECK = (
-    "INSERT INTO checks (node, id, service, body, create_index, modify_index)"
-    " VALUES (?, ?, ?, ?, ?, ?)"
-    " ON CONFLICT (node, id) DO UPDATE SET service = excluded.service, body = excluded.body,"
-    " create_index = excluded.create_index, modify_index = excluded.modify_index"
-)
 
 
 class CatalogRules:
@@ -119,7 +102,7 @@ class CatalogRules:
         if former is not None and folded(former.node) == key:
             former = None
         if old is not None and self._replaces_another(write, old, former):
-            self._remove(NodeEntry, "nodes", key)
+            self._draft.make(Removed(NodeEntry, key))
             old = None
         if old is not None and write.keep_node:
             return old.node
@@ -130,11 +113,8 @@ class CatalogRules:
             node = replace(node, tagged_addresses=old.tagged_addresses, meta=old.meta)
         if former is not None:
             # The node was renamed, and nothing would remove the entry with its old name later.
-            self._remove(NodeEntry, "nodes", folded(former.node))
-        entry = self._draft.record(node, old or former)
-        if entry is not None:
-            indexes = (entry.create_index, entry.modify_index)
-            self._db.execute(_PUT_NODE, (key, folded(entry.id), body_of(entry), *indexes))
+            self._draft.make(Removed(NodeEntry, folded(former.node)))
+        self._draft.record(node, old or former)
         if old is not None and old.node != node.node:
             self._respell(key, node.node)
         return node.node
@@ -184,8 +164,6 @@ class CatalogRules:
         entry = self._draft.record(service, old)
         if entry is None:
             return
-        values = (key, entry.id, body_of(entry), entry.create_index, entry.modify_index)
-        self._db.execute(_PUT_SERVICE, values)
         if old is not None and (old.service, old.tags) != (entry.service, entry.tags):
             for row in self._db.execute(_CHECKS_OF, (key, entry.id)).fetchall():
                 self._put_check(key, check_from(row))
@@ -205,11 +183,7 @@ class CatalogRules:
             service_name=service.service if service else "",
             service_tags=service.tags if service else (),
         )
-        entry = self._draft.record(check, self.check(key, check.check_id))
-        if entry is not None:
-            indexes = (entry.create_index, entry.modify_index)
-            values = (key, entry.check_id, entry.service_id or None, body_of(entry), *indexes)
-            self._db.execute(_PUT_CHECK, values)
+        self._draft.record(check, self.check(key, check.check_id))
 
     # Deregistration
 
@@ -221,17 +195,13 @@ class CatalogRules:
         if node is None or are_two_nodes(write.node_id, node.id):
             return  # the node with this ID is gone, and so is everything on it
         if write.service_id:
-            self._remove(ServiceEntry, "services", key, write.service_id)
+            for row in self._db.execute(_CHECKS_OF, (key, write.service_id)).fetchall():
+                self._draft.make(Removed(CheckEntry, key, check_from(row).check_id))
+            self._draft.make(Removed(ServiceEntry, key, write.service_id))
         elif write.check_id:
-            self._remove(CheckEntry, "checks", key, write.check_id)
+            self._draft.make(Removed(CheckEntry, key, write.check_id))
         else:
-            self._remove(NodeEntry, "nodes", key)
-
-    def _remove(self, kind: type[Entry], table: str, *key: str) -> None:
-        where = " AND ".join(f"{column} = ?" for column in ("node", "id")[: len(key)])
-        statement = f"DELETE FROM {table} WHERE {where}"  # noqa: S608 - names of ours
-        if self._db.execute(statement, key).rowcount:
-            self._draft.changes.append(Removed(kind, *key))
+            self._draft.make(Removed(NodeEntry, key))
 
 
 def _check_id(text: str) -> None:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from agent.store.entries import CheckEntry, NodeEntry, ServiceEntry, TokenEntry
+from agent.store.tables import execute
 
 if TYPE_CHECKING:
     import sqlite3
@@ -38,13 +39,18 @@ class Draft:
         row = self.db.execute(query, values).fetchone()
         return None if row is None else decode(row)
 
+    def make(self, change: Change) -> None:
+        """Write a change to the tables, and record it if it had an effect."""
+        if execute(self.db, change):
+            self.changes.append(change)
+
     def record(self, entry: E, old: E | None) -> E | None:
-        """Record an entry as changed and return it with its indexes; None if it equals `old`."""
+        """Store an entry and return it with its indexes; None if it equals `old`."""
         if old is not None:
             entry = replace(entry, create_index=old.create_index, modify_index=old.modify_index)
             if entry == old:
                 return None
         created = self.index if old is None else old.create_index
         entry = replace(entry, create_index=created, modify_index=self.index)
-        self.changes.append(entry)
+        self.make(entry)
         return entry

@@ -20,7 +20,7 @@ from agent.store.writes import ConflictError, KeyOperation
 if TYPE_CHECKING:
     from agent.store.rules.draft import Draft
 
-__all__ = ["apply", "end_lock_delay", "free_locks"]
+__all__ = ["apply", "free_locks"]
 
 MAX_LOCK_DELAY = 60.0
 """Seconds. As in Consul, a session may have a longer lock delay, but only this much takes effect."""
@@ -28,12 +28,6 @@ MAX_LOCK_DELAY = 60.0
 _ONE = f"{KEYS} WHERE key = ?"
 _TREE = f"{KEYS} WHERE key >= ? AND key < ? ORDER BY key"
 _HELD = f"{KEYS} WHERE session = ? AND session != '' ORDER BY key"
-_PUT = (
-    "INSERT INTO keys (key, flags, lock_index, session, create_index, modify_index, value)"
-    " VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (key) DO UPDATE SET flags = excluded.flags,"
-    " lock_index = excluded.lock_index, session = excluded.session,"
-    " modify_index = excluded.modify_index, value = excluded.value"
-)
 
 _Entries: TypeAlias = Sequence[KeyEntry]
 
@@ -50,9 +44,7 @@ def apply(draft: Draft, op: KeyOperation) -> _Entries:
     if op.verb == "get-tree":
         return [key_from(row) for row in draft.db.execute(_TREE, (op.key, op.key + PREFIX_END))]
     if op.verb == "delete-tree":
-        bounds = (op.key, op.key + PREFIX_END)
-        if draft.db.execute("DELETE FROM keys WHERE key >= ? AND key < ?", bounds).rowcount:
-            draft.changes.append(KeysRemoved(op.key, recurse=True))
+        draft.make(KeysRemoved(op.key, recurse=True))
         return ()
     if not op.key:
         raise StoreError("Must provide key")
@@ -65,20 +57,12 @@ def free_locks(draft: Draft, session: SessionEntry) -> None:
     """Release or delete the keys of a session that ends, and start their lock delay."""
     held = [key_from(row) for row in draft.db.execute(_HELD, (session.id,))]
     for entry in held:
+        if seconds := min(session.lock_delay_ns / 1e9, MAX_LOCK_DELAY):
+            draft.make(LockDelay(entry.key, session.id, seconds))
         if session.behavior == "delete":
             _delete(draft, KeyOperation("delete", entry.key), entry)
         else:
             _put(draft, KeyOperation("unlock", entry.key, entry.value, entry.flags), entry, "")
-    if held and session.lock_delay_ns:
-        seconds = min(session.lock_delay_ns / 1e9, MAX_LOCK_DELAY)
-        rows = [(entry.key, session.id, seconds) for entry in held]
-        draft.db.executemany("INSERT INTO lock_delays VALUES (?, ?, ?)", rows)
-        draft.changes.append(LockDelay(session.id, seconds))
-
-
-def end_lock_delay(draft: Draft, session: str) -> None:
-    """Let the keys of an ended session be locked again. No read shows this, so no index changes."""
-    draft.db.execute("DELETE FROM lock_delays WHERE session = ?", (session,))
 
 
 def _put(draft: Draft, op: KeyOperation, old: KeyEntry | None, session: str) -> _Entries:
@@ -89,10 +73,8 @@ def _put(draft: Draft, op: KeyOperation, old: KeyEntry | None, session: str) -> 
         return (old,)
     else:
         created, locks = old.create_index, old.lock_index + (session not in {"", old.session})
-    flags = op.flags.to_bytes(8)
-    draft.db.execute(_PUT, (op.key, flags, locks, session, created, draft.index, op.value))
     entry = KeyEntry(op.key, op.value, op.flags, locks, session, created, draft.index)
-    draft.changes.append(entry)
+    draft.make(entry)
     return (entry,)
 
 
@@ -133,8 +115,7 @@ def _session(op: KeyOperation) -> str:
 
 def _delete(draft: Draft, op: KeyOperation, old: KeyEntry | None) -> _Entries:
     if old is not None:
-        draft.db.execute("DELETE FROM keys WHERE key = ?", (op.key,))
-        draft.changes.append(KeysRemoved(op.key))
+        draft.make(KeysRemoved(op.key))
     return ()
 
 

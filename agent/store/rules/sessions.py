@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from agent.store.changes import Change, Removed, SessionEnded
 from agent.store.entries import CheckEntry, NodeEntry, SessionEntry, Status, StoreError, folded
-from agent.store.rows import body_of, session_from
+from agent.store.rows import session_from
 from agent.store.rules.catalog import CatalogRules
 from agent.store.rules.keys import free_locks
 
@@ -48,20 +48,15 @@ def create(draft: Draft, session: SessionEntry) -> None:
             raise StoreError(f"Missing check '{check_id}' registration")
         if check.status is Status.CRITICAL:
             raise StoreError(f"Check '{check_id}' is in critical state")
-    row = (session.id, node, body_of(session), draft.index, draft.index)
-    draft.db.execute("INSERT INTO sessions VALUES (?, ?, ?, ?, ?)", row)
-    rows = [(session.id, check_id, node) for check_id in checks]
-    draft.db.executemany("INSERT INTO session_checks VALUES (?, ?, ?)", rows)
-    draft.changes.append(replace(session, create_index=draft.index, modify_index=draft.index))
+    draft.make(replace(session, create_index=draft.index, modify_index=draft.index))
 
 
 def end(draft: Draft, session_id: str) -> None:
     """End a session, if it exists, and free its locks."""
     session = draft.find(session_from, _ONE, session_id)
     if session is not None:
-        draft.db.execute("DELETE FROM sessions WHERE id = ?", (session_id,))
-        draft.changes.append(SessionEnded(session_id))
         free_locks(draft, session)
+        draft.make(SessionEnded(session_id))
 
 
 @contextmanager

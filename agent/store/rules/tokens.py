@@ -5,14 +5,14 @@ from __future__ import annotations
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
-from agent.store.changes import TokenRemoved
-from agent.store.rows import body_of, token_from
+from agent.store.changes import BootstrapClosed
+from agent.store.rows import token_from
 from agent.store.writes import ConflictError, PutToken
 
 if TYPE_CHECKING:
     from agent.store.rules.draft import Draft
 
-__all__ = ["delete", "put"]
+__all__ = ["put"]
 
 _ONE = "SELECT body, create_index, modify_index FROM tokens WHERE id = ?"
 
@@ -27,15 +27,5 @@ def put(draft: Draft, write: PutToken) -> None:
     if write.bootstrap and closed_at:
         raise ConflictError(f"ACL bootstrap no longer allowed (reset index: {closed_at})")
     token = draft.record(write.token, draft.find(token_from, _ONE, write.token.id))
-    if token is None:
-        return
-    row = (token.id, body_of(token), token.create_index, token.modify_index)
-    draft.db.execute("INSERT OR REPLACE INTO tokens VALUES (?, ?, ?, ?)", row)
-    if token.management and not closed_at:
-        draft.db.execute("INSERT INTO acl_bootstrap VALUES (?)", (draft.index,))
-
-
-def delete(draft: Draft, token_id: str) -> None:
-    """Destroy a token, if it exists."""
-    if draft.db.execute("DELETE FROM tokens WHERE id = ?", (token_id,)).rowcount:
-        draft.changes.append(TokenRemoved(token_id))
+    if token is not None and token.management and not closed_at:
+        draft.make(BootstrapClosed(draft.index))

@@ -59,6 +59,8 @@ CASES = [
         Case(f"PUT agent/{path}", "agent:write", body={})
         for path in ("join/", "leave", "reload", "token/agent")
     ),
+    Case("GET internal/store", "open"),
+    Case("GET operator/autopilot/health", "operator:read"),
     Case("GET agent/host", "operator:read"),
     Case("PUT agent/force-leave/x", "operator:write"),
     Case("GET agent/members", "node:read", "lead"),

@@ -192,6 +192,8 @@ METHODS = {
     "/v1/operator/keyring": "GET,POST,PUT,DELETE",
     "/v1/agent/query/": "PUT",
     "/v1/kv/": "GET,PUT,DELETE",
+    "/v1/operator/autopilot/health": "GET,HEAD",
+    "/v1/internal/store": "GET,HEAD",
     "/v1/txn": "PUT",
     "/v1/session/create": "PUT",
     "/v1/session/destroy/": "PUT",

@@ -14,6 +14,7 @@ from agent.catalog.definitions import DefinitionError, service_entry
 from agent.catalog.registrations import check_of, node_of
 from agent.decode import Body, DecodeError
 from agent.store.catalog import Catalog
+from agent.store.engine import Committed
 from agent.store.entries import (
     SERF_CHECK,
     CheckEntry,
@@ -26,7 +27,7 @@ from agent.store.entries import (
     StoreError,
 )
 from agent.store.rows import load
-from agent.store.sqlite import Committed, SqliteEngine
+from agent.store.sqlite import Database
 from agent.store.watch import ANY_STATE, NODES, SERVICES, Topic, Watch
 
 if TYPE_CHECKING:
@@ -120,7 +121,7 @@ def answers(catalog: Catalog) -> list[Any]:
 def test_the_mirror_follows_the_tables_and_indexes_follow_the_answers(
     sequence: list[CatalogWrite],
 ) -> None:
-    engine, catalog, watch = SqliteEngine(None), Catalog(), Watch()
+    engine, catalog, watch = Database(None), Catalog(), Watch()
     watch.start_at(engine.open().index)
     try:
         before, indexes = answers(catalog), [watch.index(query.topic) for query in QUERIES]
@@ -193,7 +194,7 @@ def test_a_name_and_its_services_belong_to_one_machine_until_it_fails(
     steps: list[tuple[Machine, Status | None, str, bool]],
 ) -> None:
     """The model is a dictionary from names to their owners."""
-    engine, catalog = SqliteEngine(None), Catalog()
+    engine, catalog = Database(None), Catalog()
     engine.open()
     held: dict[str, tuple[Machine, Status | None, set[str]]] = {}
     try:
@@ -260,7 +261,7 @@ def test_any_body_is_stored_or_refused(values: dict[str, Any]) -> None:
     node = unless_refused(lambda: node_of(body))
     service = unless_refused(lambda: service_entry(body, "n", "Service"))
     check = unless_refused(lambda: check_of(body, "n"))
-    engine = SqliteEngine(None)
+    engine = Database(None)
     engine.open()
     try:
         (outcome,) = engine.commit(

@@ -58,8 +58,8 @@ async def store(tmp_path: Path) -> AsyncIterator[Store]:
 
 async def copied(store: Store) -> None:
     def is_copied() -> bool:
-        assert store._copies is not None
-        return store._copies.copied == store.index
+        assert store.engine.copies is not None
+        return store.engine.copies.copied == store.index
 
     await eventually(is_copied, within=20, what="a copy with the last write")
 
@@ -152,7 +152,7 @@ async def test_a_damaged_catalog_does_not_overwrite_its_copy(store: Store, tmp_p
     with (tmp_path / "catalog.db").open("r+b") as file:
         file.seek(4096)
         file.write(os.urandom(len(data) - 4096))
-    store._index += 1  # a copy is due
+    store.mirror.index += 1  # a copy is due
     await eventually(lambda: store.stats()["failed_copies"], within=10, what="a refused copy")
     assert (tmp_path / "catalog.copy.db").read_bytes() == whole
 
@@ -170,9 +170,9 @@ async def test_writes_and_readers_do_not_wait_for_a_copy(
         return 0
 
     monkeypatch.setattr(copies, "copy_catalog", hang)
-    store._copies._task.cancel()  # type: ignore[union-attr]
+    store.engine.copies._task.cancel()  # type: ignore[union-attr]
     await store.register(node("a"))
-    copying = asyncio.ensure_future(store._copies._copy())  # type: ignore[union-attr]
+    copying = asyncio.ensure_future(store.engine.copies._copy())  # type: ignore[union-attr]
     try:
         await eventually(began.is_set, within=10, what="a copy that hangs")
         await asyncio.wait_for(store.register(node("b")), 10)
@@ -213,7 +213,7 @@ def killed(db):
 async def main():
     store = Store(Path(sys.argv[1]))
     await store.start()
-    while store._copies.copied != store.index:
+    while store.engine.copies.copied != store.index:
         await asyncio.sleep(0.01)
     copies.check = killed  # of the new file, before the rename
     await store.register(Registration(node=NodeEntry(node="b", address="x")))

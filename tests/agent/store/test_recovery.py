@@ -20,7 +20,7 @@ from agent.store.entries import (
     Registration,
     ServiceEntry,
 )
-from agent.store.sqlite import SqliteEngine
+from agent.store.sqlite import Database
 from agent.store.store import Store
 from gossip.errors import ConfigError
 from tests.support.files import give_away
@@ -61,7 +61,7 @@ async def refusal(path: Path) -> str:
 
 def opened_or_refused(path: Path) -> tuple[int, str]:
     """How many entries a catalog has, or why it is refused."""
-    engine = SqliteEngine(path)
+    engine = Database(path)
     try:
         return len(engine.open().entries), ""
     except ConfigError as error:

@@ -477,14 +477,14 @@ async def test_a_hung_disk_blocks_no_reader_and_pending_writes_are_bounded(
     loop = asyncio.get_running_loop()
     async with opened() as store:
         await store.register(ALL)
-        commit = store._engine.commit
+        commit = store.engine.database.commit
 
         def hang(writes: Any) -> Any:
             loop.call_soon_threadsafe(began.set)
             assert release.wait(10)
             return commit(writes)
 
-        monkeypatch.setattr(store._engine, "commit", hang)
+        monkeypatch.setattr(store.engine.database, "commit", hang)
         first = asyncio.ensure_future(store.register(Registration(node=replace(NODE, node="n"))))
         await began.wait()
         others = [
@@ -506,7 +506,7 @@ async def test_an_unexpected_error_fails_its_batch_but_not_later_writes(
 ) -> None:
     async with opened() as store:
         with monkeypatch.context() as broken:
-            broken.setattr(store._engine, "commit", lambda _writes: 1 // 0)
+            broken.setattr(store.engine.database, "commit", lambda _writes: 1 // 0)
             with pytest.raises(DiskError, match="could not be written"):
                 await store.register(ALL)
         assert await store.register(ALL) == 2
@@ -533,7 +533,7 @@ async def test_closing_times_out_on_a_hung_disk(
     store = Store(None)
     await store.start()
     hangs = threading.Event()
-    monkeypatch.setattr(store._engine, "commit", lambda _writes: hangs.wait(60))
+    monkeypatch.setattr(store.engine.database, "commit", lambda _writes: hangs.wait(60))
     try:
         writes = [asyncio.ensure_future(store.register(ALL)) for _ in range(2)]
         await asyncio.sleep(0)

@@ -1,6 +1,7 @@
 """Requests recorded from Consul 1.8.7 get the same answers from a fresh server."""
 
 import sys
+from contextlib import AsyncExitStack
 
 import pytest
 
@@ -9,6 +10,7 @@ from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support import replay
 from tests.support.clients import ours, settings
+from tests.support.etcd import etcd_cluster
 from tests.support.pages import ROOT
 
 ACLS = {
@@ -20,15 +22,19 @@ ACLS = {
 
 
 @pytest.mark.parametrize(("name", "answers"), [("kv", 322), ("session", 157), ("acl", 249)])
-async def test_a_transcript_replays_without_a_difference(name, answers, tmp_path):
+@pytest.mark.parametrize("engine", ["embedded", "etcd"])
+async def test_a_transcript_replays_without_a_difference(name, answers, engine, tmp_path):
     config = settings(tmp_path, name, ACLS if name == "acl" else {})
-    with Ports() as ports:
+    async with AsyncExitStack() as stack:
+        ports, store = stack.enter_context(Ports()), "-bootstrap"
+        if engine == "etcd":
+            store = f"-store={(await stack.enter_async_context(etcd_cluster(tmp_path))).url()}"
         server = ours(
             "one",
             tmp_path,
             ports,
             "-server",
-            "-bootstrap",
+            store,
             "-server-port=0",
             f"-config-file={config}",
         )

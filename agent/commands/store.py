@@ -1,0 +1,123 @@
+"""``gossip store``: copy a datacenter between engines, and finish the restore of an etcd backup."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections import Counter
+from pathlib import Path
+
+from agent.commands.support.arguments import read_text, subcommand
+from agent.commands.support.base import FORMAT, Command, CommandError, Context
+from agent.flags import Flag, UsageError
+from agent.store import transfer
+from agent.store.entries import (
+    CheckEntry,
+    KeyEntry,
+    NodeEntry,
+    ServiceEntry,
+    SessionEntry,
+    TokenEntry,
+)
+from agent.store.etcd.address import EtcdSettings, parse_members
+from gossip.errors import ConfigError, GossipError
+
+__all__ = ["COMMAND"]
+
+_KINDS = {
+    "nodes": NodeEntry,
+    "services": ServiceEntry,
+    "checks": CheckEntry,
+    "keys": KeyEntry,
+    "sessions": SessionEntry,
+    "tokens": TokenEntry,
+}
+
+
+def run(context: Context) -> int:
+    """Run one subcommand."""
+    action, args = subcommand(context, "store", {"copy": (), "restored": ()})
+    try:
+        match action, [_place(context, arg) for arg in args]:
+            case "copy", [source, target]:
+                copied = Counter(
+                    map(type, asyncio.run(transfer.copy(source, target, _show_progress)))
+                )
+                counts = {name: copied[kind] for name, kind in _KINDS.items()}
+                context.print_result(
+                    "Copied " + ", ".join(f"{name}: {n}" for name, n in counts.items()), counts
+                )
+            case "restored", [EtcdSettings() as etcd]:
+                index = asyncio.run(transfer.mark_restored(etcd))
+                context.print_result(f"Indexes continue at {index}", {"Index": index})
+            case _:
+                raise UsageError(
+                    [
+                        "copy expects FROM and TO"
+                        if action == "copy"
+                        else "restored expects one etcd URL"
+                    ]
+                )
+    except GossipError as error:
+        raise CommandError(f"Error: {error}") from None
+    return 0
+
+
+def _place(context: Context, argument: str) -> Path | EtcdSettings:
+    if "://" not in argument:
+        path = Path(argument)
+        return path / "catalog.db" if path.is_dir() else path
+    try:
+        parse_members(argument)
+    except ConfigError as error:
+        raise UsageError([f"store URL: {error}"]) from None
+    flag = context.flags.text
+    password = (
+        read_text(context, f"@{flag('password-file')}").strip() if flag("password-file") else ""
+    )
+    return EtcdSettings(
+        argument,
+        flag("datacenter", "dc1").lower(),
+        flag("user"),
+        password,
+        flag("ca-file"),
+        flag("cert-file"),
+        flag("key-file"),
+    )
+
+
+def _show_progress(done: int, total: int) -> None:
+    if sys.stderr.isatty():
+        print(
+            f"\r{done} of {total} entries",
+            end="\n" if done == total else "",
+            file=sys.stderr,
+            flush=True,
+        )
+
+
+COMMAND = Command(
+    "store",
+    "copy|restored [options] from [to]",
+    "copy moves the catalog, keys, sessions and ACL tokens of a datacenter to an empty target. Each"
+    " side is a catalog.db, a data directory or an etcd URL. The source may be in use, which makes"
+    " the copy a backup of one moment; stop its servers for a migration.\n\n"
+    "Run restored with the etcd URL after restoring an etcd snapshot. It raises the indexes above"
+    " all that clients may have seen.",
+    flags=(
+        Flag("datacenter", "The datacenter in etcd (default dc1).", value="name"),
+        Flag("user", "The etcd user.", value="name"),
+        Flag("password-file", "File with that user's password.", value="path"),
+        Flag("ca-file", "CA that signed etcd's certificate.", value="path"),
+        Flag("cert-file", "Client certificate for etcd.", value="path"),
+        Flag("key-file", "Its private key.", value="path"),
+        FORMAT,
+    ),
+    examples=(
+        ("gossip store copy /var/lib/gossip etcd://10.0.0.1:2379", "Move to etcd."),
+        ("gossip store copy etcd://10.0.0.1:2379 backup.db", "Make a backup."),
+        ("gossip store restored etcd://10.0.0.1:2379", "Finish a restore."),
+    ),
+    run=run,
+    words=("copy", "restored"),
+)

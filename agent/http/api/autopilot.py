@@ -1,0 +1,129 @@
+"""``/v1/operator/autopilot/health``: who leads, who is behind, and how many may still fail."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from agent.decode import Body
+from agent.durations import format_duration
+from agent.http.access import OPEN, reads
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
+from agent.pools.servers import Server, server_of
+from gossip.errors import GossipError
+from gossip.events import Member, MemberStatus
+from gossip.wire.address import join_host_port
+
+if TYPE_CHECKING:
+    from agent.agent import Agent
+
+__all__ = ["routes"]
+
+PROGRESS_PATH = "/v1/internal/store"
+TIMEOUT = 1.0
+"""Seconds to wait for another server."""
+MAX_CONTACT = 2.0
+"""Seconds since a healthy server last confirmed its mirror; it does so every second."""
+
+
+def routes() -> tuple[Route, ...]:
+    """Return the routes."""
+    return (
+        Route(
+            "/v1/operator/autopilot/health",
+            Methods.READ,
+            health,
+            reads("operator"),
+            forwards=Forwards.SERVER,
+        ),
+        Route(PROGRESS_PATH, Methods.READ, progress, OPEN, forwards=Forwards.SERVER),
+    )
+
+
+async def health(call: Call) -> Reply:
+    """Ask every server and etcd member. As in Consul, the status is 429 unless all are healthy."""
+    agent = call.agent
+    members = sorted(
+        (one for one in agent.cluster.members() if one.status is not MemberStatus.LEFT),
+        key=lambda one: one.name,
+    )
+    (etcd, etcd_spare), servers = await asyncio.gather(
+        _etcd(agent),
+        asyncio.gather(
+            *(_server(agent, one, server) for one in members if (server := server_of(one)))
+        ),
+    )
+    is_healthy = bool(agent.leader()) and all(one["Healthy"] for one in (*servers, *etcd))
+    spare = sum(one["Healthy"] and one["Voter"] for one in servers) - 1
+    report = {
+        "Healthy": is_healthy,
+        "FailureTolerance": max(min(spare, etcd_spare), 0),
+        "Servers": servers,
+        "Etcd": etcd,
+    }
+    return Reply(report, status=200 if is_healthy else 429)
+
+
+async def progress(call: Call) -> Reply:
+    """Report how recent this server's store is, for `health` on another server."""
+    return Reply(_progress(call.agent))
+
+
+def _progress(agent: Agent) -> dict[str, Any]:
+    store = agent.serving_store
+    if store is None:
+        return {}
+    return {"Index": store.index, "Contact": store.engine.contact()[1], "Term": store.engine.term}
+
+
+async def _ask(agent: Agent, server: Server) -> Body | None:
+    if server.name == agent.config.node_name:
+        return Body(_progress(agent))
+    deadline = asyncio.get_running_loop().time() + TIMEOUT
+    with suppress(GossipError):
+        answer = await agent.forwarder.request(
+            server.dc,
+            "GET",
+            PROGRESS_PATH,
+            deadline=deadline,
+            from_client=False,
+            server=server.name,
+        )
+        return Body.parse(answer.body)
+    return None
+
+
+async def _server(agent: Agent, member: Member, server: Server) -> dict[str, Any]:
+    answer, address = await _ask(agent, server), join_host_port(*server.address)
+    found = answer or Body({"Contact": -1})
+    return {
+        "ID": member.tags.get("id", ""),
+        "Name": member.name,
+        "Address": address,
+        "SerfStatus": member.status.name.lower(),
+        "Version": member.tags.get("build", "").partition(":")[0],
+        "Leader": address == agent.leader(),
+        "LastContact": format_duration(round(found.real("Contact"), 3)),
+        "LastTerm": found.number("Term"),
+        "LastIndex": found.number("Index"),
+        "Healthy": 0 <= found.real("Contact") <= MAX_CONTACT,
+        "Voter": server.bootstrap,
+    }
+
+
+async def _etcd(agent: Agent) -> tuple[list[dict[str, Any]], int]:
+    if agent.shared is None:
+        return [], 0
+    members, spare = await agent.shared.engine.inspect()
+    return [
+        {
+            "Address": one.address,
+            "Healthy": not one.problem,
+            "Problem": one.problem,
+            "Leader": one.leads,
+            "Version": one.version,
+            "DatabaseSize": one.size,
+        }
+        for one in members
+    ], spare

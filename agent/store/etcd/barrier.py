@@ -1,0 +1,91 @@
+"""The read barrier: reads the head from a quorum and waits until the replica has it.
+
+Requests that arrive during one barrier share the next. An idle server runs one per second, which
+also detects outages and silent watches.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import TYPE_CHECKING
+
+from agent.clock import now
+from agent.logs.lines import Value
+from agent.store.engine import NoLeaderError
+from agent.store.etcd.client import OUTAGE, Client, EtcdError
+from agent.store.etcd.snapshot import read_head
+from gossip.waiters import Waiters
+
+if TYPE_CHECKING:
+    from agent.store.etcd.follower import Follower
+    from agent.store.etcd.replica import Replica
+
+__all__ = ["Barrier"]
+
+log = logging.getLogger(__name__)
+
+HEARTBEAT = 1.0
+PROBE_INTERVAL = 0.25
+"""Seconds between barriers during an outage."""
+
+
+class Barrier:
+    """Runs the barriers of one server.
+
+    Attributes:
+        passed_at: start of the last successful barrier, on `agent.clock`.
+        is_down: the last one failed. Requests then fail at once instead of waiting.
+    """
+
+    def __init__(self, client: Client, replica: Replica, follower: Follower) -> None:
+        self.passed_at = 0.0
+        self.is_down = False
+        self._client = client
+        self._replica = replica
+        self._follower = follower
+        self._next = 0
+        self._readers: Waiters[int] = Waiters()
+        self._demand: Waiters[None] = Waiters()
+        self._is_wanted = True
+
+    async def cross(self) -> None:
+        """Wait for a barrier that starts after this call. Raises `NoLeaderError`."""
+        if self.is_down:
+            raise NoLeaderError
+        self._is_wanted = True
+        self._demand.wake(None)
+        await self._readers.wait(self._next)
+
+    async def run(self) -> None:
+        """Run barriers until cancelled."""
+        clock = asyncio.get_running_loop().time
+        try:
+            while True:
+                if not self._is_wanted:
+                    await self._demand.wait(
+                        None, clock() + (PROBE_INTERVAL if self.is_down else HEARTBEAT)
+                    )
+                self._is_wanted, self._next = False, self._next + 1
+                began, known = now(), self._replica.head
+                try:
+                    head = await read_head(self._client, 0 if self.is_down else OUTAGE)
+                    await self._follower.reach(head, known, clock() + OUTAGE)
+                except EtcdError as error:
+                    self.fail(error)
+                    continue
+                if self.is_down:
+                    log.info("etcd is available again")
+                self.is_down, self.passed_at = False, began
+                self._readers.wake(self._next - 1)
+        finally:
+            self.is_down = True
+            self._readers.fail_all(NoLeaderError)
+
+    def fail(self, error: EtcdError) -> None:
+        """Begin an outage. Blocking queries end too, so that their clients can try another server."""
+        if not self.is_down:
+            log.error("etcd is unavailable; serving only stale reads error=%s", Value(error))
+            self.is_down = True
+            self._readers.fail_all(NoLeaderError)
+            self._replica.mirror.watch.interrupt(NoLeaderError)

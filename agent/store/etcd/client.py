@@ -1,0 +1,301 @@
+"""Requests to etcd's JSON gateway, with failover between members and login."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import ssl
+from binascii import b2a_base64
+from contextlib import contextmanager
+from io import BytesIO
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+import aiohttp
+
+from agent.net.unreachable import why_unreachable
+from agent.store.etcd.address import EtcdSettings, parse_members
+from gossip.errors import ConfigError, GossipError
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Iterator
+
+__all__ = [
+    "LARGE",
+    "OUTAGE",
+    "Client",
+    "DeniedError",
+    "EtcdError",
+    "Json",
+    "RefusedError",
+    "encode",
+    "prefix_end",
+    "span",
+]
+
+Json: TypeAlias = dict[str, Any]
+
+OUTAGE = 7.0
+"""Seconds for which a request is retried, as in Consul. Agents that forward it wait for 10."""
+MIN_TIMEOUT = 0.4
+"""Seconds for one attempt. etcd drops requests silently when its leader dies, so this is short."""
+RETRY_INTERVAL = 0.05
+SETUP_TIMEOUT = 2.0
+"""Seconds to log in or to open a watch."""
+LARGE = 256 * 1024
+"""A larger request is sent in pieces."""
+MAX_LINE = 64 * 1024 * 1024
+"""Bytes of one watch response. etcd splits them at about 3 MiB."""
+
+_EXPIRED = ("invalid auth token", "revision of auth store is old")
+_REMEDIES = {
+    "user name is empty": "set store_user and store_password",
+    "authentication failed": "check store_user and store_password",
+    "authentication is not enabled": "run `etcdctl auth enable`, or remove store_user",
+    "permission denied": "store_user needs readwrite on the prefix gossip/<datacenter>/",
+}
+
+
+class EtcdError(GossipError):
+    """A request failed.
+
+    Attributes:
+        uncertain: etcd may have executed it all the same.
+    """
+
+    def __init__(self, text: str, *, uncertain: bool = False) -> None:
+        super().__init__(text)
+        self.uncertain = uncertain
+
+
+class RefusedError(EtcdError):
+    """etcd rejected the request, and another member would too."""
+
+
+class DeniedError(RefusedError):
+    """Credentials, certificates or the stored format are wrong; an operator has to act."""
+
+
+def encode(data: bytes) -> str:
+    """Encode a key or value for the gateway."""
+    return b2a_base64(data, newline=False).decode()
+
+
+def prefix_end(prefix: bytes) -> bytes:
+    """Return the first key after all those with a prefix. UTF-8 never contains the byte 255."""
+    return prefix[:-1] + bytes([prefix[-1] + 1])
+
+
+def span(prefix: bytes) -> Json:
+    """Select all keys with a prefix."""
+    return {"key": encode(prefix), "range_end": encode(prefix_end(prefix))}
+
+
+class Client:
+    """Talks to one member at a time, and moves to the next when that one fails.
+
+    Attributes:
+        members: origins or socket paths; the first one is in use.
+        root: prefix of all keys of the datacenter.
+        latency: seconds that the last successful request took.
+    """
+
+    def __init__(self, settings: EtcdSettings) -> None:
+        self.settings = settings
+        self.members = parse_members(settings.url)
+        self.root = f"gossip/{settings.datacenter}/".encode()
+        self.latency = 0.0
+        self._tls = _tls_context(settings) if self.members[0].startswith("https") else None
+        self._sessions: dict[str, aiohttp.ClientSession] = {}
+        self._token = ""
+        self._logging_in = asyncio.Lock()
+
+    async def close(self) -> None:
+        """Close all connections."""
+        while self._sessions:
+            await self._sessions.popitem()[1].close()
+
+    async def call(
+        self, path: str, body: Json, *, within: float = OUTAGE, slow: bool = False
+    ) -> Json:
+        """Send a request that is safe to repeat, until a member answers.
+
+        It is retried for `within` seconds, and every member gets one attempt if that is 0. With
+        `slow`, each attempt has time for a large response.
+
+        Raises:
+            EtcdError: no member answered, or one refused.
+        """
+        clock = asyncio.get_running_loop().time
+        deadline, attempts, uncertain = clock() + within, 0, False
+        seconds = OUTAGE / 2 if slow else min(max(MIN_TIMEOUT, 3 * self.latency), OUTAGE / 2)
+        while True:
+            member, began, attempts = self.members[0], clock(), attempts + 1
+            try:
+                answer = await self.ask(member, path, body, seconds)
+            except EtcdError as error:
+                error.uncertain = uncertain = uncertain or error.uncertain
+                self.avoid(member)
+                is_over = clock() >= deadline if within else attempts >= len(self.members)
+                if is_over or isinstance(error, RefusedError):
+                    raise
+                if clock() - began >= 0.9 * seconds:  # perhaps etcd is merely slow
+                    seconds = min(1.25 * seconds, OUTAGE / 2)
+                if attempts % len(self.members) == 0:
+                    await asyncio.sleep(RETRY_INTERVAL)
+            else:
+                self.latency = clock() - began
+                return answer
+
+    def avoid(self, member: str) -> None:
+        """Ask this member last from now on."""
+        self.members.sort(key=lambda one: one == member)
+
+    async def ask(self, member: str, path: str, body: Json, seconds: float) -> Json:
+        """Send a request to one member. Raises `EtcdError`."""
+        token = await self._login(member)
+        try:
+            return await self._post(member, path, body, seconds, token)
+        except EtcdError as error:
+            if token == self._token and any(text in str(error) for text in _EXPIRED):
+                self._token = ""
+            raise
+
+    async def watch(self, member: str, revision: int) -> AsyncGenerator[list[Json]]:
+        """Yield the events from a revision on. A revision is never split between two lists.
+
+        Raises:
+            RefusedError: the revision has been compacted.
+            EtcdError: the watch ended for another reason.
+        """
+        request = span(self.root) | {"start_revision": revision, "fragment": True}
+        headers, events = _headers(await self._login(member)), []
+        # A new connection: a proxy may have dropped a pooled one silently.
+        async with self._connect(member) as session:
+            with _translated(member):
+                opening = session.post(
+                    "/v3/watch",
+                    json={"create_request": request},
+                    headers=headers,
+                    allow_redirects=False,
+                )
+                async with asyncio.timeout(SETUP_TIMEOUT):
+                    response = await opening
+                async with response:
+                    line = bytearray()
+                    async for piece in response.content.iter_any():
+                        *ends, rest = piece.split(b"\n")
+                        for end in ends:
+                            result = _watch_result(json.loads(line + end))
+                            line.clear()
+                            events += result.get("events", ())
+                            if not result.get("fragment"):
+                                yield events
+                                events = []
+                        line += rest
+                        if len(line) > MAX_LINE:
+                            raise RefusedError(f"a watch response exceeds {MAX_LINE} bytes")
+        raise EtcdError(f"{member}: the watch ended")
+
+    async def _login(self, member: str) -> str:
+        if self.settings.user and not self._token:
+            async with self._logging_in:
+                if not self._token:
+                    body = {"name": self.settings.user, "password": self.settings.password}
+                    self._token = (
+                        await self._post(member, "auth/authenticate", body, SETUP_TIMEOUT, "")
+                    )["token"]
+        return self._token
+
+    async def _post(self, member: str, path: str, body: Json, seconds: float, token: str) -> Json:
+        if member not in self._sessions:
+            self._sessions[member] = self._connect(member)
+        data = json.dumps(body).encode()
+        request = self._sessions[member].post(
+            f"/v3/{path}",
+            data=BytesIO(data) if len(data) > LARGE else data,
+            headers=_headers(token),
+            allow_redirects=False,
+        )
+        with _translated(member):
+            async with asyncio.timeout(seconds), request as response:
+                return _result(member, response.status, await response.read())
+
+    def _connect(self, member: str) -> aiohttp.ClientSession:
+        is_socket = member.startswith("/")
+        return aiohttp.ClientSession(
+            "http://localhost" if is_socket else member,
+            connector=aiohttp.UnixConnector(member)
+            if is_socket
+            else aiohttp.TCPConnector(ssl=self._tls or True),
+            cookie_jar=aiohttp.DummyCookieJar(),
+            timeout=aiohttp.ClientTimeout(total=None),
+            skip_auto_headers=("Accept", "Accept-Encoding", "User-Agent"),
+        )
+
+
+def _headers(token: str) -> dict[str, str]:
+    # Without this header, a member that has lost its quorum lets requests and watches hang.
+    return {"Grpc-Metadata-hasleader": "true"} | ({"Authorization": token} if token else {})
+
+
+def _result(member: str, status: int, data: bytes) -> Json:
+    answer = json.loads(data)
+    if not isinstance(answer, dict):
+        raise ValueError("not an object")
+    # Streaming calls, such as keepalive, wrap their result or error in another object.
+    failure = answer.get("error")
+    result: Json = failure if isinstance(failure, dict) else answer.get("result", answer)
+    if status == 200 and "header" in result:
+        return result
+    text = f"{member}: {result.get('message', 'the response is not from etcd 3.4 or later')}"
+    for symptom, remedy in _REMEDIES.items():
+        if symptom in text:
+            raise DeniedError(f"{text}; {remedy}")
+    if any(symptom in text for symptom in (*_EXPIRED, "too many requests")):
+        raise EtcdError(text)
+    if status in {400, 404, 412, 429}:
+        raise RefusedError(text)
+    raise EtcdError(text, uncertain=True)
+
+
+def _watch_result(line: Json) -> Json:
+    result: Json = line.get("result", {"canceled": True})
+    if result.get("compact_revision"):
+        raise RefusedError("the missed history has been compacted")
+    if result.get("canceled"):  # the HTTP response stays open
+        raise EtcdError(f"the watch was cancelled: {result.get('cancel_reason', '')}")
+    return result
+
+
+@contextmanager
+def _translated(member: str) -> Iterator[None]:
+    try:
+        yield
+    except aiohttp.ClientConnectorCertificateError as error:
+        raise DeniedError(f"{member}: {error.certificate_error}; check store_ca_file") from None
+    except (aiohttp.ClientError, OSError) as error:
+        if "alert" in str(error) and "certificate" in str(error):
+            raise DeniedError(
+                f"{member} rejects the client certificate; check store_cert_file"
+            ) from None
+        if isinstance(error, aiohttp.ClientConnectorError):
+            raise EtcdError(f"{member}: {why_unreachable(error.os_error)}") from None
+        # Other errors of aiohttp may quote the request with its token.
+        reason = "timed out" if isinstance(error, TimeoutError) else "the connection broke"
+        raise EtcdError(f"{member}: {reason}", uncertain=True) from None
+    except ValueError:
+        raise EtcdError(
+            f"{member}: the response is not from etcd 3.4 or later", uncertain=True
+        ) from None
+
+
+def _tls_context(settings: EtcdSettings) -> ssl.SSLContext:
+    key = "store_ca_file"
+    try:
+        context = ssl.create_default_context(cafile=settings.ca_file or None)
+        key = "store_cert_file or store_key_file"
+        if settings.cert_file:
+            context.load_cert_chain(settings.cert_file, settings.key_file or None, password="")
+    except OSError as error:
+        raise ConfigError(f"{key} cannot be loaded: {error}") from None
+    return context

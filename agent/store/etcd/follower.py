@@ -1,0 +1,192 @@
+"""Keeps the replica up to date.
+
+    load a snapshot --> watch from its revision --broken or silent--> resume at the next member
+          ^                     |
+          '---------------------'  compacted, an event is missing, or etcd went back in time
+
+etcd 3.4.23 can lose and repeat events, so each transaction is checked against the chain of heads.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import aclosing
+from itertools import groupby
+from typing import TYPE_CHECKING
+
+from agent.logs.lines import Value
+from agent.store.etcd.client import Client, DeniedError, EtcdError, RefusedError
+from agent.store.etcd.records import HEAD, MARKERS, Head
+from agent.store.etcd.snapshot import Item, read_snapshot, replace_head
+from gossip.waiters import Waiters
+
+if TYPE_CHECKING:
+    from agent.store.etcd.replica import Replica
+
+__all__ = ["Follower"]
+
+log = logging.getLogger(__name__)
+
+SILENCE = 0.5
+"""Seconds without a known write arriving, after which the watch moves to another member."""
+MAX_SILENCE = 4.0
+"""That time doubles up to this one while no event arrives: a large transaction takes a while."""
+RETRY_INTERVAL = 0.1
+LOAD_INTERVAL = 1.0
+"""Seconds between attempts to load a snapshot."""
+
+
+class Follower:
+    """Feeds one replica from etcd. `refusal`, if set, is raised instead of starting an empty store.
+
+    Attributes:
+        markers: the keys under ``t/``.
+        changes: woken with `HEAD` or `MARKERS` when those change.
+        revision: of the last event.
+        reloads: snapshots loaded after the first.
+    """
+
+    def __init__(self, client: Client, replica: Replica, refusal: str = "") -> None:
+        self.markers: dict[bytes, Item] = {}
+        self.changes: Waiters[bytes] = Waiters()
+        self.revision = 0
+        self.reloads = 0
+        self._client = client
+        self._replica = replica
+        self._refusal = refusal
+        self._markers_revision = 0
+        self._must_load = True
+        self._problem = "the store has not been loaded yet"
+        self._watching: asyncio.Timeout | None = None
+        self._heard_at = 0.0
+        self._silence = SILENCE
+
+    async def load(self) -> None:
+        """Load a snapshot, after creating or repairing the head if needed. Raises `EtcdError`."""
+        while True:
+            known = self._replica.head
+            snapshot = await read_snapshot(self._client)
+            head = snapshot.head
+            if head is not None and head.copying:
+                raise EtcdError("`gossip store copy` has not finished")
+            if head is None and not known.index and not snapshot.values:
+                if self._refusal:
+                    raise DeniedError(self._refusal)
+                await replace_head(self._client, None, Head())
+            elif head is None or _contradicts(head, known):
+                indexes = [getattr(one, "modify_index", 0) for one in snapshot.records()]
+                if await replace_head(
+                    self._client, head, Head.after_restore(max([known.index, *indexes]))
+                ):
+                    log.error(
+                        "etcd has lost writes, as after restoring a backup; indexes skip ahead"
+                    )
+            elif head.index >= self._replica.head.index:  # else one of our commits overtook it
+                break
+        self.reloads += bool(known.index)
+        await self._replica.install(snapshot, head)
+        self.revision, self._markers_revision, self._must_load = snapshot.revision, 0, False
+        self.set_markers(snapshot.revision, snapshot.markers)
+        self.changes.wake(HEAD)
+
+    def set_markers(self, revision: int, markers: list[Item]) -> None:
+        """Adopt markers that were read directly. The chain of heads does not cover their events."""
+        if revision >= self._markers_revision:
+            self.markers, self._markers_revision = {one.name: one for one in markers}, revision
+            self.changes.wake(MARKERS)
+
+    async def run(self) -> None:
+        """Follow etcd until cancelled."""
+        while True:
+            try:
+                await (self.load() if self._must_load else self._watch())
+            except EtcdError as error:
+                self._problem = str(error)
+                await asyncio.sleep(LOAD_INTERVAL if self._must_load else RETRY_INTERVAL)
+            except Exception:
+                log.exception("cannot apply a change from etcd; reloading")
+                self._must_load = True
+                await asyncio.sleep(LOAD_INTERVAL)
+
+    async def reach(self, head: Head | None, known: Head, deadline: float) -> None:
+        """Wait until the replica has a head that was read from etcd while the replica had `known`.
+
+        Raises:
+            EtcdError: the deadline has passed.
+        """
+        if head is None or _contradicts(head, known):
+            self._reload("etcd is behind this server")
+        clock = asyncio.get_running_loop().time
+        began = clock()
+        while self._must_load or (head is not None and self._replica.head.index < head.index):
+            if clock() >= deadline:
+                raise EtcdError(self._problem)
+            if clock() - max(began, self._heard_at) >= self._silence and self._watching:
+                self._silence = min(2 * self._silence, MAX_SILENCE)
+                self._rewatch()
+            await self.changes.wait(HEAD, clock() + RETRY_INTERVAL)
+
+    def _rewatch(self) -> None:
+        """Move the watch to another member, because it has missed something."""
+        if self._watching is not None:
+            self._watching.reschedule(0)
+            self._watching = None
+
+    def _reload(self, reason: str) -> None:
+        if not self._must_load:
+            log.warning("reloading the store reason=%s", Value(reason))
+            self._must_load = True
+            self._rewatch()
+
+    async def _watch(self) -> None:
+        member, clock = self._client.members[0], asyncio.get_running_loop().time
+        self._heard_at = clock()
+        try:
+            async with (
+                aclosing(self._client.watch(member, self.revision + 1)) as stream,
+                asyncio.timeout(None) as self._watching,
+            ):
+                async for events in stream:
+                    for revision, group in groupby(
+                        events, lambda event: int(event["kv"]["mod_revision"])
+                    ):
+                        if revision > self.revision and not self._must_load:
+                            self._apply(
+                                revision,
+                                [Item.of(event["kv"], self._client.root) for event in group],
+                            )
+                            self.revision, self._heard_at, self._silence = (
+                                revision,
+                                clock(),
+                                SILENCE,
+                            )
+        except TimeoutError:
+            self._problem = f"{member}: the watch is silent"
+        except RefusedError as error:
+            self._watching = None
+            self._reload(str(error))
+        finally:
+            self._watching = None
+            self._client.avoid(member)
+
+    def _apply(self, revision: int, items: list[Item]) -> None:
+        """Apply one revision. Deleted records are skipped, because its notes describe them."""
+        if changed := {one.name: one for one in items if one.name.startswith(MARKERS)}:
+            self.set_markers(
+                revision, [one for one in (self.markers | changed).values() if one.created]
+            )
+        if len(changed) == len(items):
+            return
+        values = {one.name: one.value for one in items if one.created and one.name not in changed}
+        if HEAD not in values:
+            raise RefusedError("another program has changed records")
+        head = Head.decode(values.pop(HEAD))
+        # This server applies its own transactions as soon as etcd has acknowledged them.
+        if head.index > self._replica.head.index and not self._replica.advance(head, values):
+            raise RefusedError("a transaction does not follow the previous one")
+        self.changes.wake(HEAD)
+
+
+def _contradicts(head: Head, known: Head) -> bool:
+    return head.index <= known.index and head.id != known.id

@@ -1,0 +1,132 @@
+"""Copies a datacenter between engines, as of one moment and with the indexes of all entries."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import asynccontextmanager, closing
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from agent.store.catalog_file import INDEX_GAP, CatalogFile, last_index, replacing
+from agent.store.etcd.client import Client, span
+from agent.store.etcd.records import Head
+from agent.store.etcd.snapshot import read_head, read_snapshot, replace_head
+from agent.store.etcd.transaction import MAX_BYTES, Transaction
+from agent.store.rows import load, upgrade
+from agent.store.sqlite import Loaded
+from agent.store.tables import execute
+from gossip.errors import GossipError
+from gossip.files import make_private_folder
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable
+
+    from agent.store.changes import Change
+    from agent.store.etcd.address import EtcdSettings
+
+__all__ = ["copy", "mark_restored"]
+
+_RACE = "another program writes to the target; stop its servers and try again"
+
+
+async def copy(
+    source: Path | EtcdSettings, target: Path | EtcdSettings, progress: Callable[[int, int], None]
+) -> list[Change]:
+    """Copy a store to an empty target, and return its entries. `progress` gets done and total.
+
+    Raises:
+        GossipError: the source is unusable, or the target is not empty.
+    """
+    loaded = _read_file(source) if isinstance(source, Path) else await _read_etcd(source)
+    # The source may go on after this moment, and its later indexes must not come up again.
+    loaded = Loaded(loaded.index + INDEX_GAP, loaded.entries)
+    if isinstance(target, Path):
+        _write_file(target, loaded)
+    else:
+        async with _connected(target) as client:
+            await _write_etcd(client, loaded, progress)
+    return loaded.entries
+
+
+async def mark_restored(settings: EtcdSettings) -> int:
+    """Skip past every index that clients may hold from before a restore, and return the new one."""
+    async with _connected(settings) as client:
+        while True:
+            old = _complete(await read_head(client), settings)
+            if await replace_head(client, old, new := Head.after_restore(old.index)):
+                return new.index
+
+
+@asynccontextmanager
+async def _connected(settings: EtcdSettings) -> AsyncIterator[Client]:
+    client = Client(settings)
+    try:
+        await read_head(client, within=0)  # a wrong address fails at once
+        yield client
+    finally:
+        await client.close()
+
+
+def _complete(head: Head | None, settings: EtcdSettings) -> Head:
+    if head is None or head.copying:
+        raise GossipError(
+            f"etcd has no complete store of the datacenter {settings.datacenter}; -datacenter selects another"
+        )
+    return head
+
+
+def _read_file(path: Path) -> Loaded:
+    if not path.is_file():
+        raise GossipError(f"{path} does not exist; a server keeps catalog.db in its data directory")
+    with CatalogFile(path).reading() as db:
+        db.execute("BEGIN")
+        return Loaded(last_index(db), list(load(db)))
+
+
+async def _read_etcd(settings: EtcdSettings) -> Loaded:
+    async with _connected(settings) as client:
+        snapshot = await read_snapshot(client)
+    return Loaded(_complete(snapshot.head, settings).index, list(snapshot.records()))
+
+
+def _write_file(path: Path, loaded: Loaded) -> None:
+    if existing := CatalogFile(path).existing():
+        raise GossipError(f"the target is not empty: move {', '.join(map(str, existing))} away")
+    try:
+        make_private_folder(path.parent)
+        with replacing(path) as new, closing(sqlite3.connect(new, isolation_level=None)) as db:
+            upgrade(db)
+            db.execute("BEGIN")
+            for entry in loaded.entries:
+                execute(db, entry)
+            db.execute("UPDATE last SET write = ?", (loaded.index,))
+            db.execute("COMMIT")
+    except (OSError, sqlite3.Error) as error:
+        raise GossipError(f"{path} cannot be written: {error}") from None
+
+
+async def _write_etcd(client: Client, loaded: Loaded, progress: Callable[[int, int], None]) -> None:
+    """Write in many transactions. Until the last, the head keeps servers from loading a part."""
+    found = await read_snapshot(client)
+    head = found.head
+    if head is not None and head.copying:  # left by an interrupted copy
+        wipe = Transaction(client.root).request(head, head)
+        await client.call(
+            "kv/txn", wipe | {"success": [{"request_delete_range": span(client.root)}]}, slow=True
+        )
+        head = None
+    elif found.values or (head is not None and head.index > 1):
+        raise GossipError(f"the target is not empty: etcd has records under {client.root.decode()}")
+    done, total = 0, len(loaded.entries)
+    while True:
+        transaction = Transaction(client.root)
+        while done < total and transaction.add([loaded.entries[done]]):
+            done += 1
+        if done < total and not transaction:
+            raise GossipError(f"an entry exceeds the limit of {MAX_BYTES} bytes")
+        old, head = head, Head(loaded.index, copying=done < total)
+        if not await replace_head(client, old, head, transaction):
+            raise GossipError(_RACE)
+        progress(done, total)
+        if done == total:
+            return

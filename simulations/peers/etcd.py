@@ -1,0 +1,131 @@
+"""A genuine etcd cluster on this machine."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Self
+
+import aiohttp
+
+from simulations.local.ports import Ports
+from simulations.local.process import Process
+from simulations.local.wait import eventually
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from pathlib import Path
+
+__all__ = ["EtcdCluster", "EtcdMember", "find_etcd"]
+
+SOCKET = "client.sock:0"
+"""etcd 3.4 and 3.5 accept only a relative socket name that looks like host:port."""
+
+
+def find_etcd() -> str:
+    """Return the path of etcd, from ETCD_BIN or PATH. Raises `FileNotFoundError` with advice."""
+    if found := shutil.which(os.environ.get("ETCD_BIN") or "etcd"):
+        return found
+    raise FileNotFoundError(
+        "several servers need etcd 3.4 or later: install it with `apt install etcd-server`, or set ETCD_BIN"
+    )
+
+
+class EtcdMember:
+    """One member. `address` is ``host:port``, or the path of its socket if it has no client port."""
+
+    def __init__(self, folder: Path, client_port: int, arguments: Sequence[str]) -> None:
+        self.name = folder.name
+        self.folder = folder
+        self.address = f"127.0.0.1:{client_port}" if client_port else str(folder / SOCKET)
+        self._port = client_port
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        command = [
+            find_etcd(),
+            f"--name={self.name}",
+            "--data-dir=data",
+            f"--listen-client-urls={f'http://{self.address}' if client_port else f'unix://{SOCKET}'}",
+            f"--advertise-client-urls=http://127.0.0.1:{client_port or 1}",
+            "--logger=zap",
+            "--log-level=warn",
+            "--pre-vote",  # a member that returns does not depose the leader; the default since 3.5
+            *arguments,
+        ]
+        self.process = Process(
+            self.name, command, log=folder / "log", enter=lambda: os.chdir(folder)
+        )
+
+    async def call(self, path: str, body: object = None) -> Any:
+        """Send one request to the JSON gateway; return an empty dict if there is no answer."""
+        connector = None if self._port else aiohttp.UnixConnector(self.address)
+        url = f"http://{self.address if self._port else 'localhost'}/v3/{path}"
+        with suppress(aiohttp.ClientError, TimeoutError):
+            async with (
+                aiohttp.ClientSession(connector=connector) as session,
+                asyncio.timeout(3),
+                session.post(url, json=body or {}) as response,
+            ):
+                return await response.json()
+        return {}
+
+
+class EtcdCluster:
+    """Members in subfolders of `folder`, running inside ``async with``.
+
+    With `sockets`, clients connect through Unix sockets, which web pages cannot reach.
+    """
+
+    def __init__(
+        self, folder: Path, size: int = 3, *, sockets: bool = False, arguments: Sequence[str] = ()
+    ) -> None:
+        find_etcd()
+        self._ports = Ports()
+        peers = {f"etcd{n + 1}": f"http://127.0.0.1:{self._ports.take()}" for n in range(size)}
+        cluster = f"--initial-cluster={','.join(map('='.join, peers.items()))}"
+        self.members = [
+            EtcdMember(
+                folder.absolute() / name,
+                0 if sockets else self._ports.take(),
+                [
+                    cluster,
+                    f"--listen-peer-urls={url}",
+                    f"--initial-advertise-peer-urls={url}",
+                    *arguments,
+                ],
+            )
+            for name, url in peers.items()
+        ]
+        self._scheme = "etcd+unix" if sockets else "etcd"
+
+    def url(self, first: int = 0) -> str:
+        """Return the value for ``-store``, starting with one member."""
+        members = self.members[first:] + self.members[:first]
+        return f"{self._scheme}://{','.join(member.address for member in members)}"
+
+    async def leader(self) -> EtcdMember:
+        """Wait until a member leads, and return it."""
+
+        async def find() -> list[EtcdMember]:
+            for member in self.members:
+                status = await member.call("maintenance/status")
+                if "leader" in status and status["leader"] == status["header"]["member_id"]:
+                    return [member]
+            return []
+
+        return (await eventually(find, within=30, what=self.members[0].process.tail))[0]
+
+    async def __aenter__(self) -> Self:
+        try:
+            for member in self.members:
+                await member.process.start()
+            await self.leader()
+        except BaseException:
+            await self.__aexit__()
+            raise
+        return self
+
+    async def __aexit__(self, *_error: object) -> None:
+        await asyncio.gather(*(member.process.close() for member in self.members))
+        self._ports.close()

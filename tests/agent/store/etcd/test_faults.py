@@ -1,0 +1,263 @@
+"""Lost responses, broken watches, deposed leaders, restores and outages."""
+
+import asyncio
+import logging
+import shutil
+from contextlib import aclosing
+
+import pytest
+
+from agent.store import transfer
+from agent.store.engine import NoLeaderError, UncertainError
+from agent.store.entries import NodeEntry, Registration, SessionEntry
+from agent.store.etcd.address import EtcdSettings
+from agent.store.etcd.client import Client, EtcdError, encode, span
+from agent.store.watch import Topic
+from agent.store.writes import ConflictError, CreateSession, KeyOperation
+from gossip.errors import ConfigError
+from tests.support.agents import eventually
+from tests.support.etcd import contents, leading, opened, put
+
+NODE = Registration(node=NodeEntry(node="n", address="x"))
+
+
+def intercept(store, handler):
+    """Have `handler(send)` replace the next transaction that compares the head."""
+    client = store.engine.client
+    ask = client.ask
+
+    async def once(member, path, body, seconds):
+        if "VALUE" not in str(body.get("compare")):
+            return await ask(member, path, body, seconds)
+        client.ask = ask
+        return await handler(lambda: ask(member, path, body, 30))
+
+    client.ask = once
+
+
+async def test_a_write_whose_response_was_lost_is_applied_once(a, b):
+    async def lose(send):
+        await send()
+        await b.write(KeyOperation("delete", "k"))
+        raise EtcdError("lost", uncertain=True)
+
+    intercept(a, lose)
+    assert (await a.write(KeyOperation("cas", "k", index=0))).index == 2
+    await a.confirm()
+    assert (a.keys.get("k"), a.stats()["etcd_recovered_writes"]) == (None, 1)
+
+
+async def test_a_transaction_that_arrives_late_changes_nothing(a):
+    delayed = []
+
+    async def hold(send):
+        delayed.append(send)
+        raise EtcdError("lost", uncertain=True)
+
+    intercept(a, hold)
+    await a.write(put("k", b"old"))
+    await a.write(put("k", b"new"))
+    assert "succeeded" not in await delayed[0]()
+
+
+async def test_a_write_is_checked_again_after_another_server_was_first(a, b):
+    async def overtake(send):
+        await b.write(put("k"))
+        return await send()
+
+    intercept(a, overtake)
+    with pytest.raises(ConflictError):
+        await a.write(KeyOperation("cas", "k", index=0))
+
+
+async def test_a_busy_server_does_not_starve_another(a, b):
+    async def write_twenty():
+        for number in range(20):
+            await b.write(put("b", b"%d" % number))
+
+    task = asyncio.create_task(write_twenty())
+    while not task.done():
+        await a.write(put("a", b"%d" % a.index))
+    await task
+    assert b.keys.get("b").value == b"19"
+
+
+async def test_a_leader_replaced_between_checking_and_sending_changes_nothing(etcd, a, b):
+    async def pause(send):
+        await etcd.members[0].call("lease/revoke", {"ID": a.engine.election._lease})
+        async with leading(b, "b"):
+            return await send()
+
+    async with leading(a):
+        intercept(a, pause)
+    decision, plain = await asyncio.gather(
+        a.write(NODE, as_leader=True), a.write(put("k")), return_exceptions=True
+    )
+    assert (str(decision), plain.index, a.catalog.nodes()) == ("this server no longer leads", 2, [])
+
+
+async def test_a_renewal_at_a_follower_restarts_the_timer_of_the_leader(a, b):
+    async with leading(a):
+        a.timers.switch(active=True)
+        await a.write(NODE)
+        for name, ttl in (("renewed", "1s"), ("idle", "1.5s")):
+            await a.write(CreateSession(SessionEntry(id=name, node="n", ttl=ttl)))
+
+        async def outlives():
+            assert await b.renew("renewed")
+            return b.sessions.get("idle") is None
+
+        await eventually(outlives)
+        assert await b.renew("idle") is None
+        await eventually(lambda: not b.sessions.all())
+
+
+@pytest.mark.parametrize(
+    ("fault", "reloads"),
+    [("silent", 0), ("repeated", 0), ("broken", 0), ("lost", 1), ("compacted", 1)],
+)
+async def test_a_faulty_watch_misses_nothing_and_wakes_only_what_changed(
+    etcd, a, monkeypatch, fault, reloads
+):
+    watch, faults, written = Client.watch, [fault], asyncio.Event()
+
+    async def faulty(client, member, revision):
+        kind = faults.pop() if faults and client is not a.engine.client else ""
+        await written.wait()
+        async with aclosing(watch(client, member, revision)) as stream:
+            async for events in stream:
+                if kind == "broken":
+                    raise EtcdError("cut")
+                yield {"silent": [], "lost": events[1:]}.get(kind, events)
+                if kind == "repeated":
+                    yield events
+
+    for key in ("same", "gone"):
+        await a.write(put(key))
+    monkeypatch.setattr(Client, "watch", faulty)
+    async with opened(etcd.url()) as b:
+        same, gone = (
+            asyncio.create_task(b.index_of(Topic("prefix", key), exceeding=3, wait=60))
+            for key in ("same", "gone")
+        )
+        for write in (put("new"), KeyOperation("delete", "gone"), NODE):
+            await a.write(write)
+        if fault == "compacted":
+            await etcd.members[0].call(
+                "kv/compaction", {"revision": b.engine.follower.revision + 3}
+            )
+        written.set()
+        await b.confirm()
+        assert (contents(b), b.stats()["etcd_reloads"]) == (contents(a), reloads)
+        assert await gone > 3
+        assert same.cancel()
+
+
+@pytest.mark.parametrize("cut_after", [400, 1_000_000, 2_900_000])
+async def test_a_watch_cut_inside_a_line_or_fragment_resumes(etcd, a, cut_after):
+    cuts, written = [cut_after], asyncio.Event()
+
+    async def pump(reader, writer, budget):
+        while budget > 0 and (data := await reader.read(min(budget, 65536))):
+            budget -= len(data)
+            writer.write(data)
+        writer.close()
+
+    async def relay(reader, writer):
+        line = await reader.readline()
+        budget = cuts.pop() if b"watch" in line and await written.wait() and cuts else 2**40
+        answers, requests = await asyncio.open_connection(*etcd.members[0].address.split(":"))
+        requests.write(line)
+        await asyncio.gather(
+            pump(reader, requests, 2**40), pump(answers, writer, budget), return_exceptions=True
+        )
+        requests.close()
+        writer.close()
+
+    relays = []
+    async with (
+        await asyncio.start_server(
+            lambda *pair: relays.append(asyncio.create_task(relay(*pair))), "127.0.0.1"
+        ) as proxy,
+        opened(f"etcd://127.0.0.1:{proxy.sockets[0].getsockname()[1]}") as b,
+    ):
+        await asyncio.gather(*(a.write(put(key, bytes(450_000))) for key in "abcdéf"))
+        written.set()
+        await b.confirm()
+        assert (contents(b), b.stats()["etcd_reloads"], cuts) == (contents(a), 0, [])
+    await asyncio.gather(*relays)
+
+
+async def test_an_index_from_a_restarted_server_does_not_fall_at_another(etcd, a):
+    await a.write(NODE)
+    await a.write(put("k"))
+    async with opened(etcd.url()) as restarted:
+        index = await restarted.index_of(Topic("nodes"))
+    assert await a.index_of(Topic("nodes"), exceeding=index, wait=0.01) == index == 3
+
+
+@pytest.mark.parametrize("noticed_by", ["server", "command"])
+async def test_indexes_skip_ahead_after_a_restore(etcd, a, noticed_by):
+    (member,) = etcd.members
+    await a.write(put("k", b"saved"))
+    shutil.copytree(member.folder / "data", member.folder / "backup")
+    lost = (await a.write(put("k", b"lost"))).index
+    if noticed_by == "command":
+        await a.close()
+    await member.process.kill()
+    shutil.rmtree(member.folder / "data")
+    (member.folder / "backup").rename(member.folder / "data")
+    await member.process.start()
+    await etcd.leader()
+    if noticed_by == "command":
+        await transfer.mark_restored(EtcdSettings(etcd.url()))
+    else:
+        await eventually(lambda: a.keys.get("k").value == b"saved")
+    async with opened(etcd.url()) as b:
+        entry = b.keys.get("k")
+        assert (entry.value, entry.modify_index > lost) == (b"saved", True)
+        await b.write(KeyOperation("cas", "k", index=entry.modify_index))
+
+
+async def test_a_wiped_etcd_is_reported_and_indexes_do_not_fall(etcd, a, caplog):
+    before = (await a.write(put("k"))).index
+    await etcd.members[0].call("kv/deleterange", span(b"gossip/"))
+    assert (await a.write(put("other"))).index > before
+    assert a.keys.get("k") is None
+    assert "etcd has lost writes" in caplog.text
+
+
+async def test_an_outage_leaves_stale_reads_and_one_log_line_each_way(etcd, a, caplog):
+    caplog.set_level(logging.INFO)
+    await a.write(put("k"))
+    etcd.members[0].process.pause()
+    with pytest.raises(UncertainError):
+        await a.write(put("perhaps"))
+    for refused in (a.confirm(), a.write(put("never"))):
+        with pytest.raises(NoLeaderError):
+            await refused
+    await a.confirm("stale")
+    assert a.engine.contact()[1] >= 7
+    etcd.members[0].process.resume()
+    await eventually(lambda: "available again" in caplog.text)
+    await a.write(put("after"))
+    assert (a.keys.get("never"), caplog.text.count("etcd is unavailable")) == (None, 1)
+
+
+async def test_a_store_starts_without_etcd_and_loads_later(etcd):
+    await etcd.members[0].process.kill()
+    async with opened(etcd.url()) as store:
+        with pytest.raises(NoLeaderError):
+            await store.confirm("stale")
+        await etcd.members[0].process.start()
+        await eventually(lambda: not store.engine.barrier.is_down, seconds=30)
+        assert (await store.write(put("k"))).index == 2
+
+
+async def test_a_newer_format_stops_the_start(etcd):
+    await etcd.members[0].call(
+        "kv/put", {"key": encode(b"gossip/dc1/last"), "value": encode(b'{"format":2}')}
+    )
+    with pytest.raises(ConfigError, match="format 2"):
+        async with opened(etcd.url()):
+            pass

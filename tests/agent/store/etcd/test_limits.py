@@ -1,0 +1,113 @@
+"""Large writes, a full etcd, and compaction."""
+
+import asyncio
+
+import pytest
+
+from agent.store.entries import (
+    CheckEntry,
+    Deregistration,
+    DiskError,
+    NodeEntry,
+    Registration,
+    ServiceEntry,
+    SessionEntry,
+)
+from agent.store.etcd.client import span
+from agent.store.writes import CreateSession, EndSessions, KeyOperation, Txn
+from gossip.errors import GossipError
+from tests.support.agents import eventually
+from tests.support.etcd import contents, etcd_cluster, leading, opened, put
+
+NODE = NodeEntry(node="n", address="x")
+LARGE = bytes(512 * 1024)
+
+
+async def test_a_node_with_5000_services_is_removed_in_one_write(a, b):
+    for half in "ab":
+        services = (ServiceEntry(node="n", id=f"{half}{n}", service="web") for n in range(2500))
+        await asyncio.gather(
+            *(a.register(Registration(node=NODE, service=one)) for one in services)
+        )
+    assert await b.deregister(Deregistration(node="n")) == 5002
+    await a.confirm()
+    assert not any(contents(a))
+
+
+async def test_one_write_may_have_4033_changes(a, b):
+    checks = tuple(CheckEntry(node="n", check_id=str(n), name="") for n in range(4032))
+    assert await a.register(Registration(node=NODE, checks=checks)) == 2
+    await b.confirm()
+    assert len(b.catalog.checks()) == 4032
+
+
+async def test_an_oversized_write_is_rejected_without_affecting_its_batch(a):
+    writes = [
+        put("a", LARGE),
+        Txn(tuple(put(key, LARGE) for key in "xyz")),
+        *(put(key, LARGE) for key in "bcd"),
+    ]
+    outcomes = await asyncio.gather(*map(a.write, writes), return_exceptions=True)
+    assert "limit of 1433600 bytes" in str(outcomes[1])
+    assert [entry.key for entry in a.keys.tree("")] == list("abcd")
+
+
+@pytest.mark.parametrize(
+    ("count", "name", "value", "is_atomic"),
+    [(6, "k", LARGE, True), (600, "k", b"", True), (200, "k" * 4000, b"", False)],
+    ids=["large values", "many locks", "beyond one transaction"],
+)
+async def test_a_session_ends_whatever_it_holds(etcd, a, *, count, name, value, is_atomic):
+    await a.register(Registration(node=NODE))
+    await a.write(CreateSession(SessionEntry(id="s", node="n", lock_delay_ns=10**9)))
+    locks = [KeyOperation("lock", f"{name}{n}", value, session="s") for n in range(count)]
+    await asyncio.gather(*map(a.write, locks))
+    await a.write(EndSessions(("s",)))
+    async with opened(etcd.url()) as fresh:
+        keys = fresh.keys.tree("")
+        assert [(entry.session, entry.value) for entry in keys] == [("", value)] * count
+        assert (len({entry.modify_index for entry in keys}) == 1) == is_atomic
+        refusals = await asyncio.gather(*map(fresh.write, locks), return_exceptions=True)
+        assert all("lock delay" in str(error) for error in refusals)
+
+
+async def test_a_full_store_accepts_only_writes_that_do_not_grow_it(a, monkeypatch):
+    monkeypatch.setattr("agent.store.sqlite.MAX_BYTES", len(LARGE))
+    await a.write(put("a", LARGE))
+    with pytest.raises(DiskError, match="full"):
+        await a.write(put("b", LARGE))
+    await a.write(KeyOperation("delete", "a"))
+    await a.write(put("b", LARGE))
+
+
+async def test_a_full_etcd_names_the_remedy_and_recovers(tmp_path):
+    async with (
+        etcd_cluster(tmp_path, 1, "--quota-backend-bytes=4000000") as etcd,
+        opened(etcd.url()) as store,
+    ):
+        with pytest.raises(GossipError, match="alarm disarm"):  # noqa: PT012
+            for number in range(200):
+                await store.write(put("k", b"%d" % number + LARGE))
+        await store.confirm()
+        call = etcd.members[0].call
+        header = (await call("maintenance/status"))["header"]
+        await call("kv/compaction", {"revision": header["revision"], "physical": True})
+        await call("maintenance/defragment")
+        await call(
+            "maintenance/alarm",
+            {"action": "DEACTIVATE", "alarm": "NOSPACE", "memberID": header["member_id"]},
+        )
+        assert (await store.write(put("k", b"small"))).changes
+
+
+async def test_the_leader_compacts_old_history(etcd, monkeypatch):
+    monkeypatch.setattr("agent.store.etcd.upkeep.COMPACT_INTERVAL", 0.05)
+
+    async def is_compacted():
+        return "compacted" in str(
+            await etcd.members[0].call("kv/range", span(b"gossip/") | {"revision": 2})
+        )
+
+    async with opened(etcd.url()) as store, leading(store):
+        await store.write(put("k"))
+        await eventually(is_compacted)

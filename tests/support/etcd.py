@@ -1,0 +1,59 @@
+"""Stores on a genuine etcd."""
+
+import asyncio
+from contextlib import asynccontextmanager
+
+from agent.store.etcd.address import EtcdSettings
+from agent.store.etcd.election import Peer
+from agent.store.etcd.engine import EtcdEngine
+from agent.store.store import Store
+from agent.store.writes import KeyOperation
+from simulations.peers.etcd import EtcdCluster
+from tests.support.agents import eventually
+from tests.support.peers import missing
+
+
+def etcd_cluster(folder, size=1, *arguments, **options):
+    quick = ("--heartbeat-interval=10", "--election-timeout=100") if size == 1 else ()
+    try:
+        return EtcdCluster(folder, size, arguments=[*quick, *arguments], **options)
+    except FileNotFoundError as error:
+        missing(str(error))
+
+
+@asynccontextmanager
+async def opened(where, **settings):
+    """A store on an etcd URL, in a file, or in memory."""
+    store = Store(EtcdEngine(EtcdSettings(where, **settings)) if isinstance(where, str) else where)
+    try:
+        await store.start()
+        yield store
+    finally:
+        await store.close()
+
+
+@asynccontextmanager
+async def leading(store, name="a"):
+    task = asyncio.create_task(store.engine.election.run(lambda: Peer(name, "", ""), lambda: True))
+    try:
+        await eventually(lambda: store.engine.term, seconds=30)
+        yield
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
+
+
+def put(key, value=b""):
+    return KeyOperation("set", key, value)
+
+
+def contents(store):
+    catalog = store.catalog
+    return [
+        catalog.nodes(),
+        catalog.services(),
+        catalog.checks(),
+        store.keys.tree(""),
+        store.sessions.all(),
+        store.tokens.all(),
+    ]

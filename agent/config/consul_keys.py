@@ -67,7 +67,7 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "primary_gateways",
         "primary_gateways_interval",
     ),
-    "one server keeps the catalog, without Raft": (
+    "the store is SQLite or etcd, without Raft": (
         "autopilot",
         "non_voting_server",
         "performance",

@@ -57,6 +57,18 @@ LEADER = (
 
 HOW_TOS = [
     HowTo("README", "Install and run", 1, before=LEADER, shows={"curl http": '"Service": ?"web"'}),
+    HowTo(
+        "servers",
+        "Start servers on etcd",
+        before='here etcd --listen-client-urls=http://10.0.0.1:2379 --advertise-client-urls=http://10.0.0.1:2379 >"$TMPDIR/etcd.log" 2>&1 &\n'
+        "before_long 30 curl http://10.0.0.1:2379/health >/dev/null 2>&1\n",
+        shows={
+            "gossip kv put": "Success",
+            "gossip info": "healthy = true",
+            "gossip store copy": "keys: 1",
+        },
+        peers=("etcd",),
+    ),
     HowTo("kv", "Keys", before=LEADER, shows={"gossip watch": "app/workers"}),
     HowTo("kv", "Locks", before=LEADER, shows={"gossip lock -n=2": "two at a time"}),
     HowTo("kv", "Sessions", before=LEADER, shows={"gossip lock": "serfHealth"}),

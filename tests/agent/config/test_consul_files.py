@@ -193,8 +193,8 @@ def test_ignored_keys_are_listed_in_one_warning(tmp_path: Path) -> None:
     assert warning == (
         "settings that have no effect here: addresses.dns, dns_config, ports.dns, recursors (no DNS is "
         "served); ports.grpc (no HTTPS, gRPC or Consul RPC is served); ui, ui_config (there is no web "
-        "interface); connect (there is no service mesh); performance, raft_protocol (one server keeps the "
-        "catalog, without Raft); telemetry (no "
+        "interface); connect (there is no service mesh); performance, raft_protocol (the store is SQLite "
+        "or etcd, without Raft); telemetry (no "
         "metrics are sent)"
     )
 

@@ -266,13 +266,13 @@ _MAKERS = {
 
 
 def run_seed(
-    seed: int, minutes: float, *, tell: Callable[[str], None] = lambda _step: None
+    seed: int, minutes: float, *, on_progress: Callable[[str], None] = lambda _step: None
 ) -> Result:
     """Run one seed, chaos and calm."""
     plan, profile = plan_of(seed, minutes)
     exactly = str(minutes).removesuffix(".0")
     replay = f"python -m simulations campaign --replay {seed} --minutes {exactly}"
-    return run_plan(plan, seed, profile=profile, replay=replay, tell=tell)
+    return run_plan(plan, seed, profile=profile, replay=replay, on_progress=on_progress)
 
 
 def run_plan(
@@ -281,11 +281,11 @@ def run_plan(
     *,
     profile: str = "plan",
     replay: str = "",
-    tell: Callable[[str], None] = lambda _step: None,
+    on_progress: Callable[[str], None] = lambda _step: None,
 ) -> Result:
     """Run a plan under all checkers, then the calm phase.
 
-    `profile` and `replay` are copied to the result. `tell` receives a progress message every
+    `profile` and `replay` are copied to the result. `on_progress` receives a progress message every
     virtual second.
     """
     started = perf_counter()
@@ -300,12 +300,12 @@ def run_plan(
     end = begin + plan.seconds
     while world.now < end and not watch.violations:
         before = world.now
-        tell(f"second {before - begin:.0f} of {plan.seconds:.0f}")
+        on_progress(f"second {before - begin:.0f} of {plan.seconds:.0f}")
         world.run_to(min(world.now + 1.0, end))
         result.node_seconds += len(world.running()) * (world.now - before)
     if not watch.violations:
         calm_from = world.now
-        tell("waiting for calm")
+        on_progress("waiting for calm")
         if honest:
             calm = Calm(watch, faults, random.Random(f"calm {seed}"))
             calm.run()

@@ -119,19 +119,19 @@ def _difference(real: float | None, virtual: float | None) -> float | None:
 def compare_with_virtual(
     plan: Plan,
     seeds: int,
-    tell: Callable[[Row], None],
+    on_progress: Callable[[Row], None],
     save: Callable[[Record], None],
     done: Callable[[int], None],
 ) -> Comparison:
     """Run a plan once on processes, then `seeds` times in virtual time.
 
     `save` receives the real run before the virtual runs start. `done` receives the number of
-    finished virtual runs. See `run_processes` for `tell` and for further errors.
+    finished virtual runs. See `run_processes` for `on_progress` and for further errors.
 
     Raises:
         NotReachedError: the simulated nodes did not form a cluster.
     """
-    real = run_processes(plan, tell, idle=IDLE)
+    real = run_processes(plan, on_progress, idle=IDLE)
     save(real)
     way = real.facts[ONE_WAY]
     virtual = []

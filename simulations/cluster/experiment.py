@@ -38,7 +38,7 @@ Failed members are retried every 30 s. A lost event with no successor is recover
 push/pull: every 30 s with up to 32 members, every 60 s with up to 64.
 """
 ONE_WAY = "seconds from one process to another"
-TELL_EVERY = 5.0
+PROGRESS_INTERVAL = 5.0
 """Seconds between two rows of the live table."""
 
 
@@ -64,7 +64,7 @@ class Interrupted(KeyboardInterrupt):
         self.record = record
 
 
-def run_processes(plan: Plan, tell: Callable[[Row], None], *, idle: float = 0.0) -> Record:
+def run_processes(plan: Plan, on_progress: Callable[[Row], None], *, idle: float = 0.0) -> Record:
     """Run a plan on processes and clean up afterwards, even on failure.
 
     Call this before starting threads: it moves the process into private namespaces if the plan
@@ -72,7 +72,7 @@ def run_processes(plan: Plan, tell: Callable[[Row], None], *, idle: float = 0.0)
 
     Args:
         plan: the plan to run.
-        tell: receives a progress row after each step and every five seconds.
+        on_progress: receives a progress row after each step and every five seconds.
         idle: seconds to wait after joining, while probes measure the latency.
 
     Raises:
@@ -83,7 +83,7 @@ def run_processes(plan: Plan, tell: Callable[[Row], None], *, idle: float = 0.0)
     check(plan)
     with ScratchFolder("gossip-") as folder:
         router = _router_for(plan)
-        experiment = _Experiment(plan, folder, router, tell)
+        experiment = _Experiment(plan, folder, router, on_progress)
         return asyncio.run(_interruptible(experiment, idle))
 
 
@@ -113,7 +113,7 @@ async def _interruptible(experiment: _Experiment, idle: float) -> Record:
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
     try:
         async with experiment.started():
-            await experiment.look_around(idle)
+            await experiment.measure_latency(idle)
             return await experiment.run()
     except asyncio.CancelledError:
         raise Interrupted(experiment.so_far()) from None
@@ -123,10 +123,10 @@ class _Experiment:
     """The state of one run. See `run_processes` for the arguments."""
 
     def __init__(
-        self, plan: Plan, folder: Path, router: Router | None, tell: Callable[[Row], None]
+        self, plan: Plan, folder: Path, router: Router | None, on_progress: Callable[[Row], None]
     ) -> None:
         self._plan = plan
-        self._tell = tell
+        self._on_progress = on_progress
         self._doing = "starting"
         self._ports = Ports()
         self._observer = Observer()
@@ -146,8 +146,8 @@ class _Experiment:
             stack.push_async_callback(self._faults.close)
             if needs_relay(self._plan):
                 await self._network.start_relay()
-            teller = asyncio.create_task(self._keep_telling())
-            stack.callback(teller.cancel)
+            reporter = asyncio.create_task(self._report_periodically())
+            stack.callback(reporter.cancel)
             await self._pool.begin()
             self._doing = "joining"
             await self._settle(JOIN_WITHIN)
@@ -158,7 +158,7 @@ class _Experiment:
         """Return the partial record, or None if the plan has not begun."""
         return self._observer.record
 
-    async def look_around(self, idle: float) -> None:
+    async def measure_latency(self, idle: float) -> None:
         """Let probes measure the network for a while."""
         if idle:
             self._doing = "measuring the network"
@@ -227,16 +227,16 @@ class _Experiment:
 
         await eventually(all_is_well, within=within, what=what, every=0.05)
 
-    async def _keep_telling(self) -> None:
+    async def _report_periodically(self) -> None:
         while True:
-            await asyncio.sleep(TELL_EVERY)
+            await asyncio.sleep(PROGRESS_INTERVAL)
             self._say(self._doing)
 
     def _say(self, what: str) -> None:
         running = self._pool.running()
         names = {host.name for host in running}
         now = asyncio.get_running_loop().time()
-        self._tell(
+        self._on_progress(
             Row(
                 at=None if self._observer.record is None else self._observer.now,
                 running=len(running),

@@ -31,7 +31,7 @@ def live_table(plan: Plan, say: Callable[[str], None]) -> Callable[[Row], None]:
     head = f"{'second':>7} {'running':>8} {'paused':>7} {'views right':>12} {'events':>7} {'seen':>6}  step"
     shown = False
 
-    def tell(row: Row) -> None:
+    def on_progress(row: Row) -> None:
         nonlocal shown
         if not shown:
             say(head)
@@ -43,7 +43,7 @@ def live_table(plan: Plan, say: Callable[[str], None]) -> Callable[[Row], None]:
             f"  {row.what}".rstrip()
         )
 
-    return tell
+    return on_progress
 
 
 def record_lines(record: Record) -> Iterator[str]:

@@ -252,13 +252,13 @@ async def follow_members(
                     if views[agent.name].get(name) != status:
                         changes.setdefault((name, status), []).append(agent.name)
                 views[agent.name] = view
-        for (name, status), tellers in changes.items():
+        for (name, status), observers in changes.items():
             screen.say(
                 "member",
-                f"{clock()}  {name} {STATUS[status]:8} says {', '.join(tellers)}",
+                f"{clock()}  {name} {STATUS[status]:8} says {', '.join(observers)}",
                 name=name,
                 status=STATUS[status],
-                seen_by=tellers,
+                seen_by=observers,
             )
 
 

@@ -157,7 +157,7 @@ def say_failure(result: Result) -> None:
 def campaign(options: argparse.Namespace) -> int:
     """Run many seeds, or replay one."""
     if options.replay is not None:
-        result = run_seed(options.replay, options.minutes, tell=Steps().tell)
+        result = run_seed(options.replay, options.minutes, on_progress=Steps().on_progress)
         return finish([result], options, missing=[])
     seeds = range(options.first, options.first + options.seeds)
     work = partial(run_seed, minutes=options.minutes)
@@ -219,17 +219,17 @@ def run(options: argparse.Namespace) -> int:
     seeds = range(options.seed, options.seed + options.seeds)
     work = partial(_run_file, options.plan, plan)
     if len(seeds) == 1:
-        results = [work(seeds[0], tell=Steps().tell)]
+        results = [work(seeds[0], on_progress=Steps().on_progress)]
     else:
         results = on_all_cores(work, seeds, options.jobs)
     return finish(results, options, missing=[])
 
 
 def _run_file(
-    path: str, plan: Plan, seed: int, tell: Callable[[str], None] = lambda _step: None
+    path: str, plan: Plan, seed: int, on_progress: Callable[[str], None] = lambda _step: None
 ) -> Result:
     again = f"python -m simulations run {shlex.quote(path)} --seed {seed}"
-    return run_plan(plan, seed, replay=again, tell=tell)
+    return run_plan(plan, seed, replay=again, on_progress=on_progress)
 
 
 def show_plan(options: argparse.Namespace) -> int:

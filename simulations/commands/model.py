@@ -106,7 +106,7 @@ def _plan(pool: Pool, options: argparse.Namespace) -> int:
 
     seeds = range(options.seed, options.seed + options.seeds)
     started = time.monotonic()
-    expected = plan(pool, seeds, tell=Steps().tell)
+    expected = plan(pool, seeds, on_progress=Steps().on_progress)
     figures = expected.figures
     data = {
         "members": pool.members, "latency_seconds": pool.latency, "loss": pool.loss,
@@ -150,14 +150,14 @@ def _validate(pool: Pool, options: argparse.Namespace) -> int:
     )
 
     seeds = max(options.seeds, LEAST_SEEDS)
-    tell = Steps().tell
+    on_progress = Steps().on_progress
     rows: list[Agreement] = []
     for members in VALIDATED:
         ours = replace(pool, members=members)
         ticks = replace(ours, config=ours.config.replace(eager=False))
-        rows += compare_spread("event at once", ours, seeds, tell=tell)
-        rows += compare_spread("event at ticks", ticks, seeds, tell=tell)
-        rows += compare_detection("death", ours, seeds, tell=tell)
+        rows += compare_spread("event at once", ours, seeds, on_progress=on_progress)
+        rows += compare_spread("event at ticks", ticks, seeds, on_progress=on_progress)
+        rows += compare_detection("death", ours, seeds, on_progress=on_progress)
     data = {
         "latency_seconds": pool.latency, "loss": pool.loss, "seeds": seeds,
         "rows": [asdict(row) | {"holds": row.holds} for row in rows],

@@ -47,10 +47,12 @@ def add_to(commands: Subparsers) -> None:
 def scale(options: argparse.Namespace) -> int:
     """Measure a large pool."""
 
-    def tell(step: str) -> None:
+    def on_progress(step: str) -> None:
         sys.stderr.write(f"... {step}\n")
 
-    figures = measure(options.nodes, seconds=options.seconds, idle_only=options.idle, tell=tell)
+    figures = measure(
+        options.nodes, seconds=options.seconds, idle_only=options.idle, on_progress=on_progress
+    )
     if options.json:
         say_json(figures)
     else:

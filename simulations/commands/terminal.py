@@ -94,7 +94,7 @@ class Steps:
     def __init__(self) -> None:
         self._started = self._shown = time.monotonic()
 
-    def tell(self, step: str) -> None:
+    def on_progress(self, step: str) -> None:
         """Report the current step."""
         now = time.monotonic()
         if now - self._shown >= 2:

@@ -79,7 +79,7 @@ META = encode_tags({"role": "web", "dc": "east"})
 SOURCE = ("10.0.0.2", PORT)
 
 
-class Mark:
+class FuzzedNode:
     """A node under test that knows two other members."""
 
     def __init__(self, *, encrypted: bool = False, label: str = "") -> None:
@@ -149,14 +149,16 @@ class Mark:
 def targets() -> list[Target]:
     """Every entry, with a corpus of its own."""
     packets = [message.encode() for message in _messages()]
-    sealed = Mark(encrypted=True, label=LABEL)
+    sealed = FuzzedNode(encrypted=True, label=LABEL)
     return [
-        Target("packet", [*packets, *_compounds(packets), *_with_crc(packets)], Mark().packet),
-        Target("compound", _compounds(packets), _checked(Mark().packet)),
+        Target(
+            "packet", [*packets, *_compounds(packets), *_with_crc(packets)], FuzzedNode().packet
+        ),
+        Target("compound", _compounds(packets), _checked(FuzzedNode().packet)),
         Target("message", packets + _values(), _message),
         Target("lzw", [compress(data) for data in (*packets, bytes(3000), META * 30)], _expand),
         Target("sealed", packets + _sealed(packets), _sealing(sealed)),
-        Target("stream", _streams(), Mark().stream),
+        Target("stream", _streams(), FuzzedNode().stream),
         Target("snapshot", _snapshots(), _replay),
     ]
 
@@ -189,7 +191,7 @@ def _expand(data: bytes) -> bool:
     return False
 
 
-def _sealing(mark: Mark) -> Callable[[bytes], bool]:
+def _sealing(mark: FuzzedNode) -> Callable[[bytes], bool]:
     """Feed each input twice: raw, and inside a correctly encrypted packet."""
     codec = _codec(PacketCodec)
 

@@ -36,7 +36,7 @@ INVENTED = 0.05
 """The fraction of inputs that are purely random."""
 MAX_SIZE = 4096
 """Inputs are truncated to this many bytes."""
-TELLING = bytes(
+INTERESTING_BYTES = bytes(
     (0, 1, 2, 0x0F, 0x7F, 0x80, 0x8F, 0x90, 0x9F, 0xA0, 0xBF, *range(0xC0, 0xE0), 0xF4, 0xFE, 0xFF)
 )
 """Interesting bytes: msgpack type markers, layer headers and boundary values."""
@@ -138,7 +138,7 @@ def _flip(data: bytearray, rng: Random, _corpus: Sequence[bytes]) -> None:
 
 def _overwrite(data: bytearray, rng: Random, _corpus: Sequence[bytes]) -> None:
     at = rng.randrange(len(data) + 1)
-    piece = bytes(rng.choice(TELLING) for _ in range(1 + rng.randrange(4)))
+    piece = bytes(rng.choice(INTERESTING_BYTES) for _ in range(1 + rng.randrange(4)))
     data[at : at + len(piece)] = piece
 
 

@@ -123,7 +123,7 @@ class Process:
                 stderr=target,
                 env=self._environment,
                 start_new_session=True,
-                preexec_fn=lambda: _become(parent, self._enter),
+                preexec_fn=lambda: _prepare_child(parent, self._enter),
             )
         except OSError:
             self._close_output()
@@ -230,7 +230,7 @@ class Process:
             self._pipe = None
 
 
-def _become(parent: int, enter: Callable[[], None] | None) -> None:
+def _prepare_child(parent: int, enter: Callable[[], None] | None) -> None:
     """Ask the kernel to kill the child when the parent dies. Runs between fork and exec."""
     if _libc is not None:
         _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)

@@ -108,7 +108,7 @@ def event(pool: Pool) -> Floats:
 
 
 def compare_spread(
-    what: str, pool: Pool, seeds: int, *, tell: Callable[[str], object] = lambda _step: None
+    what: str, pool: Pool, seeds: int, *, on_progress: Callable[[str], object] = lambda _step: None
 ) -> list[Agreement]:
     """Compare the spread of one event over `seeds` runs.
 
@@ -117,7 +117,7 @@ def compare_spread(
     """
     exact = []
     for seed in range(seeds):
-        tell(f"{what}, {pool.members} members, seed {seed + 1} of {seeds}")
+        on_progress(f"{what}, {pool.members} members, seed {seed + 1} of {seeds}")
         exact.append(_since_first_copy(exact_spread(pool, pool.members + seed)))
     model = [
         _since_first_copy(
@@ -135,12 +135,12 @@ def _since_first_copy(times: Floats) -> Floats:
 
 
 def compare_detection(
-    what: str, pool: Pool, seeds: int, *, tell: Callable[[str], object] = lambda _step: None
+    what: str, pool: Pool, seeds: int, *, on_progress: Callable[[str], object] = lambda _step: None
 ) -> list[Agreement]:
     """Compare the detection of one killed process over `seeds` runs."""
     exact = []
     for seed in range(seeds):
-        tell(f"{what}, {pool.members} members, seed {seed + 1} of {seeds}")
+        on_progress(f"{what}, {pool.members} members, seed {seed + 1} of {seeds}")
         exact.append(exact_detection(pool, pool.members + seed))
     model = [
         detect(pool, np.random.default_rng((pool.members, seed))).failed_at

@@ -54,9 +54,9 @@ def detect(
     rng: np.random.Generator,
     *,
     refused: bool = True,
-    tell: Callable[[str], object] = lambda _step: None,
+    on_progress: Callable[[str], object] = lambda _step: None,
 ) -> Detection:
-    """Model the death of one member, reporting progress to `tell`.
+    """Model the death of one member, reporting progress to `on_progress`.
 
     With `refused`, the member's machine still refuses connections, so our nodes fail the probe
     early. Otherwise a probe fails at the end of its interval, as it always does in memberlist.
@@ -75,13 +75,18 @@ def detect(
         what = f"suspicion {number + 1} of {accusers}"
         sources = np.full(pool.members, inf)
         sources[accuser] = at
-        suspicion = spread(pool, sources, rng, tell=lambda step, what=what: tell(f"{what}, {step}"))  # type: ignore[misc]
+        suspicion = spread(
+            pool,
+            sources,
+            rng,
+            on_progress=lambda step, what=what: on_progress(f"{what}, {step}"),  # type: ignore[misc]
+        )
         packets += suspicion.packets
         heard[number] = suspicion.known_at
     heard.sort(axis=0)
     timeouts = _timeouts(pool, heard)
     timeouts[others] = inf  # the last row is the dead member
-    death = spread(pool, timeouts, rng, tell=lambda step: tell(f"death, {step}"))
+    death = spread(pool, timeouts, rng, on_progress=lambda step: on_progress(f"death, {step}"))
     return Detection(float(verdicts.min()), death.known_at[:others], packets + death.packets)
 
 

@@ -29,7 +29,7 @@ class _Observed(SharedWorld):
 
     def __init__(self, pool: Pool, seed: int, kind: type) -> None:
         self._kind = kind
-        self.told_at: dict[str, float] = {}
+        self.delivered_at: dict[str, float] = {}
         settings = {
             name: getattr(pool.config, name)
             for name in pool.config.__dataclass_fields__
@@ -47,12 +47,12 @@ class _Observed(SharedWorld):
     def _told(self, host: Host, events: Iterable[object]) -> None:
         for event in events:
             if isinstance(event, self._kind):
-                self.told_at.setdefault(host.name, self.now)
+                self.delivered_at.setdefault(host.name, self.now)
 
 
 def _times(world: _Observed, start: float, expected: int) -> Floats:
     times = np.full(expected, np.inf)
-    times[: len(world.told_at)] = [at - start for at in world.told_at.values()]
+    times[: len(world.delivered_at)] = [at - start for at in world.delivered_at.values()]
     return times
 
 
@@ -63,7 +63,7 @@ def exact_spread(pool: Pool, seed: int) -> Floats:
     start = world.now
     world.fire(next(iter(world.hosts.values())), "deploy", b"v2")
     end = start + EVENT_LIMIT
-    while len(world.told_at) < pool.members and world.now < end:
+    while len(world.delivered_at) < pool.members and world.now < end:
         world.run(0.05)
     return _times(world, start, pool.members)
 
@@ -74,7 +74,7 @@ def exact_detection(pool: Pool, seed: int, *, limit: float = 300.0) -> Floats:
     world.run(WARM_UP)
     start = world.now
     world.kill(next(iter(world.hosts.values())))
-    while len(world.told_at) < pool.members - 1 and world.now < start + limit:
+    while len(world.delivered_at) < pool.members - 1 and world.now < start + limit:
         world.run(0.25)
     return _times(world, start, pool.members - 1)
 

@@ -54,16 +54,16 @@ class Expected:
 
 
 def plan(
-    pool: Pool, seeds: Sequence[int], *, tell: Callable[[str], object] = lambda _step: None
+    pool: Pool, seeds: Sequence[int], *, on_progress: Callable[[str], object] = lambda _step: None
 ) -> Expected:
     """Run every experiment in both modes and average over `seeds`.
 
-    The pool's own `Config.eager` is ignored. `tell` receives progress messages.
+    The pool's own `Config.eager` is ignored. `on_progress` receives progress messages.
     """
     found = Expected({}, {})
     for rules in (OURS, TICKS):
         ruled = replace(pool, config=pool.config.replace(eager=rules == OURS))
-        runs = [_one(ruled, rules, seed, tell) for seed in seeds]
+        runs = [_one(ruled, rules, seed, on_progress) for seed in seeds]
         found.figures[rules] = {name: fmean(run[name] for run, _ in runs) for name in runs[0][0]}
         found.known_at[rules] = {
             what: [
@@ -75,17 +75,17 @@ def plan(
 
 
 def _one(
-    pool: Pool, rules: str, seed: int, tell: Callable[[str], object]
+    pool: Pool, rules: str, seed: int, on_progress: Callable[[str], object]
 ) -> tuple[dict[str, float], dict[str, list[float]]]:
     members = pool.members
     fired = spread(
         pool, event(pool), np.random.default_rng((seed, 1)), to_the_last_copy=True,
-        tell=lambda step: tell(f"{rules}, seed {seed}: event, {step}"),
+        on_progress=lambda step: on_progress(f"{rules}, seed {seed}: event, {step}"),
     )  # fmt: skip
     # Use the same seed in both modes, so that the first probe happens at the same time.
     death = detect(
         pool, np.random.default_rng((seed, 2)), refused=rules == OURS,
-        tell=lambda step: tell(f"{rules}, seed {seed}: {step}"),
+        on_progress=lambda step: on_progress(f"{rules}, seed {seed}: {step}"),
     )  # fmt: skip
     failing = probe_failure(pool)
     probes_per_second = members / pool.config.probe_interval

@@ -102,15 +102,17 @@ def spread(
     rng: np.random.Generator,
     *,
     to_the_last_copy: bool = False,
-    tell: Callable[[str], object] = lambda _step: None,
+    on_progress: Callable[[str], object] = lambda _step: None,
 ) -> Spread:
-    """Model one broadcast, reporting progress to `tell` at every tick.
+    """Model one broadcast, reporting progress to `on_progress` at every tick.
 
     `sources` has the time in seconds at which each member originates the broadcast, or infinity.
     Counting stops once every member has it. With `to_the_last_copy`, it continues until all copies
     are sent.
     """
-    return _Spreading(pool, sources, rng).run(to_the_last_copy=to_the_last_copy, tell=tell)
+    return _Spreading(pool, sources, rng).run(
+        to_the_last_copy=to_the_last_copy, on_progress=on_progress
+    )
 
 
 @dataclass(slots=True)
@@ -166,7 +168,7 @@ class _Spreading:
         nobody = np.full(len(learning), -1, np.int32)
         self._book(self._flights, _Flight(learning, nobody, sources[learning]), self._bin_now)
 
-    def run(self, *, to_the_last_copy: bool, tell: Callable[[str], object]) -> Spread:
+    def run(self, *, to_the_last_copy: bool, on_progress: Callable[[str], object]) -> Spread:
         """Advance until nothing happens any more, or everybody has it."""
         first = self._bin_now
         give_up = first + round(PATIENCE / self._bin)
@@ -179,7 +181,7 @@ class _Spreading:
             self._probe()
             self._bin_now += 1
             if (self._bin_now - first) % self._period == 0:
-                tell(f"second {(self._bin_now - first) * self._bin:.1f}, {self._progress()}")
+                on_progress(f"second {(self._bin_now - first) * self._bin:.1f}, {self._progress()}")
         return self._result
 
     def _progress(self) -> str:

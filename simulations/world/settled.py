@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 
 __all__ = ["SettledExchange", "States", "read_known_states"]
 
-_RECORD_TELLS = attrgetter("info", "incarnation", "status")
-_MEMBER_TELLS = attrgetter("status", "status_ltime")
+_RECORD_FIELDS = attrgetter("info", "incarnation", "status")
+_MEMBER_FIELDS = attrgetter("status", "status_ltime")
 MAX_STATES = 64
 """The size of the state cache. The oldest entry is evicted first."""
 
@@ -36,14 +36,14 @@ MAX_STATES = 64
 class KnownState(PushPull):
     """A state with its cached encoding and its differences from the roster."""
 
-    __slots__ = ("data", "intents", "places", "sync", "telling", "versions")
+    __slots__ = ("changed", "data", "intents", "places", "sync", "versions")
 
     def __init__(self, state: PushPull, roster: Roster, join_ltime: int) -> None:
         super().__init__(state.join, state.nodes, state.user_state)
         self.data = PushPull.encode(state)
         self.places = {node.name: place for place, node in enumerate(state.nodes)}
-        self.telling = [
-            place for place, node in enumerate(state.nodes) if not _is_word_of(roster, node)
+        self.changed = [
+            place for place, node in enumerate(state.nodes) if not _matches_roster(roster, node)
         ]
         self.versions = {node.vsn for node in state.nodes}
         sync = decode_serf(state.user_state)
@@ -60,7 +60,7 @@ class KnownState(PushPull):
         return self.data
 
 
-def _is_word_of(roster: Roster, node: Any) -> bool:
+def _matches_roster(roster: Roster, node: Any) -> bool:
     position = roster.index.get(node.name)
     if position is None or node.state != NodeState.ALIVE or node.incarnation != 1:
         return False
@@ -74,21 +74,21 @@ class States:
     """A cache of the states sent in one world, keyed by content."""
 
     def __init__(self) -> None:
-        self._held: dict[object, KnownState] = {}
+        self._cache: dict[object, KnownState] = {}
 
     def get(self, key: object) -> KnownState | None:
         """Return the cached state for `key`, if any."""
-        return self._held.get(key)
+        return self._cache.get(key)
 
     def put(self, key: object, state: KnownState) -> None:
         """Remember a state."""
-        if len(self._held) >= MAX_STATES:
-            del self._held[next(iter(self._held))]
-        self._held[key] = state
+        if len(self._cache) >= MAX_STATES:
+            del self._cache[next(iter(self._cache))]
+        self._cache[key] = state
 
     def beginning_with(self, piece: bytes) -> list[KnownState]:
         """Return the states whose encoding starts with `piece`."""
-        return [state for state in self._held.values() if state.data.startswith(piece)]
+        return [state for state in self._cache.values() if state.data.startswith(piece)]
 
 
 class KnownBody(BodyReader):
@@ -167,8 +167,8 @@ class SettledExchange(StateExchange):
         return state
 
     def _key(self, *, join: bool) -> object | None:
-        records = self.records.differences(_RECORD_TELLS)
-        registered = self.registered.differences(_MEMBER_TELLS)
+        records = self.records.differences(_RECORD_FIELDS)
+        registered = self.registered.differences(_MEMBER_FIELDS)
         if records is None or registered is None:
             return None
         node = self.node
@@ -186,25 +186,25 @@ class SettledExchange(StateExchange):
         self, state: PushPull, now: float, *, join: bool, ignore_old: bool, dialed: bool
     ) -> None:
         """Merge a state. For a cached state, skip the records that cannot be new."""
-        own_words = self.records.differing(_RECORD_TELLS)
+        own_changes = self.records.differing(_RECORD_FIELDS)
         if (
             join
             or not isinstance(state, KnownState)
-            or len(state.versions | {info.vsn for info in own_words} | {self.roster.vsn}) > 1
+            or len(state.versions | {info.vsn for info in own_changes} | {self.roster.vsn}) > 1
         ):
             super().merge(state, now, join=join, ignore_old=ignore_old, dialed=dialed)
             return
-        places = {state.places[i.name] for i in own_words if i.name in state.places}
-        for place in sorted(places.union(state.telling)):
+        places = {state.places[i.name] for i in own_changes if i.name in state.places}
+        for place in sorted(places.union(state.changed)):
             self._merge_node(state.nodes[place], now)
         self.node.membership.delegate.merge_remote_state(
-            self._telling_sync(state).encode(), now, join=join, ignore_old=ignore_old
+            self._changed_sync(state).encode(), now, join=join, ignore_old=ignore_old
         )
 
-    def _telling_sync(self, state: KnownState) -> StateSync:
+    def _changed_sync(self, state: KnownState) -> StateSync:
         sync = state.sync
         times = dict(state.intents)
-        for info in self.registered.differing(_MEMBER_TELLS):
+        for info in self.registered.differing(_MEMBER_FIELDS):
             if info.name in sync.status_ltimes:
                 times[info.name] = sync.status_ltimes[info.name]
         times |= {name: sync.status_ltimes.get(name, 0) for name in sync.left_members}

@@ -40,7 +40,7 @@ JOIN_LTIME = 1
 """The Lamport time of every initial member's join intent."""
 COMPACT_ABOVE = 64
 """The number of copies above which a node drops the unchanged ones."""
-HELD_BY_US = 2
+UNUSED_REFCOUNT = 2
 """The reference count in `compact` of a copy that is not used elsewhere."""
 
 _Row = TypeVar("_Row", Record, SerfMember)
@@ -204,7 +204,7 @@ class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
             position = index.get(name)
             if (
                 position is None
-                or sys.getrefcount(row) > HELD_BY_US
+                or sys.getrefcount(row) > UNUSED_REFCOUNT
                 or not self._equal(row, rows[position])
             ):
                 kept[name] = row

@@ -197,7 +197,7 @@ def test_a_pool_that_cannot_be_modelled_is_refused(wrong: dict[str, Any]) -> Non
 def test_progress_messages_are_distinct() -> None:
     told: list[str] = []
 
-    plan(pool(300), [1], tell=told.append)
+    plan(pool(300), [1], on_progress=told.append)
 
     assert len(told) > 20
     assert len(set(told)) == len(told)

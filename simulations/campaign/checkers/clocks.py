@@ -29,7 +29,7 @@ class LTimes(Checker):
 
     def __init__(self, watch: Watch) -> None:
         super().__init__(watch)
-        self._held: dict[Host, Times] = {}
+        self._previous: dict[Host, Times] = {}
         self._ended: dict[str, Times] = {}
         self._delivered: dict[Host, int] = defaultdict(int)
         self._unwritten: dict[Host, deque[tuple[float, Times]]] = defaultdict(deque)
@@ -47,7 +47,7 @@ class LTimes(Checker):
         believed = node.config.max_ltime_jump
         if any(now < then <= believed for now, then in zip(times, kept, strict=True)):
             self.violated(f"{host.name} restarts at {times}, having been at {kept}", host.name)
-        self._held[host] = self._times(host)
+        self._previous[host] = self._times(host)
 
     def stopped(self, host: Host) -> None:
         ended = self._to_be_kept(host)
@@ -59,7 +59,7 @@ class LTimes(Checker):
                 for now, then in zip(ended, unwritten[0][1], strict=True)
             )
         self._ended[host.name] = ended
-        self._held.pop(host, None)
+        self._previous.pop(host, None)
         self._delivered.pop(host, None)
 
     def told(self, host: Host, event: Event) -> None:
@@ -68,12 +68,12 @@ class LTimes(Checker):
             self._delivered[host] = event.ltime
 
     def drained(self, host: Host) -> None:
-        times, held = self._times(host), self._held.get(host)
-        if held is None or times == held:
+        times, previous = self._times(host), self._previous.get(host)
+        if previous is None or times == previous:
             return
         self._moves(host)
-        self._held[host] = times
-        for now, then in zip(times, held, strict=True):
+        self._previous[host] = times
+        for now, then in zip(times, previous, strict=True):
             if now < then:
                 self.violated(f"a clock of {host.name} went from {then} to {now}", host.name)
 
@@ -95,7 +95,7 @@ class LTimes(Checker):
 
     def _to_be_kept(self, host: Host) -> Times:
         """Return the times to persist. Undelivered events must stay acceptable after a restart."""
-        member_time, _, query_time = self._held.get(host, (0, 0, 0))
+        member_time, _, query_time = self._previous.get(host, (0, 0, 0))
         return member_time, self._delivered[host], query_time
 
     @staticmethod

@@ -68,22 +68,24 @@ class IndexMonotonic(Checker):
 
     def __init__(self, watch: Watch) -> None:
         super().__init__(watch)
-        self._held: dict[Host, tuple[int, object]] = {}
+        self._previous: dict[Host, tuple[int, object]] = {}
 
     def audit(self, host: Host) -> None:
         shown = tuple(
             (m.info.name, m.info.address, m.info.meta, m.status) for m in host.node.members
         )
         version = host.node.members.version
-        held = self._held.get(host)
-        if held is not None and (version < held[0] or (version == held[0] and shown != held[1])):
+        previous = self._previous.get(host)
+        if previous is not None and (
+            version < previous[0] or (version == previous[0] and shown != previous[1])
+        ):
             self.violated(
                 f"{host.name} changed members without increasing version {version}", host.name
             )
-        self._held[host] = version, shown
+        self._previous[host] = version, shown
 
     def stopped(self, host: Host) -> None:
-        self._held.pop(host, None)
+        self._previous.pop(host, None)
 
 
 class EventsMatchTable(Checker):

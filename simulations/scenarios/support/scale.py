@@ -34,31 +34,31 @@ def measure(
     *,
     seconds: float = 10.0,
     idle_only: bool = False,
-    tell: Callable[[str], None] = lambda _step: None,
+    on_progress: Callable[[str], None] = lambda _step: None,
 ) -> dict[str, float | int]:
     """Simulate a settled pool: idle, then one event, one kill, one leave.
 
-    The idle phase lasts `seconds` of virtual time. `idle_only` skips the rest. `tell` receives
-    progress messages.
+    The idle phase lasts `seconds` of virtual time. `idle_only` skips the rest. `on_progress`
+    receives progress messages.
     """
-    tell(f"making a settled pool of {nodes:,} nodes")
+    on_progress(f"making a settled pool of {nodes:,} nodes")
     thresholds = gc.get_threshold()
     gc.set_threshold(GARBAGE)
     try:
-        return _measure(nodes, seconds, tell, idle_only=idle_only)
+        return _measure(nodes, seconds, on_progress, idle_only=idle_only)
     finally:
         gc.set_threshold(*thresholds)
 
 
 def _measure(
-    nodes: int, seconds: float, tell: Callable[[str], None], *, idle_only: bool
+    nodes: int, seconds: float, on_progress: Callable[[str], None], *, idle_only: bool
 ) -> dict[str, float | int]:
     started, started_cpu, before = perf_counter(), process_time(), _memory()
     world = SharedWorld(nodes)
     for host in world.hosts.values():
         host.keep_events = False
     figures: dict[str, float | int] = {"nodes": nodes, "made in, s": perf_counter() - started}
-    tell(f"idle for {seconds:g} virtual seconds")
+    on_progress(f"idle for {seconds:g} virtual seconds")
     world.run(2.0)
     gc.collect()
     cpu, wall = process_time(), perf_counter()
@@ -66,7 +66,7 @@ def _measure(
     figures["idle node-seconds per CPU second"] = nodes * seconds / (process_time() - cpu)
     figures["idle node-seconds per wall second"] = nodes * seconds / (perf_counter() - wall)
     if not idle_only:
-        _converge(world, figures, tell)
+        _converge(world, figures, on_progress)
     peak = _memory()
     figures["memory at most, MiB"] = peak / 2**20
     figures["bytes per view of a member"] = (peak - before) / nodes**2
@@ -79,25 +79,25 @@ def _measure(
 
 
 def _converge(
-    world: SharedWorld, figures: dict[str, float | int], tell: Callable[[str], None]
+    world: SharedWorld, figures: dict[str, float | int], on_progress: Callable[[str], None]
 ) -> None:
     hosts = list(world.hosts.values())
     firing, dying, leaving = hosts[0], hosts[1], hosts[2]
 
-    tell("one event")
+    on_progress("one event")
     clock = firing.node.event_clock.time
     _until(
         world, figures, "one event everywhere",
         lambda: world.fire(firing, "deploy", b"v2"),
         lambda host: host.node.event_clock.time > clock,
     )  # fmt: skip
-    tell("one kill")
+    on_progress("one kill")
     _until(
         world, figures, "one dead member failed everywhere",
         lambda: world.kill(dying),
         lambda host: _status(host, dying.name) is MemberStatus.FAILED,
     )  # fmt: skip
-    tell("one leave")
+    on_progress("one leave")
     _until(
         world, figures, "one leaving member left everywhere",
         lambda: world.leave(leaving),

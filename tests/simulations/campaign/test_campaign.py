@@ -206,7 +206,7 @@ def test_replay_command_reproduces_a_plan_file_failure(
 def test_single_run_reports_progress() -> None:
     told: list[str] = []
 
-    run_seed(3, 0.2, tell=told.append)
+    run_seed(3, 0.2, on_progress=told.append)
 
     assert told == [*(f"second {n} of 12" for n in range(12)), "waiting for calm"]
 

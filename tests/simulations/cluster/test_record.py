@@ -343,10 +343,10 @@ def test_simulated_join_failure_is_reported_without_a_traceback(
 
 def test_the_live_table_has_one_clock_which_begins_with_the_plan() -> None:
     lines: list[str] = []
-    tell = live_table(Plan(name="mine"), lines.append)
+    on_progress = live_table(Plan(name="mine"), lines.append)
 
     for at, what in ((None, "joining"), (0.0, ""), (2.04, "kill all")):
-        tell(Row(at, running=5, paused=0, right_views=3, fired=0, arrived=0, what=what))
+        on_progress(Row(at, running=5, paused=0, right_views=3, fired=0, arrived=0, what=what))
 
     assert [line.split()[0] for line in lines[2:]] == ["before", "0.0", "2.0"]
     assert lines[2].endswith("joining")

@@ -1,1 +1,9 @@
 """A Consul-compatible agent around a gossip member."""
+
+import os
+import sys
+
+# An installed package hides a project's own agent/ folder that has no __init__.py, so search that
+# too. pkgutil.extend_path does the same, but its imports would slow every command.
+_folders = (f"{entry or '.'}/agent" for entry in sys.path)
+__path__ += [f for f in _folders if os.access(f, os.X_OK) and not os.access(f"{f}/__init__.py", 0)]

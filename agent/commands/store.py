@@ -65,7 +65,7 @@ def run(context: Context) -> int:
 
 def _place(context: Context, argument: str) -> Path | EtcdSettings:
     if "://" not in argument:
-        path = Path(argument)
+        path = Path(argument).absolute()
         return path / "catalog.db" if path.is_dir() else path
     try:
         parse_members(argument)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import json
 import sqlite3
 from contextlib import closing
 from typing import TYPE_CHECKING, Any
@@ -21,6 +22,7 @@ from agent.store.entries import (
 from agent.store.store import Store
 from agent.store.writes import ConflictError, KeyOperation
 from tests import ROOT
+from tests.support.etcd import contents, etcd_cluster, opened
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -209,3 +211,18 @@ async def test_a_catalog_of_version_2_opens_with_keys_sessions_and_tokens(tmp_pa
             await store.write(KeyOperation("lock", "é/ended", session="held"))
     finally:
         await store.close()
+
+
+async def test_etcd_records_of_format_1_open_and_accept_writes(tmp_path):
+    """The sample is a copy of the version 2 catalog, plus one locked key."""
+    async with etcd_cluster(tmp_path) as etcd:
+        for record in json.loads(gzip.decompress((SAMPLES / "etcd-format-1.json.gz").read_bytes())):
+            await etcd.members[0].call("kv/put", record)
+        async with (
+            opened(etcd.url()) as store,
+            opened(sample(tmp_path / "catalog.db", 2)) as original,
+        ):
+            entry = store.keys.get("long")
+            assert (entry.value, entry.session) == (bytes(300), "held")
+            await store.write(KeyOperation("delete", "long"))
+            assert contents(store) == contents(original)

@@ -77,7 +77,9 @@ class SnapshotFile:
                 self._lock(self._file)
                 if self._is_in_place():
                     break
-                os.close(self._file)
+                self.close()
+            else:
+                raise OSError(0, "another program keeps replacing it")
             # In a folder like /tmp, another user can create the file after the first check.
             if problem := problem_with(self._path, "snapshot", file=self._file):
                 self.close()

@@ -545,3 +545,10 @@ async def test_r38_a_node_starts_from_its_file_broken_at_any_byte(tmp_path: Path
 
 def _flip(data: bytes, at: int) -> bytes:
     return data[:at] + bytes(byte ^ 0x02 for byte in data[at : at + 1]) + data[at + 1 :]
+
+
+def test_a_snapshot_replaced_at_every_attempt_to_lock_it_is_refused(tmp_path, monkeypatch):
+    path = tmp_path / "snapshot"
+    monkeypatch.setattr(snapshot_file.fcntl, "flock", lambda *_: path.unlink())
+    with pytest.raises(ConfigError, match="another program keeps replacing it"):
+        SnapshotFile(path).open()

@@ -8,6 +8,8 @@ PIP     = $(PYTHON) -m pip install --disable-pip-version-check -c constraints.tx
 RUNS    = $(VENV)/.runs
 READY   = $(VENV)/.ready
 DATACENTERS ?= 1
+SERVERS ?= 1
+KEEP   ?= .run
 HTTP_PORT ?= 8500
 BENCH  ?= -n 10
 
@@ -20,15 +22,17 @@ help:  ## This list
 	  printf '  %-8s %s\n' $$name "$$text"; done
 	@echo "examples:"
 	@echo "  make run                    five agents on loopback, HTTP at 127.0.0.1:$(HTTP_PORT), until Ctrl-C"
+	@echo "  make run SERVERS=3          three servers on three etcd members, and two clients; needs etcd"
 	@echo "  make run DATACENTERS=2      two datacenters of one server and two clients, joined over the WAN"
 	@echo "  make run N=3 EXIT=1         three agents, then stop; status 0 only if the join and the event succeeded"
 	@echo "  make run HTTP_PORT=9500     another port for the first agent's HTTP"
+	@echo "  make run KEEP=/tmp/demo     another folder for data and logs than .run"
 	@echo "  make test PYTEST='-k cluster -x'"
 	@echo "  make simulate SIMULATE='--nodes 30 --plan partition-and-heal'"
 	@echo "  make bench BENCH='-n 30 -figures event,burst -format json'"
 
-run: $(RUNS)  ## Start N agents on this machine, join them and follow them (EXIT=1: stop when shown; DATACENTERS=2)
-	@$(PYTHON) -m simulations agents $(if $(N),-n $(N)) --datacenters $(DATACENTERS) --http-port $(HTTP_PORT) --keep .run $(if $(EXIT),--exit)
+run: $(RUNS)  ## Start N agents on this machine, join them and follow them (EXIT=1: stop when shown; SERVERS=3; DATACENTERS=2)
+	@$(PYTHON) -m simulations agents $(if $(N),-n $(N)) --datacenters $(DATACENTERS) --http-port $(HTTP_PORT) --servers $(SERVERS) --keep "$(KEEP)" $(if $(EXIT),--exit)
 
 lint: $(READY)  ## Lint, formatting and types
 	$(VENV)/bin/ruff check .

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import shutil
 import tempfile
 from pathlib import Path
@@ -17,9 +18,13 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
     from types import TracebackType
 
-__all__ = ["LocalCluster", "all_see"]
+    from simulations.peers.etcd import EtcdCluster
+
+__all__ = ["LocalCluster", "all_see", "leader_of"]
 
 DEFAULT_COMMAND = python_module("agent")
+MAX_ETCD_FOLDER = 80
+"""Bytes. A Unix socket's path has at most 107, including the member's folder and the file name."""
 
 
 class LocalCluster:
@@ -43,6 +48,7 @@ class LocalCluster:
         join: bool = True,
         servers: int = 0,
         bootstrap: bool = False,
+        etcd_members: int = 0,
         datacenter: str = "dc1",
         prefix: str = "node",
         http_port: int | None = None,
@@ -59,6 +65,8 @@ class LocalCluster:
             join: join the agents and wait until every view is complete.
             servers: the number of agents, from the first, that are servers.
             bootstrap: make the first server leader at once, so that catalog and health work.
+            etcd_members: the size of an etcd cluster to start as the servers' store. The servers
+                then elect their leader, and `bootstrap` is ignored.
             datacenter: the datacenter's name.
             prefix: the prefix of agent and folder names.
             http_port: the first agent's HTTP port (OSError if taken). The others use the next ports
@@ -76,6 +84,9 @@ class LocalCluster:
         self._join = join
         self._servers = servers
         self._bootstrap = bootstrap
+        self._etcd_members = etcd_members
+        self.etcd: EtcdCluster | None = None
+        self._stack = contextlib.AsyncExitStack()
         self.datacenter = datacenter
         self._prefix = prefix
         self._http_port = http_port
@@ -89,6 +100,8 @@ class LocalCluster:
         if self._temporary:
             self.folder = Path(tempfile.mkdtemp(prefix="gossip-cluster-"))
         try:
+            if self._etcd_members:
+                self.etcd = await self._stack.enter_async_context(self._new_etcd())
             for _ in range(self._size):
                 self.add()
             await self.start()
@@ -108,6 +121,19 @@ class LocalCluster:
     ) -> None:
         await self.close()
 
+    def _new_etcd(self) -> EtcdCluster:
+        from simulations.peers.etcd import EtcdCluster  # noqa: PLC0415 - aiohttp slows the start
+
+        folder = self.folder.absolute() / f"etcd-{self.datacenter}"
+        folder.mkdir(parents=True, exist_ok=True)
+        # Use a short link if the path does not fit a socket, or the list in -store.
+        if len(bytes(folder)) > MAX_ETCD_FOLDER or "," in str(folder):
+            short = tempfile.TemporaryDirectory(prefix="gossip-", dir="/tmp")  # TMPDIR may be long
+            link = Path(self._stack.enter_context(short), "etcd")
+            link.symlink_to(folder)
+            folder = link
+        return EtcdCluster(folder, self._etcd_members, sockets=True)
+
     def add(self, *arguments: str) -> LocalAgent:
         """Add an agent with extra `arguments`, without starting it."""
         number = len(self.agents) + 1
@@ -119,7 +145,9 @@ class LocalCluster:
             http_port = self._ports.take(near)
         server = number <= self._servers
         role = ["-server", f"-server-port={self._ports.take()}"] if server else []
-        if server and number == 1 and self._bootstrap:
+        if server and self.etcd is not None:
+            role.append(f"-store={self.etcd.url(number - 1)}")
+        elif server and number == 1 and self._bootstrap:
             role.append("-bootstrap")
         agent = LocalAgent(
             f"{self._prefix}{number}",
@@ -168,16 +196,29 @@ class LocalCluster:
         return "".join(agent.process.tail(lines) for agent in self.agents)
 
     async def close(self) -> None:
-        """Kill all agents, release the ports and remove a temporary folder. Safe to call twice.
+        """Kill all processes, release the ports and remove a temporary folder. Idempotent.
 
         Use `LocalAgent.leave` for a graceful exit.
         """
         try:
             await asyncio.gather(*(agent.process.close() for agent in self.agents))
         finally:
+            await self._stack.aclose()
             self._ports.close()
             if self._temporary:
                 shutil.rmtree(self.folder, ignore_errors=True)
+
+
+async def leader_of(servers: Sequence[LocalAgent], *, within: float = 60.0) -> LocalAgent:
+    """Wait until all `servers`, ours or Consul's, name the same one of them as leader."""
+
+    async def find() -> list[LocalAgent]:
+        named = {(await one.call("GET", "/v1/status/leader")).json() for one in servers}
+        flags = {f"-server-port={address.rpartition(':')[2]}" for address in named}
+        return [one for one in servers if flags.issubset(one.process.command)]
+
+    found = await eventually(find, within=within, what="the servers agree on a leader", every=0.1)
+    return found[0]
 
 
 async def all_see(

@@ -17,7 +17,7 @@ __all__ = ["LocalDatacenters"]
 
 
 class LocalDatacenters:
-    """`count` datacenters (dc1, dc2, ...) of `size` agents. The first agent of each is a server.
+    """`count` datacenters (dc1, dc2, ...) of `size` agents. The first `servers` are servers.
 
     ``async with`` starts the agents. `LocalCluster.join` forms a LAN pool, `join` the WAN pool.
     """
@@ -27,6 +27,7 @@ class LocalDatacenters:
         count: int,
         size: int = 3,
         *,
+        servers: int = 1,
         http_port: int | None = None,
         folder: Path | None = None,
         **settings: Any,
@@ -39,7 +40,7 @@ class LocalDatacenters:
         self.clusters = [
             LocalCluster(
                 size,
-                servers=1,
+                servers=servers,
                 datacenter=f"dc{number}",
                 prefix=f"dc{number}-node",
                 http_port=None if http_port is None else http_port + (number - 1) * size,

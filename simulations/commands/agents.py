@@ -2,7 +2,8 @@
 
 The command starts one server and some clients, joins them, fires an event and prints the members.
 It then follows membership and events until Ctrl-C. With ``--datacenters`` it starts several
-clusters and joins their servers over the WAN.
+clusters and joins their servers over the WAN. With ``--servers`` each datacenter has several servers
+and its own etcd cluster.
 
 With ``--exit`` it stops after the demo. The status is 0 only if all LAN and WAN views were
 complete, every agent received the event, and the catalog listed every agent.
@@ -12,6 +13,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import fcntl
+import os
 import shlex
 import shutil
 import sys
@@ -20,7 +23,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from simulations.cluster.agent import STATUS
-from simulations.cluster.cluster import LocalCluster
+from simulations.cluster.cluster import LocalCluster, leader_of
 from simulations.cluster.datacenters import LocalDatacenters
 from simulations.cluster.screen import Screen, clock, table_of
 from simulations.commands.terminal import add_command, between
@@ -29,21 +32,25 @@ from simulations.local.wait import eventually
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from simulations.cluster.agent import LocalAgent
     from simulations.commands.terminal import Subparsers
+    from simulations.peers.etcd import EtcdCluster
 
 __all__ = ["add_to"]
 
 EVENT, PAYLOAD = "hello", b"from node1"
 MAX_AGENTS = 100
+MAX_SERVERS = 7
+HEALTH = "/v1/operator/autopilot/health"
 EVENT_WITHIN = 10.0
 CATALOG_WITHIN = 30.0
 EXAMPLES = """examples:
   python -m simulations agents                    five agents until Ctrl-C, HTTP at 127.0.0.1:8500
   python -m simulations agents -n 3 --exit        three agents, show and stop; status 0 if all went well
   python -m simulations agents --datacenters 2    two datacenters of three agents, joined over the WAN
+  python -m simulations agents --servers 3        three servers on etcd, and two clients
   python -m simulations agents --json             one JSON object per line, for scripts
 
 meanwhile, in another terminal:
@@ -64,14 +71,21 @@ def add_to(commands: Subparsers) -> None:
         "-n",
         type=between(1, MAX_AGENTS, int),
         metavar="N",
-        help="agents in each datacenter (5; 3 if several)",
+        help="agents in each datacenter, servers included (servers + 2; at least 5 in all)",
+    )
+    command.add_argument(
+        "--servers",
+        type=between(1, MAX_SERVERS, int),
+        default=1,
+        metavar="S",
+        help="servers in each datacenter (1); several need etcd",
     )
     command.add_argument(
         "--datacenters",
         type=between(1, MAX_AGENTS, int),
         default=1,
         metavar="D",
-        help="number of datacenters (1), each with one server",
+        help="number of datacenters (1)",
     )
     command.add_argument(
         "--http-port",
@@ -139,14 +153,34 @@ async def show(cluster: LocalCluster, screen: Screen) -> None:
     )
     async with screen.waiting("waiting for the catalog"):
         await registered(agents)
+        leader = await leader_of(cluster.servers()) if cluster.etcd else agents[0]
+    role = "leads" if cluster.etcd else "is the server"
     screen.say(
         "catalog",
-        f"Catalog: {agents[0].name} is the server and lists {len(agents)} nodes",
-        server=agents[0].name,
+        f"Catalog: {leader.name} {role} and lists {len(agents)} nodes",
+        server=leader.name,
         nodes=len(agents),
     )
     members = await agents[0].member_table()
     screen.say("members", table_of(members, "build"), members=members)
+    if cluster.etcd:
+        await show_servers(cluster, cluster.etcd, screen)
+
+
+async def show_servers(cluster: LocalCluster, etcd: EtcdCluster, screen: Screen) -> None:
+    """Wait until all servers and etcd members are healthy, and print their roles."""
+    async with screen.waiting("waiting for healthy servers"):
+        health = await eventually(
+            lambda: cluster.agents[-1].call("GET", HEALTH), within=30, what="healthy servers"
+        )
+        leaders = (await leader_of(cluster.servers())).process, (await etcd.leader()).process
+    spare = health.json()["FailureTolerance"]
+    screen.say("healthy", f"\nServers and etcd members: {spare} of each may fail", tolerance=spare)
+    for step, group in (("server", cluster.servers()), ("etcd", etcd.members)):
+        for process in (one.process for one in group):
+            role = "leader" if process in leaders else "follower"
+            text = f"  {process.name:8} {role:8} pid {process.pid}"
+            screen.say(step, text, name=process.name, role=role, pid=process.pid)
 
 
 async def show_wan(datacenters: LocalDatacenters, screen: Screen) -> None:
@@ -216,15 +250,26 @@ async def follow(clusters: Sequence[LocalCluster], screen: Screen) -> None:
     views = [
         {agent.name: await agent.members(wan=wan) for agent in agents()} for agents, wan in pools
     ]
+    faults = f"  kill -9 {last.agents[-1].process.pid}\n"
+    if first.etcd:
+        leader, member = await leader_of(first.servers()), await first.etcd.leader()
+        url = next(agent.url for agent in reversed(first.agents) if agent is not leader)
+        faults = (
+            f"  curl -X PUT -d hello {url}/v1/kv/greeting\n"
+            f"  kill -9 {leader.process.pid} {member.process.pid}  # both leaders\n"
+            f"  curl {url}/v1/kv/greeting?raw\n"
+            f"  curl {url}{HEALTH}?pretty\n"
+        )
     screen.say(
         "following",
         "\nFollowing membership and events; Ctrl-C ends the cluster. Try, in another terminal:\n"
         f"  curl -X PUT -d v2 {first.agents[0].url}/v1/event/fire/deploy\n"
         f'  curl -X PUT -d \'{{"Name": "web"}}\' {first.agents[-1].url}/v1/agent/service/register\n'
         f"  curl {first.agents[0].url}/v1/health/service/web?pretty\n"
-        f"  kill -9 {last.agents[-1].process.pid}\n",
+        f"{faults}",
     )
     await asyncio.gather(
+        *(follow_leader(cluster, screen) for cluster in clusters if cluster.etcd),
         *(follow_events(cluster, screen) for cluster in clusters),
         *(
             follow_members(agents, view, screen, wan=wan)
@@ -232,6 +277,17 @@ async def follow(clusters: Sequence[LocalCluster], screen: Screen) -> None:
         ),
     )
     screen.say("ended", "All agents have ended.")
+
+
+async def follow_leader(cluster: LocalCluster, screen: Screen) -> None:
+    """Print the leading server whenever it changes."""
+    last = None
+    while servers := cluster.servers():
+        with contextlib.suppress(TimeoutError):
+            if (name := (await leader_of(servers, within=1)).name) != last:
+                screen.say("leader", f"{clock()}  {name} leads", name=name)
+                last = name
+        await asyncio.sleep(0.5)
 
 
 async def follow_members(
@@ -289,19 +345,42 @@ async def follow_events(cluster: LocalCluster, screen: Screen) -> None:
             seen.add(event["ID"])
 
 
+@contextlib.contextmanager
+def emptied(folder: Path | None, *, exclusive: bool) -> Iterator[None]:
+    """Remove the last run's data. A run on etcd is `exclusive`: its sockets are in the folder."""
+    if folder is None:
+        yield
+        return
+    folder.mkdir(parents=True, exist_ok=True)
+    lock = os.open(folder, os.O_RDONLY)
+    try:
+        try:
+            fcntl.flock(lock, (fcntl.LOCK_EX if exclusive else fcntl.LOCK_SH) | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise RuntimeError(
+                f"another run uses {folder}: stop it, or use make run KEEP=DIR HTTP_PORT=PORT"
+            ) from None
+        for pattern in ("node*", "dc*-node*", "etcd-dc*"):
+            for earlier in folder.glob(pattern):
+                if earlier.name[-1].isdigit():  # spares node_modules
+                    shutil.rmtree(earlier)
+        yield
+    finally:
+        os.close(lock)
+
+
 async def run(options: argparse.Namespace) -> None:
     """Start the cluster, show it and follow it."""
     screen = Screen("json" if options.json else "text")
-    if options.keep is not None:
-        for pattern in ("node*", "dc*-node*"):
-            for earlier in options.keep.glob(pattern):
-                shutil.rmtree(earlier)
     settings: dict[str, Any] = {
         "folder": options.keep,
         "http_port": options.http_port,
         "join": False,
         "bootstrap": True,
+        "servers": options.servers,
     }
+    if options.servers > 1:
+        settings["etcd_members"] = options.servers | 1  # an even size tolerates no more failures
     if options.encrypt:
         settings["arguments"] = [f"-encrypt={options.encrypt}"]
     if options.program:
@@ -321,9 +400,7 @@ async def run_cluster(
     screen.say("starting", f"Starting {options.n} agents", agents=options.n)
     async with contextlib.AsyncExitStack() as stack:
         async with screen.waiting("starting"):
-            cluster = await stack.enter_async_context(
-                LocalCluster(options.n, servers=1, **settings)
-            )
+            cluster = await stack.enter_async_context(LocalCluster(options.n, **settings))
         await show(cluster, screen)
         if not options.exit:
             await follow([cluster], screen)
@@ -332,7 +409,7 @@ async def run_cluster(
 async def run_datacenters(
     options: argparse.Namespace, settings: dict[str, Any], screen: Screen
 ) -> None:
-    """Run the demo with several datacenters of one server each."""
+    """Run the demo with several datacenters."""
     count = options.datacenters
     screen.say(
         "starting",
@@ -356,7 +433,10 @@ async def run_datacenters(
 
 def agents(options: argparse.Namespace) -> int:
     """Run the command. Without ``--exit``, Ctrl-C is the normal way to stop."""
-    options.n = options.n or (5 if options.datacenters == 1 else 3)
+    options.n = options.n or max(options.servers + 2, 5 if options.datacenters == 1 else 3)
+    if options.n < options.servers:
+        sys.stderr.write(f"-n {options.n} is too small: it includes {options.servers} servers\n")
+        return 2
     if options.n * options.datacenters > MAX_AGENTS:
         sys.stderr.write(
             f"-n {options.n} is not between 1 and {MAX_AGENTS // options.datacenters},"
@@ -364,7 +444,8 @@ def agents(options: argparse.Namespace) -> int:
         )
         return 2
     try:
-        asyncio.run(run(options))
+        with emptied(options.keep, exclusive=options.servers > 1):
+            asyncio.run(run(options))
     except KeyboardInterrupt:
         if options.exit:  # the checks did not finish
             raise

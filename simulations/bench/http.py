@@ -11,7 +11,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
-import json
 import math
 import os
 import platform
@@ -24,15 +23,14 @@ from itertools import cycle, islice, repeat
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from simulations.bench.comparison import run_comparison
 from simulations.bench.figure import Goal, Group, Quantity, Samples
 from simulations.bench.lab import share, to_stderr
-from simulations.bench.library_member import new_loop
 from simulations.bench.load import Answer, Client, LoadError, checked, load
 from simulations.bench.options import chosen
 from simulations.bench.report import Report
 from simulations.bench.served import SYSTEMS, WRITERS, Catalog, Served, cores, served
 from simulations.local.ports import Ports
-from simulations.peers import PeerMissingError, find_peer
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -402,20 +400,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parse(arguments)
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    try:
-        if "consul" in options.systems:
-            find_peer("consul")
-        with asyncio.Runner(loop_factory=lambda: new_loop("auto")) as runner:
-            report = runner.run(compare(options))
-    except KeyboardInterrupt:
-        print("\ninterrupted; all agents ended", file=sys.stderr)
-        return 130
-    except (OSError, RuntimeError, PeerMissingError) as error:
-        print(f"\nerror: {error}", *getattr(error, "__notes__", ()), sep="\n", file=sys.stderr)
-        return 1
-    print(file=sys.stderr)
-    print(json.dumps(report.as_json(), indent=2) if options.format == "json" else report.as_table())
-    return 0
+    return run_comparison(compare, options)
 
 
 if __name__ == "__main__":

@@ -15,7 +15,6 @@ from simulations.local.ports import Ports
 from simulations.local.usage import cpu_seconds
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
-from simulations.peers.etcd import SOCKET
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -106,7 +105,6 @@ class Trio:
         finally:
             election.cancel()
         if member:  # the next case needs all members
-            (member.folder / SOCKET).unlink()  # etcd does not replace a leftover socket
             await victim.start()
             await self.prepare()
         gap = max(after - before for before, after in itertools.pairwise(times))

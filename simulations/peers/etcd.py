@@ -53,9 +53,11 @@ class EtcdMember:
             "--pre-vote",  # a member that returns does not depose the leader; the default since 3.5
             *arguments,
         ]
-        self.process = Process(
-            self.name, command, log=folder / "log", enter=lambda: os.chdir(folder)
-        )
+        self.process = Process(self.name, command, log=folder / "log", enter=self._enter)
+
+    def _enter(self) -> None:
+        os.chdir(self.folder)
+        (self.folder / SOCKET).unlink(missing_ok=True)  # etcd does not replace a leftover socket
 
     async def call(self, path: str, body: object = None) -> Any:
         """Send one request to the JSON gateway; return an empty dict if there is no answer."""

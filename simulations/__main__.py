@@ -11,6 +11,7 @@ from simulations.commands import (
     agents,
     campaign,
     cluster,
+    consistency,
     fuzz,
     model,
     planted,
@@ -22,7 +23,7 @@ from simulations.commands import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-COMMANDS = (agents, simulate, campaign, planted, fuzz, scale, scenario, model, cluster)
+COMMANDS = (agents, simulate, campaign, planted, fuzz, scale, scenario, model, cluster, consistency)
 """Modules that add their subcommands, in the order of the help."""
 EXAMPLES = """examples:
   python -m simulations agents -n 3                          a demo cluster, until Ctrl-C
@@ -39,6 +40,7 @@ EXAMPLES = """examples:
   python -m simulations model --members 1000000              what to expect of a million members
   python -m simulations cluster --plan partition-and-heal    a plan on real agents, as processes
   python -m simulations compare                              one plan on real agents and in virtual time
+  python -m simulations consistency --duration 5m            three servers on etcd under faults
 
 exit status: 0 when all went well, 1 when an invariant broke or a goal was missed,
 2 for bad usage, 130 when interrupted. COMMAND --help shows more of each.

@@ -15,7 +15,7 @@ from simulations.local.process import Process
 from simulations.local.wait import eventually
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
     from pathlib import Path
 
 __all__ = ["EtcdCluster", "EtcdMember", "find_etcd"]
@@ -75,14 +75,22 @@ class EtcdCluster:
     """Members in subfolders of `folder`, running inside ``async with``.
 
     With `sockets`, clients connect through Unix sockets, which web pages cannot reach.
+    `advertise` maps a member's name and peer port to the port that the others dial, for a proxy.
     """
 
     def __init__(
-        self, folder: Path, size: int = 3, *, sockets: bool = False, arguments: Sequence[str] = ()
+        self,
+        folder: Path,
+        size: int = 3,
+        *,
+        sockets: bool = False,
+        arguments: Sequence[str] = (),
+        advertise: Callable[[str, int], int] = lambda _name, port: port,
     ) -> None:
         find_etcd()
         self._ports = Ports()
-        peers = {f"etcd{n + 1}": f"http://127.0.0.1:{self._ports.take()}" for n in range(size)}
+        ports = {f"etcd{n + 1}": self._ports.take() for n in range(size)}
+        peers = {name: f"http://127.0.0.1:{advertise(name, port)}" for name, port in ports.items()}
         cluster = f"--initial-cluster={','.join(map('='.join, peers.items()))}"
         self.members = [
             EtcdMember(
@@ -90,7 +98,7 @@ class EtcdCluster:
                 0 if sockets else self._ports.take(),
                 [
                     cluster,
-                    f"--listen-peer-urls={url}",
+                    f"--listen-peer-urls=http://127.0.0.1:{ports[name]}",
                     f"--initial-advertise-peer-urls={url}",
                     *arguments,
                 ],

@@ -1,0 +1,88 @@
+"""``consistency``: check three servers on etcd under faults."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import shutil
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from simulations.commands.terminal import Steps, add_command, say
+from simulations.consistency.run import Run
+from simulations.peers.etcd import find_etcd
+
+if TYPE_CHECKING:
+    from simulations.commands.terminal import Subparsers
+
+__all__ = ["add_to"]
+
+OUTCOMES = ("ok", "false", "refused", "unsent", "unknown")
+UNITS = {"s": 1, "m": 60, "h": 3600}
+
+
+def add_to(commands: Subparsers) -> None:
+    """Add the subcommand."""
+    command = add_command(
+        commands, "consistency", "check three servers on etcd under faults",
+        "Check keys, locks and blocking queries while servers and etcd members fail.",
+        """examples:
+  python -m simulations consistency --seed 7 --duration 1h
+  python -m simulations consistency --stale                  test the checker: this must fail
+
+exit status: 1 after a violation. The history and the logs are then kept.
+""",
+    )  # fmt: skip
+    command.add_argument("--seed", type=int, default=1, help="chooses the faults (1)")
+    command.add_argument("--duration", type=duration, default="60s", help="such as 5m or 1h (60s)")
+    command.add_argument("--stale", action="store_true", help="read with ?stale")
+    command.add_argument(
+        "--keep", type=Path, metavar="DIR", help="keep the logs in a new folder in DIR"
+    )
+    command.set_defaults(do=check_consistency)
+
+
+def duration(text: str) -> float:
+    """Parse a positive number with a unit, and return seconds."""
+    with suppress(ValueError, KeyError):
+        if (seconds := float(text[:-1]) * UNITS[text[-1:]]) > 0:
+            return seconds
+    raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 60s, 5m or 1h")
+
+
+def check_consistency(options: argparse.Namespace) -> int:
+    """Do one run and print its summary, also after Ctrl-C."""
+    find_etcd()
+    if options.keep:
+        options.keep.mkdir(parents=True, exist_ok=True)
+    folder = Path(tempfile.mkdtemp(prefix=f"consistency-{options.seed}-", dir=options.keep))
+    run = Run(folder.absolute(), options.seed, stale=options.stale)
+    say(f"Seed {options.seed}, {options.duration:g} s of faults, in {folder}")
+    try:
+        asyncio.run(run.execute(options.duration, Steps().tell))
+    finally:
+        say_counts(run)
+    say("\n".join(f"FAILED: {problem}" for problem in run.problems) or "No violation.")
+    if run.problems or options.keep:
+        say(f"{'History and logs' if run.problems else 'Logs'}: {folder}")
+    else:
+        shutil.rmtree(folder)
+    return 1 if run.problems else 0
+
+
+def say_counts(run: Run) -> None:
+    """Print operations by outcome and faults by kind."""
+    rows = {
+        kind: [counts[one] for one in OUTCOMES]
+        for kind, counts in sorted(run.client.counts.items())
+    }
+    rows["total"] = [sum(column) for column in zip(*rows.values(), strict=True)]
+    say(f"\n{'operation':10}" + "".join(f"{outcome:>10}" for outcome in OUTCOMES))
+    for kind, row in rows.items():
+        say(f"{kind:10}" + "".join(f"{number:10,}" for number in row))
+    say(f"\n{'fault':20}{'times':>10}")
+    for kind, times in sorted(run.faults.items()):
+        say(f"{kind:20}{times:10,}")
+    say(f"\n{run.bed.dropped:,} responses of etcd dropped, {run.checked:,} rounds checked.")

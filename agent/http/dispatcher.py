@@ -159,7 +159,11 @@ class Dispatcher:
         task = asyncio.ensure_future(self._serve(route, call))
         self.writes.add(task)
         task.add_done_callback(self.writes.discard)
-        return await asyncio.shield(task)
+        try:
+            return await asyncio.shield(task)
+        except asyncio.CancelledError:
+            task.add_done_callback(_report_abandoned)
+            raise
 
     async def _serve(self, route: Route, call: Call) -> Answer:
         try:
@@ -269,6 +273,13 @@ class Dispatcher:
         if token_of(call.parameters, call.headers) and not self._warned_about_dropped_token:
             self._warned_about_dropped_token = True
             log.warning("%s", UNVERIFIED_SERVERS)
+
+
+def _report_abandoned(write: asyncio.Task[Answer]) -> None:
+    """Log an unexpected failure of a write whose client has disconnected."""
+    error = None if write.cancelled() else write.exception()
+    if error is not None and not isinstance(error, HttpError | ConnectionError):
+        log.error("request failed after its client disconnected", exc_info=error)
 
 
 def _error_answer(error: HttpError | GossipError) -> Answer:

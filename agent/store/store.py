@@ -194,7 +194,8 @@ class Store:
         With `exceeding` 0 it does not block. The mirror matches the index until the next await.
 
         Raises:
-            NoLeaderError: the engine became unreachable, and `stale` is not set.
+            NoLeaderError: the engine is unreachable. With `stale`, only if the caller has
+                already seen a later state than the mirror's.
         """
         if exceeding:
             try:
@@ -202,6 +203,9 @@ class Store:
             except NoLeaderError:
                 if not stale:
                     raise
+            if exceeding > max(self.index, 1):
+                # Only the engine can tell a lagging mirror from an index that never existed.
+                await self.engine.confirm(consistent=True)
         elif self._batch and not stale:
             await self.engine.settle(topic)
         if self._suspended:

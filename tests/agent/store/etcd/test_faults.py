@@ -238,6 +238,10 @@ async def test_an_outage_leaves_stale_reads_and_one_log_line_each_way(etcd, a, c
             await refused
     await a.confirm("stale")
     assert a.engine.contact()[1] >= 7
+    topic = Topic("key", "k")
+    assert await a.index_of(topic, exceeding=a.index, stale=True) == a.index
+    with pytest.raises(NoLeaderError):  # this client has seen a later state at another server
+        await a.index_of(topic, exceeding=a.index + 1, stale=True)
     etcd.members[0].process.resume()
     await eventually(lambda: "available again" in caplog.text)
     await a.write(put("after"))

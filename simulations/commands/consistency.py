@@ -61,7 +61,7 @@ def check_consistency(options: argparse.Namespace) -> int:
     run = Run(folder.absolute(), options.seed, stale=options.stale)
     say(f"Seed {options.seed}, {options.duration:g} s of faults, in {folder}")
     try:
-        asyncio.run(run.execute(options.duration, Steps().tell))
+        asyncio.run(run.execute(options.duration, Steps().on_progress))
     finally:
         say_counts(run)
     say("\n".join(f"FAILED: {problem}" for problem in run.problems) or "No violation.")

@@ -36,7 +36,7 @@ class Reply(NamedTuple):
     @property
     def entry(self) -> dict[str, Any]:
         """The key that was read, with its value decoded. A missing key has empty fields."""
-        found = self.data[0] if self.data else {"ModifyIndex": 0, "LockIndex": 0}
+        found: dict[str, Any] = self.data[0] if self.data else {"ModifyIndex": 0, "LockIndex": 0}
         return found | {"Value": base64.b64decode(found.get("Value") or "").decode()}
 
 
@@ -84,4 +84,5 @@ class Client:
             reply = await self.send("audit", method, path)
             return [reply] if reply.outcome == "ok" else []
 
-        return (await eventually(attempt, within=PATIENCE, what=f"{method} {path}", every=0.2))[0]
+        replies: list[Reply] = await eventually(attempt, within=PATIENCE, what=f"{method} {path}", every=0.2)
+        return replies[0]

@@ -84,5 +84,7 @@ class Client:
             reply = await self.send("audit", method, path)
             return [reply] if reply.outcome == "ok" else []
 
-        replies: list[Reply] = await eventually(attempt, within=PATIENCE, what=f"{method} {path}", every=0.2)
+        replies: list[Reply] = await eventually(
+            attempt, within=PATIENCE, what=f"{method} {path}", every=0.2
+        )
         return replies[0]

@@ -1,0 +1,1 @@
+"""What operators see: changes with their reasons, agreement, metrics and the status page."""

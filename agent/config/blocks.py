@@ -20,6 +20,7 @@ __all__ = [
     "HttpConfig",
     "Limits",
     "Ports",
+    "TelemetrySettings",
     "TlsSettings",
 ]
 
@@ -135,6 +136,35 @@ class Limits:
     )
     kv_max_value_size: int = setting(512 * 1024, "Largest value in bytes, capped at 1 MiB.")
     txn_max_req_len: int = setting(512 * 1024, "Largest transaction in bytes, capped at 1 MiB.")
+
+
+@dataclass(frozen=True, kw_only=True)
+class TelemetrySettings:
+    """Names and selection of the metrics at ``/v1/agent/metrics``."""
+
+    metrics_prefix: str = setting("consul", "First part of Consul's metric names.")
+    prefix_filter: tuple[str, ...] = setting(
+        (), "Rules such as `-consul.http` or `+gossip` that hide or show metrics. The longest wins."
+    )
+    filter_default: bool = setting(True, "Show the metrics that no rule matches.")
+    prometheus_retention_time: float = setting(
+        60.0, "Ignored: Prometheus text is always served, and series never expire."
+    )
+    disable_hostname: bool = setting(True, "Ignored: metric names never contain the host's name.")
+
+    def prefixes(self, sign: str) -> list[str]:
+        """Return the prefixes of the rules that begin with `sign`, which is + or -."""
+        return [rule[1:] for rule in self.prefix_filter if rule.startswith(sign)]
+
+    def shows(self, name: str) -> bool:
+        """Whether a dotted metric name passes the filter. Between equal prefixes, - wins."""
+        if not self.prefix_filter:
+            return self.filter_default
+        allowed, blocked = (
+            max((len(one) for one in self.prefixes(sign) if name.startswith(one)), default=-1)
+            for sign in "+-"
+        )
+        return self.filter_default if allowed == blocked == -1 else allowed > blocked
 
 
 def _tls_keys(name: str) -> tuple[str, ...]:

@@ -43,6 +43,8 @@ _BLOCKS = frozenset(
 )
 _UNSERVED = ("ports.dns", "ports.https", "ports.rpc")
 """Settings that are reported and otherwise do nothing."""
+_DOTTED = "telemetry.disable_compat_1.9"
+"""The only key whose own name contains a dot."""
 _NEAR = 0.75
 """Minimum `difflib` similarity for suggesting a key."""
 
@@ -138,7 +140,7 @@ class Layers:
         for name, value in block.items():
             key = prefix + name.lower()
             origin = f"{source}: key {key}"
-            if "." in name or key not in _ALL_KEYS:
+            if ("." in name and key != _DOTTED) or key not in _ALL_KEYS:
                 self.errors.append(self._unknown(key, value, prefix, source))
             elif value is None:
                 self._reset(key)

@@ -379,6 +379,9 @@ def find_warnings(config: AgentConfig, encrypted: bool) -> Iterator[str]:  # noq
             "set encrypt on every member (`gossip keygen` makes a key)"
         )
     yield from _family_warnings(config)
+    for rule in config.telemetry.prefix_filter:
+        if not rule.startswith(("+", "-")):
+            yield f"telemetry.prefix_filter: {rule!r} is ignored: begin it with + or -"
     announced = config.advertise_addr or config.lan_bind
     if config.server and config.bind_addr not in {announced, *_UNSPECIFIED} and config.serf_lan:
         yield (

@@ -33,6 +33,7 @@ from agent.config.blocks import (
     HttpConfig,
     Limits,
     Ports,
+    TelemetrySettings,
     TlsSettings,
 )
 from agent.config.declaration import Kind, block, setting, settings_of
@@ -393,6 +394,7 @@ class AgentConfig:
         "Discard etcd's history after a minute. Turn this off if other programs use the same etcd.",
     )
 
+    telemetry: TelemetrySettings = block(TelemetrySettings(), reloadable=True, heading="Metrics")
     tls: TlsSettings = block(TlsSettings(), reloadable=True, heading="TLS on the server port")
 
     acl_datacenter: str = setting(

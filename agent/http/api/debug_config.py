@@ -15,6 +15,7 @@ from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
     from agent.agent import Agent
+    from agent.config.blocks import TelemetrySettings
     from agent.config.schema import GossipTuning
 
 __all__ = ["debug_config"]
@@ -97,6 +98,7 @@ def debug_config(agent: Agent) -> dict[str, Any]:
         "SkipLeaveOnInt": config.skip_leave_on_interrupt,
         "StartJoinAddrsLAN": list(config.start_join),
         "StartJoinAddrsWAN": list(config.start_join_wan),
+        "Telemetry": _telemetry(config.telemetry),
         "VerifyIncoming": config.tls.verify_incoming,
         "VerifyOutgoing": config.tls.verify_outgoing,
         "VerifyServerHostname": config.tls.verify_server_hostname,
@@ -109,6 +111,19 @@ def debug_config(agent: Agent) -> dict[str, Any]:
 
 def _listener(bind: str, port: int) -> str:
     return bind if bind.startswith(UNIX) else f"tcp://{join_host_port(bind, port)}"
+
+
+def _telemetry(settings: TelemetrySettings) -> dict[str, Any]:
+    """The retention is fixed, because Netdata skips the metrics if it is zero."""
+    return {
+        "AllowedPrefixes": settings.prefixes("+"),
+        "BlockedPrefixes": settings.prefixes("-"),
+        "DisableHostname": True,
+        "FilterDefault": settings.filter_default,
+        "MetricsPrefix": settings.metrics_prefix,
+        "PrometheusOpts": {"Expiration": "60s", "Name": settings.metrics_prefix},
+        "PrometheusRetentionTime": "60s",
+    }
 
 
 def _tuning(pool: str, tuning: GossipTuning) -> dict[str, Any]:

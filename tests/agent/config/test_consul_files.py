@@ -182,7 +182,7 @@ IDLE: dict[str, Any] = {
     "primary_datacenter": "dc1",
     "raft_protocol": 3,
     "recursors": ["127.0.0.1"],
-    "telemetry": {"prometheus_retention_time": "5m"},
+    "telemetry": {"prometheus_retention_time": "5m", "statsd_address": "127.0.0.1:8125"},
     "ui_config": {"enabled": True},
 }
 
@@ -194,8 +194,8 @@ def test_ignored_keys_are_listed_in_one_warning(tmp_path: Path) -> None:
         "settings that have no effect here: addresses.dns, dns_config, ports.dns, recursors (no DNS is "
         "served); ports.grpc (no HTTPS, gRPC or Consul RPC is served); ui, ui_config (there is no web "
         "interface); connect (there is no service mesh); performance, raft_protocol (the store is SQLite "
-        "or etcd, without Raft); telemetry (no "
-        "metrics are sent)"
+        "or etcd, without Raft); telemetry.statsd_address "
+        "(metrics are served over HTTP, not pushed)"
     )
 
 

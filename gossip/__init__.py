@@ -38,6 +38,7 @@ if TYPE_CHECKING:
         MemberLeft,
         MemberReaped,
         MemberStatus,
+        MemberSuspected,
         MemberUpdated,
         NameConflictLost,
         QueryAck,
@@ -49,9 +50,11 @@ if TYPE_CHECKING:
     from gossip.queries import QueryReplies
     from gossip.serf.coordinates import Coordinate, distance
     from gossip.subscriptions import Subscription
+    from gossip.swim.evidence import Change
     from gossip.sync import SyncCluster, SyncSubscription
 
 __all__ = [
+    "Change",
     "Cluster",
     "Config",
     "ConfigError",
@@ -70,6 +73,7 @@ __all__ = [
     "MemberLeft",
     "MemberReaped",
     "MemberStatus",
+    "MemberSuspected",
     "MemberUpdated",
     "NameConflictLost",
     "QueryAck",
@@ -105,6 +109,7 @@ _HOMES = {
     "gossip.queries": {"QueryReplies"},
     "gossip.serf.coordinates": {"Coordinate", "distance"},
     "gossip.subscriptions": {"Subscription"},
+    "gossip.swim.evidence": {"Change"},
     "gossip.sync": {"SyncCluster", "SyncSubscription"},
 }
 """The module that defines each name. All other names are in ``gossip.events``."""

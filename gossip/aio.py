@@ -20,7 +20,7 @@ from gossip.errors import GossipError, JoinError, LimitError, config_error, list
 from gossip.events import MemberStatus, QueryReceived
 from gossip.keyring_file import KeyringFile
 from gossip.keys import KeyManager
-from gossip.machine import Machine, machine_of
+from gossip.machine import machine_of
 from gossip.notices import NoticeLog
 from gossip.own_address import OwnAddress
 from gossip.queries import QueryHandlers, QueryReplies
@@ -85,8 +85,8 @@ class Cluster(PoolView):
         super().__init__(config)
         self._admit = None if admit is None else Admission(admit)
         self._rng = rng
-        self._machine = Machine()
         self._driver = Driver(self._clock, self._stats, self._publish)
+        self._meter = self._driver.meter
         self._own_address = OwnAddress(self._machine, config.bind, self._driver.wake)
         self._snapshot_path = None if snapshot is None else Path(snapshot)
         self._snapshot: SnapshotWriter | None = None
@@ -141,6 +141,7 @@ class Cluster(PoolView):
                 self._snapshot = await SnapshotWriter.open(
                     path, self._stats, rejoin_after_leave=rejoin, machine=machine
                 )
+                self._snapshot.meter = self._meter
             port = await self._driver.bind(machine, normal_ip(self.config.bind), self.config.port)
             if self._closed:
                 raise GossipError("the cluster was closed while it started")
@@ -474,9 +475,6 @@ class Cluster(PoolView):
             raise GossipError("the cluster may be used only on the event loop that started it")
         return node
 
-    def _clock(self) -> float:
-        return self._machine.clock()
-
     async def _keyring(self) -> Keyring | None:
         keys = self.config.keys
         if self._keyring_file is not None:
@@ -487,10 +485,13 @@ class Cluster(PoolView):
     def _publish(self, node: Node) -> None:
         """Deliver the node's output to subscribers, handlers and waiting callers."""
         for event in node.take_events():
+            if change := getattr(event, "change", None):
+                self._publish_suspicions(change.number)
             for subscription in self._subscriptions:
                 subscription.publish(event)
             if isinstance(event, QueryReceived):
                 self._handlers.receive(event)
+        self._publish_suspicions(node.journal.number)
         if notices := node.take_notices():
             self._notices.write(notices)
         self._check_changes()

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from gossip.datagrams import Datagrams, Inbox
 from gossip.streams import Streams
+from gossip.swim.meter import Meter
 from gossip.tasks import Tasks
 from gossip.zones import Zones
 
@@ -56,6 +57,7 @@ class Driver:
     ) -> None:
         self._clock = clock
         self._publish = publish
+        self.meter = Meter()
         zones = Zones()
         self._datagrams = Datagrams(stats, zones)
         self._inbox = Inbox(stats)
@@ -124,6 +126,7 @@ class Driver:
             while packets := await self._datagrams.receive():
                 for data, address in packets:
                     self._inbox.put(data, address)
+                    self.meter.observe("udp_received", len(data))
                 self._turn(node)
         finally:
             # Close even if the loop ends without `close`, or asyncio-dgram's destructor would use
@@ -136,12 +139,18 @@ class Driver:
             self._next_turn.cancel()
             self._next_turn = None
         now = self._clock()
+        counters = node.membership.meter.counters
+        gossiped = counters.get("gossip_packets")
         try:
             for data, address in self._inbox.take(BATCH):
                 node.receive_packet(data, address, now)
             node.handle_timeout(self._clock())
             if packets := node.take_packets():
                 self._datagrams.send(packets)
+                for data, _ in packets:
+                    self.meter.observe("udp_sent", len(data))
+                if counters.get("gossip_packets") != gossiped:
+                    self.meter.observe("gossip", self._clock() - now)
             for exchange in node.take_dials():
                 self._streams.dial(exchange)
             self._publish(node)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -10,6 +10,8 @@ from gossip.wire.serf import UserEvent
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
+
+    from gossip.swim.evidence import Change
 
 __all__ = [
     "Admit",
@@ -22,6 +24,7 @@ __all__ = [
     "MemberLeft",
     "MemberReaped",
     "MemberStatus",
+    "MemberSuspected",
     "MemberUpdated",
     "NameConflictLost",
     "QueryAck",
@@ -65,6 +68,7 @@ class MemberJoined:
     """A new, failed or departed member became alive."""
 
     member: Member
+    change: Change | None = field(default=None, compare=False, repr=False, kw_only=True)
 
 
 @dataclass(slots=True, frozen=True)
@@ -72,6 +76,7 @@ class MemberLeft:
     """A member left of its own accord, or was forced to."""
 
     member: Member
+    change: Change | None = field(default=None, compare=False, repr=False, kw_only=True)
 
 
 @dataclass(slots=True, frozen=True)
@@ -79,6 +84,15 @@ class MemberFailed:
     """A member stopped answering."""
 
     member: Member
+    change: Change | None = field(default=None, compare=False, repr=False, kw_only=True)
+
+
+@dataclass(slots=True, frozen=True)
+class MemberSuspected:
+    """A member is suspected. Only subscriptions that name this class in `kinds` receive it."""
+
+    member: Member
+    change: Change
 
 
 @dataclass(slots=True, frozen=True)

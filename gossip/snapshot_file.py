@@ -22,6 +22,7 @@ from gossip.files import create_private, make_private_folder, sync_folder
 from gossip.machine import Machine
 from gossip.ownership import problem_with, problem_with_file
 from gossip.serf.snapshot import OPENED, Snapshot
+from gossip.swim.meter import Meter
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -173,6 +174,8 @@ class SnapshotWriter:
         self._file = file
         self.snapshot = snapshot
         self._stats = stats
+        self.meter = Meter()
+        self._append_began: float | None = None
         self._loop = asyncio.get_running_loop()
         self._worker = worker
         self._busy = False
@@ -287,6 +290,7 @@ class SnapshotWriter:
         else:
             data = snapshot.take()
             self._stats["snapshot_writes"] += 1
+            self._append_began = self._loop.time()
             self._submit(lambda: file.append(data, sync=sync))
 
     def _submit(self, work: Callable[[], None]) -> None:
@@ -302,6 +306,9 @@ class SnapshotWriter:
         """The thread finished its work."""
         self._busy = False
         self._idle.set()
+        if self._append_began is not None:
+            self.meter.observe("snapshot_append", self._loop.time() - self._append_began)
+            self._append_began = None
         self._next_write = self._loop.time() + (RETRY_INTERVAL if error else FLUSH_INTERVAL)
         if error is not None:
             self._whole = True

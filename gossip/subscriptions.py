@@ -8,7 +8,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Generic, Self, TypeVar
 
 from gossip.errors import LimitError
-from gossip.events import Gap
+from gossip.events import Gap, MemberSuspected
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -31,7 +31,7 @@ class Subscription(Generic[_Item]):
         limit: events kept for a slow consumer.
         on_close: called when it ends.
         on_missed: called each time an event is dropped.
-        kinds: classes of events that are wanted; None for all.
+        kinds: classes of events that are wanted; None for all but `MemberSuspected`.
 
     Raises:
         LimitError: `limit` is below 1.
@@ -100,6 +100,8 @@ class Subscription(Generic[_Item]):
     def publish(self, event: _Item) -> None:
         """Queue an event that matches `kinds`, or count it as missed if the queue is full."""
         if self._kinds is not None and not isinstance(event, self._kinds):
+            return
+        if self._kinds is None and isinstance(event, MemberSuspected):
             return
         if len(self._items) >= self._limit:
             self._missed += 1

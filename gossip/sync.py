@@ -31,14 +31,26 @@ if TYPE_CHECKING:
     from types import TracebackType
 
     from gossip.config import Config
-    from gossip.events import Admit, Event, Gap, Member, MemberStatus, QueryReceived, QueryReply
+    from gossip.events import (
+        Admit,
+        Event,
+        Gap,
+        Member,
+        MemberStatus,
+        MemberSuspected,
+        QueryReceived,
+        QueryReply,
+    )
     from gossip.subscriptions import Subscription
+    from gossip.swim.evidence import Change, Suspected
+    from gossip.swim.evidence import Path as ProbePath
+    from gossip.telemetry import Telemetry
 
 __all__ = ["SyncCluster", "SyncSubscription"]
 
 _T = TypeVar("_T")
 _Item = TypeVar("_Item")
-_Kind = TypeVar("_Kind", bound="Event")
+_Kind = TypeVar("_Kind", bound="Event | MemberSuspected")
 
 
 class SyncCluster:
@@ -312,6 +324,22 @@ class SyncCluster:
     def member(self, name: str) -> Member | None:
         """Return the member with this name, or None."""
         return self._get(lambda c: c.member(name))
+
+    def changes(self, since: int = 0) -> list[Change]:
+        """Return the status changes with their evidence; see `gossip.Cluster.changes`."""
+        return self._get(lambda c: c.changes(since))
+
+    def paths(self) -> dict[str, ProbePath]:
+        """Return how each member answered our last probe."""
+        return self._get(lambda c: c.paths())
+
+    def suspects(self) -> dict[str, Suspected]:
+        """Return the members under suspicion by name."""
+        return self._get(lambda c: c.suspects())
+
+    def telemetry(self) -> Telemetry:
+        """Return counters, gauges and samples for metrics."""
+        return self._get(lambda c: c.telemetry())
 
     def stats(self) -> dict[str, str]:
         """Statistics and counters; see `gossip.Cluster.stats`."""

@@ -7,9 +7,13 @@ from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from gossip.changes import Changes
 from gossip.errors import GossipError
-from gossip.events import MemberStatus
+from gossip.events import MemberStatus, MemberSuspected
+from gossip.machine import Machine
 from gossip.subscriptions import Subscription
+from gossip.swim.evidence import State, Suspected
+from gossip.swim.meter import Meter
 from gossip.swim.tcp_only import some_of
+from gossip.telemetry import Telemetry, collect
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
@@ -19,6 +23,7 @@ if TYPE_CHECKING:
     from gossip.events import Event, Member
     from gossip.serf.coordinates import Coordinate
     from gossip.serf.node import Node
+    from gossip.swim.evidence import Change, Path
     from gossip.wire.address import Address
 
 __all__ = ["UDP_UNREACHABLE", "PoolView"]
@@ -28,8 +33,8 @@ UDP_UNREACHABLE = "UDP unreachable"
 NAMES_IN_STATS = 32
 """Most member names listed in one statistic. The rest are counted."""
 
-_Kind = TypeVar("_Kind", bound="Event")
-_OtherKind = TypeVar("_OtherKind", bound="Event")
+_Kind = TypeVar("_Kind", bound="Event | MemberSuspected")
+_OtherKind = TypeVar("_OtherKind", bound="Event | MemberSuspected")
 
 
 class PoolView:
@@ -39,6 +44,11 @@ class PoolView:
         self.config = config
         self._stats: Counter[str] = Counter()  # the driver's counters; the node has its own
         self._node: Node | None = None
+        self._machine = Machine()
+        self._meter = Meter()
+        self._published = 0  # the last change that was checked for a suspicion
+        self._unwell_since: float | None = None
+        self._journal_changes = Changes(lambda: self.changes_version)
         self._members_changes = Changes(lambda: self.members_version)
         self._coordinates_changes = Changes(lambda: self.coordinates_version)
         self._subscriptions: list[Subscription[Any]] = []
@@ -128,6 +138,39 @@ class PoolView:
         """Return `coordinates_version` once it differs from `version` or the cluster closes."""
         return await self._coordinates_changes.wait(version)
 
+    def changes(self, since: int = 0) -> list[Change]:
+        """Return the status changes numbered above `since`, oldest first. 4,096 are kept."""
+        return self.node.journal.since(since)
+
+    @property
+    def changes_version(self) -> int:
+        """The number of the newest change."""
+        return self.node.journal.number
+
+    async def changed(self, version: int) -> int:
+        """Return `changes_version` once it differs from `version` or the cluster closes."""
+        return await self._journal_changes.wait(version)
+
+    def paths(self) -> dict[str, Path]:
+        """Return how each member answered our last probe. Members not yet probed are missing."""
+        return dict(self.node.journal.paths)
+
+    def suspects(self) -> dict[str, Suspected]:
+        """Return the members under suspicion by name. `members` lists them as alive."""
+        membership, now = self.node.membership, self._clock()
+        journal = membership.journal
+        return {
+            name: Suspected(case.accusers, max(membership.suspect_deadline(name) - now, 0.0))
+            for name, case in journal.cases.items()
+            if journal.state(name) is State.SUSPECT
+        }
+
+    def telemetry(self) -> Telemetry:
+        """Return counters, gauges and samples for metrics."""
+        lasted = 0.0 if self._unwell_since is None else self._clock() - self._unwell_since
+        suspects = len(self.suspects())
+        return collect(self.node, self._meter, self._stats, suspects=suspects, score_lasted=lasted)
+
     def stats(self) -> dict[str, str]:
         """Serf's statistics, what is degraded, and every counter that is not zero.
 
@@ -196,6 +239,7 @@ class PoolView:
             limit: events buffered for a slow consumer. A `Gap` reports any overflow.
             on_missed: called each time an event is dropped.
             kinds: event classes to deliver, or None for all. Others do not wake the consumer.
+                `MemberSuspected` is delivered only if it is named here.
 
         Raises:
             LimitError: `limit` is below 1.
@@ -206,10 +250,29 @@ class PoolView:
             subscription.close()
         return subscription
 
+    def _clock(self) -> float:
+        return self._machine.clock()
+
+    def _publish_suspicions(self, until: int) -> None:
+        """Publish the suspicions up to a change's number, to keep them in order with events."""
+        journal = self.node.journal
+        while self._published < until:
+            self._published += 1
+            change = journal.get(self._published)
+            if change and change.after is State.SUSPECT and (member := self.member(change.member)):
+                for subscription in self._subscriptions:
+                    subscription.publish(MemberSuspected(member, change))
+
     def _check_changes(self) -> None:
         self._members_changes.check()
         self._coordinates_changes.check()
+        self._journal_changes.check()
+        if not self.node.membership.awareness.score:
+            self._unwell_since = None
+        elif self._unwell_since is None:
+            self._unwell_since = self._clock()
 
     def _close_changes(self) -> None:
         self._members_changes.close()
         self._coordinates_changes.close()
+        self._journal_changes.close()

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
 from gossip.events import MemberStatus
+from gossip.serf.coordinates import distance
 from gossip.serf.members import describe_member
 from gossip.swim.members import Status
 from gossip.wire.address import join_host_port
@@ -154,4 +155,7 @@ class SerfDelegate:
     def notify_ping_complete(self, record: Record, rtt: float, payload: bytes) -> None:
         """Update our coordinate from the round trip and the member's coordinate."""
         if coordinates := self._node.coordinates:
+            before, meter = coordinates.own, self._node.membership.meter
             coordinates.learn(record.info.name, rtt, payload)
+            if meter.enabled and coordinates.own is not before:
+                meter.observe("coordinate_adjustment", distance(before, coordinates.own))

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from gossip.events import MemberStatus
 from gossip.serf.leave import Lifecycle
 from gossip.serf.repair import MemberRepair
+from gossip.swim.evidence import Way
 from gossip.wire.serf import JoinIntent, LeaveIntent
 
 if TYPE_CHECKING:
@@ -82,6 +83,8 @@ class Intents:
 
     def receive(self, intent: Intent, data: bytes, source: Address | None, now: float) -> None:
         """Apply a gossiped intent, and rebroadcast its encoding `data` if it is new."""
+        if source is not None:  # otherwise its exchange is the origin
+            self._node.membership.journal.learning(Way.INTENT, source)
         if self._accept(intent, now):
             self._node.broadcast(self._queue, data, source, now)
 
@@ -108,7 +111,7 @@ class Intents:
         if intent.ltime <= member.status_ltime:
             return False
         if isinstance(intent, JoinIntent):
-            node.members.apply_join(member, intent)
+            node.members.apply_join(member, intent, now)
             return True
         if intent.node == node.config.name and node.lifecycle is Lifecycle.ALIVE:
             node.stats["leave_intents_refuted"] += 1
@@ -134,6 +137,7 @@ class Intents:
         if node.members.get(name) is None:
             return False
         intent = LeaveIntent(node.member_clock.increment(), name, prune=prune)
+        node.membership.journal.learning(Way.INTENT)
         self.apply(intent, now)
         if node.membership.table.alive > 1:
             node.broadcast(self._queue, intent.encode(), None, now, on_sent=on_sent)

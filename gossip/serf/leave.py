@@ -13,6 +13,7 @@ from __future__ import annotations
 from enum import Enum
 from typing import TYPE_CHECKING
 
+from gossip.swim.evidence import Way
 from gossip.swim.membership import FAREWELL_FANOUT
 from gossip.wire.messages import UserMessage
 from gossip.wire.serf import LeaveIntent
@@ -52,6 +53,7 @@ class Departure:
         node, membership = self._node, self._node.membership
         membership.prober.stop()
         intent = LeaveIntent(node.member_clock.increment(), node.config.name, prune=False)
+        membership.journal.learning(Way.INTENT)
         node.intents.apply(intent, now)
         if membership.table.alive <= 1:
             self._say_farewell(now)

@@ -25,6 +25,7 @@ from gossip.events import (
     MemberUpdated,
 )
 from gossip.serf.tags import tags_of
+from gossip.swim.evidence import Change, State
 from gossip.swim.members import NodeInfo, Record, Status
 from gossip.wire.serf import JoinIntent, LeaveIntent
 
@@ -34,11 +35,13 @@ if TYPE_CHECKING:
     from gossip.config import Config
     from gossip.serf.intents import RecentIntents
     from gossip.serf.pool_coordinates import MemberCoordinate
+    from gossip.swim.membership import Membership
 
 __all__ = ["MemberRegistry", "SerfMember", "describe_member"]
 
 LEAVING_TIMEOUT = 60.0
 """Seconds after which a leave has either finished or been detected as a failure."""
+_STATES = {status: State[status.name] for status in MemberStatus}
 
 
 def describe_member(info: NodeInfo, status: MemberStatus) -> Member:
@@ -73,18 +76,24 @@ class MemberRegistry:
         config: supplies the reconnect and tombstone timeouts.
         intents: intents that came before their member.
         emit: receives every event, in order.
+        membership: owns the journal and the meter, if changes are to be recorded.
 
     Attributes:
         reconnect_timeout: seconds until a failed member is forgotten; may change.
     """
 
     def __init__(
-        self, config: Config, intents: RecentIntents, emit: Callable[[Event, float], None]
+        self,
+        config: Config,
+        intents: RecentIntents,
+        emit: Callable[[Event, float], None],
+        membership: Membership | None = None,
     ) -> None:
         self.reconnect_timeout = config.reconnect_timeout
         self._tombstone_timeout = config.tombstone_timeout
         self._intents = intents
         self._emit = emit
+        self._membership = membership
         self._members: dict[str, SerfMember] = {}
         self.counts = dict.fromkeys(MemberStatus, 0)
         self.version = 1
@@ -131,7 +140,8 @@ class MemberRegistry:
                     member.gone_at = now
         member.info = record.info
         self._set(member, status)
-        self._emit(MemberJoined(self.view(member)), now)
+        self._count("member_join")
+        self._emit(MemberJoined(self.view(member), change=self._record(member, now)), now)
 
     def updated(self, record: Record, now: float) -> None:
         """An alive record changed its meta."""
@@ -139,6 +149,7 @@ class MemberRegistry:
         if member is not None:
             member.info = record.info
             self._set(member, member.status)
+            self._count("member_update")
             self._emit(MemberUpdated(self.view(member)), now)
 
     def gone(self, record: Record, now: float) -> None:
@@ -153,15 +164,17 @@ class MemberRegistry:
         elif member.status is MemberStatus.ALIVE:
             member.gone_at = now
             self._set(member, MemberStatus.FAILED)
-            self._emit(MemberFailed(self.view(member)), now)
+            self._count("member_failed")
+            self._emit(MemberFailed(self.view(member), change=self._record(member, now)), now)
 
     # Intents. The caller has checked that they are newer than the member's status.
 
-    def apply_join(self, member: SerfMember, intent: JoinIntent) -> None:
+    def apply_join(self, member: SerfMember, intent: JoinIntent, now: float) -> None:
         """Apply a join intent, which cancels a pending leave."""
         member.status_ltime = intent.ltime
         if member.status is MemberStatus.LEAVING:
             self._set(member, MemberStatus.ALIVE)
+            self._record(member, now)
 
     def apply_leave(self, member: SerfMember, intent: LeaveIntent, now: float) -> None:
         """Apply a voluntary or forced leave intent."""
@@ -169,6 +182,7 @@ class MemberRegistry:
         if member.status is MemberStatus.ALIVE:
             member.gone_at = now
             self._set(member, MemberStatus.LEAVING)
+            self._record(member, now)
         elif member.status is MemberStatus.FAILED:
             self._leave(member, now)
 
@@ -194,12 +208,14 @@ class MemberRegistry:
         for member in self.with_status(MemberStatus.LEAVING):
             if now - member.gone_at > LEAVING_TIMEOUT and is_alive(member.info.name):
                 self._set(member, MemberStatus.ALIVE)
+                self._record(member, now)
 
     def erase(self, member: SerfMember, now: float) -> None:
         """Forget a member."""
         del self._members[member.info.name]
         self.counts[member.status] -= 1
         self.version += 1
+        self._record(member, now, State.FORGOTTEN)
         self._emit(MemberReaped(self.view(member)), now)
 
     def names(self, status: MemberStatus) -> Iterable[str]:
@@ -209,7 +225,19 @@ class MemberRegistry:
     def _leave(self, member: SerfMember, now: float) -> None:
         member.gone_at = now
         self._set(member, MemberStatus.LEFT)
-        self._emit(MemberLeft(self.view(member)), now)
+        self._count("member_left")
+        self._emit(MemberLeft(self.view(member), change=self._record(member, now)), now)
+
+    def _record(self, member: SerfMember, now: float, state: State | None = None) -> Change | None:
+        """Write a member's new status, or `state`, to the journal."""
+        if self._membership is None:
+            return None
+        state = state or _STATES[member.status]
+        return self._membership.journal.record(member.info.name, state, now)
+
+    def _count(self, counter: str) -> None:
+        if self._membership is not None:
+            self._membership.meter.count(counter)
 
     def _set(self, member: SerfMember, status: MemberStatus) -> None:
         if member.status is not MemberStatus.NONE:

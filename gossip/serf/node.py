@@ -34,6 +34,7 @@ from gossip.serf.tags import encode_own_tags, is_our_kind
 from gossip.serf.upkeep import Upkeep
 from gossip.serf.user_events import UserEvents
 from gossip.swim.clock import LocalClock
+from gossip.swim.journal import JOURNAL_SIZE
 from gossip.swim.members import NodeInfo, Status
 from gossip.swim.membership import Membership, own_versions
 from gossip.wire.messages import MessageType
@@ -73,6 +74,7 @@ class Node:
             records changes in it. None disables this.
         save_keys: persists each keyring change, which takes effect on `KeyChange.saved`. None keeps
             keys in memory only.
+        journal_size: status changes kept. 0 turns the journal and the meter off.
 
     Raises:
         ConfigError: the tags do not fit.
@@ -91,6 +93,7 @@ class Node:
         admit: Admit | None = None,
         snapshot: Snapshot | None = None,
         save_keys: Callable[[KeyChange], None] | None = None,
+        journal_size: int = JOURNAL_SIZE,
     ) -> None:
         self.config = config
         self.lifecycle = Lifecycle.ALIVE
@@ -120,8 +123,10 @@ class Node:
             rng=rng,
             enter=self.enter,
             driver_time=self._local_clock.driver_time,
+            journal_size=journal_size,
         )
         self.stats = self.membership.stats
+        self.journal = self.membership.journal
         emit: Callable[[Event, float], None] = self._emit
         if config.coalesce_period:
             emit = Coalescer(
@@ -136,7 +141,7 @@ class Node:
         self.notify = emit
         requests = Requests(self.membership.state_exchange.exchange_with_anyone)
         self.intents = Intents(self, requests)
-        self.members = MemberRegistry(config, self.intents.early, emit)
+        self.members = MemberRegistry(config, self.intents.early, emit, self.membership)
         self.coordinates: PoolCoordinates | None = None
         if config.coordinates:
             self.coordinates = PoolCoordinates(config.name, self.members, self.stats, rng)

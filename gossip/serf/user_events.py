@@ -92,6 +92,7 @@ class UserEvents:
         verdict = self._node.ring.offer(event, self._node.event_clock.time)
         if verdict is Verdict.NEW:
             self._repair.received(event.ltime, now)
+            self._node.membership.meter.count_event(event.name)
             self._node.notify(event, now)
             return True
         self._count(event, verdict)

@@ -14,6 +14,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from gossip.errors import GossipError, WireError
+from gossip.swim.evidence import Tcp, Way
 from gossip.wire.messages import Ack, ErrorReply, Message, Ping, PushPull, UserMessage
 from gossip.wire.stream import StreamReader
 
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
     from gossip.wire.address import Address
 
 __all__ = ["Exchange", "InboundExchange", "PingExchange", "PushPullExchange"]
+
+TIMED_OUT = "timed out"
 
 
 class Exchange:
@@ -67,6 +70,7 @@ class Exchange:
 
     def connected(self, now: float) -> None:
         """The connection is open."""
+        self._membership.meter.count("tcp_connect")
         self._renew(self._membership.enter(now))
 
     def receive_data(self, data: bytes, now: float) -> None:
@@ -88,7 +92,7 @@ class Exchange:
 
     def handle_timeout(self, now: float) -> None:
         """The deadline has passed."""
-        self.fail("timed out", now)
+        self.fail(TIMED_OUT, now)
 
     def fail(self, error: str, now: float) -> None:
         """End with an error, unless done; the driver calls it when a connection breaks."""
@@ -103,12 +107,15 @@ class Exchange:
         """Return and clear the bytes to send."""
         data = bytes(self._out)
         self._out.clear()
+        if data:
+            self._membership.meter.observe("tcp_sent", len(data))
         return data
 
     def _advance(self, now: float) -> None:
         try:
             message = self._reader.read()
             if message is not None:
+                self._membership.journal.learning(Way.EXCHANGE, self.address)
                 self._handle(message, now)
         except WireError as error:
             self._membership.stats[f"streams_refused_{error.layer}"] += 1
@@ -153,6 +160,11 @@ class PushPullExchange(Exchange):
         super().__init__(membership, address, deadline)
         self.join = join
         self.ignore_old = ignore_old
+        self._started_at = deadline - membership.config.tcp_timeout
+
+    def _finish(self, now: float) -> None:
+        self._membership.meter.observe("push_pull", max(now - self._started_at, 0.0))
+        super()._finish(now)
 
     def connected(self, now: float) -> None:
         """Send our whole state."""
@@ -182,10 +194,20 @@ class PingExchange(Exchange):
         self.answered = False
         self._ping = ping
         self._seq_no = seq_no
+        self._connected = False
+
+    @property
+    def failure(self) -> Tcp:
+        """How far an unanswered ping got."""
+        if not self._connected:
+            return Tcp.REFUSED if self.refused else Tcp.UNREACHABLE
+        return Tcp.SILENT if self.error in {None, TIMED_OUT} else Tcp.CLOSED
 
     def connected(self, now: float) -> None:
         """Send the ping, keeping the probe's deadline."""
         self._membership.enter(now)
+        self._membership.meter.count("tcp_connect")
+        self._connected = True
         self._send(self._ping)
 
     def _handle(self, message: Message, now: float) -> None:

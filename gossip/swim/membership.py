@@ -16,8 +16,11 @@ from typing import TYPE_CHECKING
 from gossip.errors import WireError
 from gossip.swim.awareness import Awareness
 from gossip.swim.dissemination import Dissemination
+from gossip.swim.evidence import Way
 from gossip.swim.inbound import Inbound
+from gossip.swim.journal import JOURNAL_SIZE, Journal
 from gossip.swim.members import MemberTable, NodeInfo, Record, Status, supersedes
+from gossip.swim.meter import Meter
 from gossip.swim.outbox import Outbox
 from gossip.swim.probe import Prober
 from gossip.swim.push_pull import StateExchange
@@ -31,6 +34,7 @@ from gossip.wire.messages import (
     Dead,
     IndirectPing,
     Message,
+    MessageType,
     Nack,
     Ping,
     Suspect,
@@ -53,6 +57,7 @@ __all__ = ["Membership", "own_versions"]
 
 FAREWELL_FANOUT = 64
 """Most members that a leaving node notifies directly."""
+_USER = bytes((MessageType.USER,))
 
 
 def own_versions(serf_protocol: int) -> bytes:
@@ -72,6 +77,7 @@ class Membership(Outbox):
         rng: every random choice.
         enter: translates the driver's time into local time (and notices stalls).
         driver_time: the inverse.
+        journal_size: changes kept. 0 turns the journal and the meter off.
     """
 
     def __init__(
@@ -85,6 +91,7 @@ class Membership(Outbox):
         rng: Random,
         enter: Callable[[float], float] = float,
         driver_time: Callable[[float], float] = float,
+        journal_size: int = JOURNAL_SIZE,
     ) -> None:
         super().__init__(packet_codec)
         self.config = config
@@ -96,6 +103,8 @@ class Membership(Outbox):
         self.timers = Timers()
         self.table = MemberTable(rng)
         self.awareness = Awareness(config.awareness_max)
+        self.meter = Meter(enabled=journal_size > 0)
+        self.journal = Journal(self, journal_size)
         self.leaving = False
         self._room = config.udp_buffer_size - 2 - packet_codec.overhead
         self.dissemination = Dissemination(
@@ -136,6 +145,9 @@ class Membership(Outbox):
             if dropped := self.packet_codec.dropped_parts:
                 self.stats["parts_refused"] += dropped
                 self.packet_codec.dropped_parts = 0
+        self._measure("msgs_received", parts)
+        if self.journal.cases:
+            self.journal.heard(source)
         for part in parts:
             if self.dissemination.heard(part, source, now):
                 self.stats["messages_heard_again"] += 1
@@ -145,15 +157,19 @@ class Membership(Outbox):
             except WireError as error:
                 self.stats[f"messages_refused_{error.layer}"] += 1
             else:
+                self.journal.learning(Way.GOSSIP, source)
                 self._handle(message, part, source, now)
 
     def handle_timeout(self, now: float) -> None:
         """Run the timers that are due."""
+        self.journal.learning(Way.TIMEOUT)
         self.timers.run_due(now)
 
     def stalled(self, late: float, now: float) -> None:
         """Recover from a stall of `late` seconds. Local time resumes at `now`."""
         self.stats["stalls"] += 1
+        self.meter.observe("stall", late)
+        self.journal.stalled(late, now)
         self.awareness.apply(1)
         self.prober.abandon()
         # Listen for one probe interval before declaring any member dead.
@@ -164,6 +180,7 @@ class Membership(Outbox):
 
     def accept(self, address: Address, now: float) -> Exchange | None:
         """Return the exchange for an inbound connection, or None if over the connection limit."""
+        self.meter.count("tcp_accept")
         return self.inbound.accept(address, now)
 
     def join(self, address: Address, now: float, *, ignore_old: bool) -> PushPullExchange:
@@ -208,7 +225,7 @@ class Membership(Outbox):
         parts = [message]
         if member is not None and self.dissemination.pending:
             room = self._room - len(message) - 2
-            parts += self.dissemination.take(room, member.info.address, now)
+            parts += self._take_broadcasts(room, member, now)
         self.send_packet(parts, address)
 
     def send_to(self, member: Record, parts: Sequence[bytes]) -> None:
@@ -244,10 +261,27 @@ class Membership(Outbox):
         return record
 
     def _send_gossip(self, target: Record, now: float) -> bool:
-        parts = self.dissemination.take(self._room, target.info.address, now)
+        parts = self._take_broadcasts(self._room, target, now)
         if parts:
             self.send_to(target, parts)
+            self.meter.count("gossip_packets")
         return bool(parts)
+
+    def _take_broadcasts(self, room: int, target: Record, now: float) -> list[bytes]:
+        parts = self.dissemination.take(room, target.info.address, now)
+        self._measure("msgs_sent", parts)
+        return parts
+
+    def _measure(self, sample: str, parts: Sequence[bytes]) -> None:
+        """Sample the sizes of the user messages among `parts`."""
+        if self.meter.enabled:
+            for part in parts:
+                if part.startswith(_USER):
+                    self.meter.observe(sample, len(part) - 1)
+
+    def suspect_deadline(self, name: str) -> float:
+        """Return when a suspect will be declared dead, in the driver's time."""
+        return self.driver_time(self._suspicions[name].deadline)
 
     def is_reachable(self, record: Record) -> bool:
         """Whether the record is another member that is alive."""
@@ -260,7 +294,7 @@ class Membership(Outbox):
             case Ping():
                 self.prober.handle_ping(message, source, now)
             case Ack():
-                self.prober.handle_ack(message, now)
+                self.prober.handle_ack(message, source, now)
             case UserMessage():
                 sealed = self.packet_codec.sealed
                 self.delegate.notify_message(message.payload, source, now, sealed=sealed)
@@ -275,7 +309,7 @@ class Membership(Outbox):
             case IndirectPing():
                 self.prober.handle_indirect_ping(message, source, now)
             case Nack():
-                self.prober.handle_nack(message)
+                self.prober.handle_nack(message, source)
             case _:
                 self.stats[f"messages_unexpected_{raw[0]}"] += 1
 
@@ -322,6 +356,7 @@ class Membership(Outbox):
                 self._answer(suspect, source)
             return
         if suspect.node in self._suspicions:
+            self.journal.suspected(suspect.node, suspect.sender, now)
             if self._suspicions.confirm(suspect.node, suspect.sender, now):
                 self._broadcast(suspect.node, suspect.encode(), source, now)
             return
@@ -329,12 +364,15 @@ class Membership(Outbox):
             return
         if record is self.own:
             self._refute(suspect.incarnation, now)
+            self.journal.defended(suspect.sender, now)
             self._answer(suspect, source)
             return
         record.incarnation = suspect.incarnation
         self.table.set_status(record, Status.SUSPECT, now)
         self._suspicions.begin(suspect.node, suspect.sender, len(self.table), now)
         self.stats["suspected"] += 1
+        self.meter.count("msg_suspect")
+        self.journal.suspected(suspect.node, suspect.sender, now)
         self._broadcast(suspect.node, suspect.encode(), source, now)
 
     def handle_dead(self, dead: Dead, source: Address | None, now: float) -> None:
@@ -347,8 +385,13 @@ class Membership(Outbox):
             return
         if record is self.own and not self.leaving:
             self._refute(dead.incarnation, now)
+            self.journal.defended(dead.sender, now)
             return
         self._suspicions.end(dead.node)
+        self.meter.count("msg_dead")
+        if record.status is Status.SUSPECT:
+            self.meter.count("suspicion_left" if status is Status.LEFT else "suspicion_failed")
+        self.journal.declared(dead.node, dead.sender)
         record.incarnation = dead.incarnation
         self.table.set_status(record, status, now)
         if record is self.own:
@@ -401,6 +444,10 @@ class Membership(Outbox):
         record.incarnation = incarnation
         if record.status is not Status.ALIVE:
             self._become_alive(record, now)
+            if not was_gone:
+                self.meter.count("suspicion_refuted")
+                self.journal.cleared(info.name, now)
+        self.meter.count("msg_alive")
         self._broadcast_alive(record, source, now)
         if was_gone:
             self.delegate.notify_join(record, now)
@@ -461,4 +508,6 @@ class Membership(Outbox):
         record = self.table.get(name)
         assert record is not None  # noqa: S101 - suspects are not reaped
         self.stats["declared_dead"] += 1
+        if name in self._suspicions and self._suspicions[name].unconfirmed:
+            self.meter.count("degraded_timeout")
         self.handle_dead(Dead(record.incarnation, name, self.config.name), None, now)

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from gossip.swim.evidence import Path, Probe, Tcp, Way
 from gossip.swim.exchange import Exchange, PingExchange
 from gossip.swim.members import Record, Status
 from gossip.swim.tcp_only import TcpOnly
@@ -41,8 +42,8 @@ class _Probe:
     """One probe round in flight."""
 
     __slots__ = (
-        "deadline", "expected_nacks", "incarnation", "nacks", "record", "seq_no",
-        "started_at", "tcp", "timer",
+        "deadline", "expected_nacks", "incarnation", "nacked", "nacks", "record", "relays",
+        "seq_no", "started_at", "tcp", "timer",
     )  # fmt: skip
 
     def __init__(self, record: Record, seq_no: int, now: float, deadline: float) -> None:
@@ -53,6 +54,8 @@ class _Probe:
         self.deadline = deadline
         self.expected_nacks = 0
         self.nacks = 0
+        self.relays: dict[Address, str] = {}
+        self.nacked: tuple[str, ...] = ()
         self.timer: Timer | None = None
         self.tcp: PingExchange | None = None
 
@@ -77,6 +80,7 @@ class Prober:
         self._config = membership.config
         self._seq_no = 0
         self._probe: _Probe | None = None
+        self._failed: _Probe | None = None  # kept for its late nacks
         self._tick: Timer | None = None
         self._tick_missed = False
         self._relayed: dict[int, _RelayedPing] = {}
@@ -113,6 +117,8 @@ class Prober:
         record = membership.next_to_probe(now)
         if record is None:
             return
+        if membership.awareness.score:
+            membership.meter.count("degraded_probe")
         interval = membership.awareness.scale(self._config.probe_interval)
         probe = self._probe = _Probe(record, self._next_seq_no(), now, now + interval)
         ping = self._ping(probe.seq_no, record.info.name)
@@ -139,6 +145,7 @@ class Prober:
         for peer in peers:
             nack = peer.info.protocol_max >= 4
             probe.expected_nacks += nack
+            probe.relays[peer.info.address] = peer.info.name
             request = IndirectPing(
                 probe.seq_no, info.addr, info.port, info.name, nack, own.addr, own.port, own.name
             )
@@ -170,14 +177,33 @@ class Prober:
         if probe.tcp is not None and probe.tcp.answered:
             membership.awareness.apply(-1)
             self.tcp_only.add(record.info.name, now)
+            self._note_path(probe, Path.TCP, now)
         else:
             self.tcp_only.discard(record.info.name)
             membership.awareness.apply(self._health_penalty(probe))
             membership.stats["probes_failed"] += 1
+            self._failed = probe
+            self._note_path(probe, Path.NONE, now)
+            self._note_failure(probe)
+            membership.journal.learning(Way.PROBE)
             membership.handle_suspect(
                 Suspect(probe.incarnation, record.info.name, self._config.name), None, now
             )
+            membership.journal.learning(Way.TIMEOUT)  # for the other timers that are due
         self._catch_up(now)
+
+    def _note_path(self, probe: _Probe, path: Path, now: float) -> None:
+        meter = self._membership.meter
+        if meter.enabled:
+            meter.count("probe_" + path)
+            meter.observe("probe", now - probe.started_at)
+            self._membership.journal.probed(probe.record.info.name, path)
+
+    def _note_failure(self, probe: _Probe) -> None:
+        tcp = probe.tcp.failure if probe.tcp else Tcp.UNTRIED
+        relays = tuple(probe.relays.values())
+        evidence = Probe(probe.deadline - probe.started_at, tcp, relays, probe.nacked)
+        self._membership.journal.unanswered(probe.record.info.name, probe.incarnation, evidence)
 
     @staticmethod
     def _health_penalty(probe: _Probe) -> int:
@@ -209,7 +235,7 @@ class Prober:
 
     # Incoming messages
 
-    def handle_ack(self, ack: Ack, now: float) -> None:
+    def handle_ack(self, ack: Ack, source: Address, now: float) -> None:
         """Handle the first ack for our probe or for a relayed ping."""
         probe = self._probe
         if probe is not None and ack.seq_no == probe.seq_no:
@@ -219,6 +245,7 @@ class Prober:
                 self._membership.delegate.notify_ping_complete(
                     probe.record, max(now - probe.started_at, 0.0), ack.payload
                 )
+            self._note_path(probe, Path.RELAYED if source in probe.relays else Path.DIRECT, now)
             self._succeed(probe, now)
         elif (relayed := self._relayed.pop(ack.seq_no, None)) is not None:
             self._membership.timers.cancel(relayed.timer)
@@ -227,13 +254,19 @@ class Prober:
         else:
             self._membership.stats["acks_unexpected"] += 1
 
-    def handle_nack(self, nack: Nack) -> None:
+    def handle_nack(self, nack: Nack, source: Address) -> None:
         """A member that we asked could not reach the target either."""
         probe = self._probe
         if probe is not None and nack.seq_no == probe.seq_no:
             probe.nacks += 1
         else:
             self._membership.stats["nacks_unexpected"] += 1
+            probe = self._failed  # too late for the health score, but still evidence
+        if probe is not None and nack.seq_no == probe.seq_no:
+            if (relay := probe.relays.get(source)) and relay not in probe.nacked:
+                probe.nacked += (relay,)
+            if probe is self._failed and probe.record.status is not Status.ALIVE:
+                self._note_failure(probe)
 
     def handle_ping(self, ping: Ping, source: Address, now: float) -> None:
         """Answer a ping that is meant for us."""

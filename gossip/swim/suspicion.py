@@ -62,6 +62,11 @@ class Suspicion:
         self.warned = False
         self.deadline = now + (longest if wanted > 0 else shortest)
 
+    @property
+    def unconfirmed(self) -> bool:
+        """Whether fewer members have confirmed than are wanted."""
+        return len(self._confirmed) <= self._wanted
+
     def confirm(self, accuser: str) -> bool:
         """Count an accuser; False when it was counted before or no more are wanted."""
         confirmations = len(self._confirmed) - 1
@@ -115,6 +120,9 @@ class Suspicions:
 
     def __contains__(self, name: object) -> bool:
         return name in self._held
+
+    def __getitem__(self, name: str) -> Suspicion:
+        return self._held[name][0]
 
     def __len__(self) -> int:
         return len(self._held)

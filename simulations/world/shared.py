@@ -340,6 +340,8 @@ class SharedWorld(World):
     `shortcut` enables the push/pull fast path. See `World` for the other arguments.
     """
 
+    journals = 0  # a journal would not know the members of the roster
+
     def __init__(self, size: int, seed: int = 1, *, shortcut: bool = True, **options: Any) -> None:
         super().__init__(seed, **options)
         self._shortcut = shortcut

@@ -18,6 +18,7 @@ from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
 from gossip.serf.outgoing_queries import Question
+from gossip.swim.journal import JOURNAL_SIZE
 from gossip.wire.address import parse_ip
 from simulations.world.chains import NOTHING
 from simulations.world.connections import dial
@@ -78,6 +79,9 @@ class World:
         settings: configuration fields for all nodes.
     """
 
+    journals = 16
+    """How many hosts keep a journal, from the first. N journals would hold N² changes."""
+
     def __init__(
         self,
         seed: int = 1,
@@ -100,6 +104,7 @@ class World:
         self.network = Network(random.Random(f"network {seed}"), weather or Weather(), self.covered)
         self.hosts: dict[str, Host] = {}
         """The newest process of every name."""
+        self._journaling: set[str] = set()
         self.by_address: dict[Address, Host] = {}
         self.known_addresses: set[Address] = set()
         """The addresses of all current and former nodes."""
@@ -150,11 +155,14 @@ class World:
         rng = random.Random(f"{self.seed} {name} {life}")
         if disk is not None:
             snapshot = disk.open()
+        if len(self._journaling) < self.journals:
+            self._journaling.add(name)
         node = Node(
             self.profile(name, **(self.settings | settings)),
             parse_ip(ip),
             port,
             rng=rng,
+            journal_size=JOURNAL_SIZE if name in self._journaling else 0,
             new_nonce=lambda: rng.randbytes(12),
             now=self.now,
             keyring=keyring,

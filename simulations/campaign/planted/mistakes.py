@@ -172,7 +172,7 @@ def ping_back(self: Prober, ping: Ping, source: Any, now: float) -> None:
     self._membership.send_packet([answer.encode()], source)
 
 
-def crashes(self: Prober, nack: Any) -> None:
+def crashes(self: Prober, nack: Any, source: Any) -> None:
     raise KeyError(nack.seq_no)
 
 

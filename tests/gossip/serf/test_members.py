@@ -44,7 +44,7 @@ class Rig:
         member = self.registry.get("ann")
         assert member is not None
         if isinstance(intent, JoinIntent):
-            self.registry.apply_join(member, intent)
+            self.registry.apply_join(member, intent, now)
         else:
             self.registry.apply_leave(member, intent, now)
 

@@ -11,12 +11,14 @@ import time
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
+from agent.monitoring.change_log import log_changes
+from agent.monitoring.history import History
 from agent.pools.coordinates import node_coordinates
 from agent.pools.names import Identities
 from agent.pools.seeds import Seeds
 from gossip.aio import Cluster
 from gossip.errors import GossipError, JoinError
-from gossip.events import Gap, MemberStatus
+from gossip.events import MemberStatus, MemberUpdated
 from gossip.tasks import Tasks
 
 if TYPE_CHECKING:
@@ -26,7 +28,7 @@ if TYPE_CHECKING:
     from agent.pools.coordinates import NodeCoordinate
     from agent.pools.seeds import SeedSettings
     from gossip.config import Config
-    from gossip.events import Member, MemberEvent
+    from gossip.events import Gap, Member, MemberEvent
 
 __all__ = ["Pool"]
 
@@ -68,6 +70,7 @@ class Pool:
         self.seeds = Seeds(self.cluster, seeds, log=self.log)
         # Indexes must grow across restarts, or a client with an old index would keep waiting.
         self._index_base = int(time.time() * 1000)
+        self.history = History(self.cluster, self._index_base, wan=name == "wan")
         self._joining: asyncio.Task[None] | None = None
         self._searching = False
         self._tasks = Tasks(self.log)
@@ -82,6 +85,7 @@ class Pool:
             ConfigError: an address, a tag, the snapshot or the keyring file is not usable.
         """
         await self.cluster.start()
+        self._tasks.spawn(log_changes(self.cluster, self.history, self.log))
 
     async def join_configured(self) -> None:
         """Join `start_join` now, and retry `retry_join` in the background until one answers.
@@ -231,16 +235,7 @@ class Pool:
         return True
 
     def log_change(self, event: MemberEvent | Gap) -> None:
-        """Log a member event."""
-        if isinstance(event, Gap):
-            self.log.warning(
-                "too many member changes to log; the member list is complete left_out=%d",
-                event.missed,
-            )
-        else:
-            self.log.info(
-                "%s member=%s address=%s",
-                type(event).__name__,
-                Value(event.member.name),
-                event.member.addr,
-            )
+        """Log a change of tags. Changes of status are logged from the journal."""
+        if isinstance(event, MemberUpdated):
+            member = event.member
+            self.log.info("MemberUpdated member=%s address=%s", Value(member.name), member.addr)

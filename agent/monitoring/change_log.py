@@ -1,0 +1,75 @@
+"""Logs one line per status change, with its evidence and its story."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from agent.logs.lines import Value
+from gossip.stories import tell
+from gossip.swim.evidence import State
+
+if TYPE_CHECKING:
+    from agent.monitoring.history import History
+    from gossip.aio import Cluster
+    from gossip.swim.evidence import Change
+
+__all__ = ["log_changes"]
+
+_TITLES = {
+    State.ALIVE: "MemberRefuted",
+    State.SUSPECT: "MemberSuspected",
+    State.LEAVING: "MemberLeaving",
+    State.LEFT: "MemberLeft",
+    State.FAILED: "MemberFailed",
+    State.FORGOTTEN: "MemberReaped",
+}
+
+
+async def log_changes(cluster: Cluster, history: History, log: logging.Logger) -> None:
+    """Date and log every change until the cluster closes."""
+    seen = 0
+    while (newest := await cluster.changed(seen)) != seen:
+        history.date()
+        changes = cluster.changes(seen)
+        if lost := newest - seen - len(changes):
+            log.warning(
+                "too many member changes to log; the member list is complete left_out=%d", lost
+            )
+        seen = newest
+        for change in changes:
+            level = _level(change, cluster.config.name)
+            if log.isEnabledFor(level):
+                member = cluster.member(change.member)
+                fields = _fields(change, member.addr if member else "", wan=history.wan)
+                log.log(level, "%s %s", _title(change), fields)
+
+
+def _title(change: Change) -> str:
+    returned = change.before in {State.LEFT, State.FAILED} and change.after is State.ALIVE
+    return "MemberJoined" if returned or change.before is State.NONE else _TITLES[change.after]
+
+
+def _level(change: Change, own: str) -> int:
+    """Keep the suspicions of others at DEBUG, or each would cost a line on every member."""
+    minor = _title(change) in {"MemberSuspected", "MemberRefuted", "MemberLeaving"}
+    ours = own in (change.member, *change.accusers[:1])
+    return logging.DEBUG if minor and not ours and not change.mistakes else logging.INFO
+
+
+def _fields(change: Change, address: str, *, wan: bool) -> str:
+    story, probe = tell(change, wan=wan), change.probe
+    fields = {
+        "member": change.member,
+        "address": address,
+        "accusers": ",".join(change.accusers),
+        "tcp": probe and probe.tcp,
+        "relays": probe and len(probe.relays),
+        "nacks": probe and len(probe.nacks),
+        "seconds": change.before is State.SUSPECT and round(change.lasted, 3),
+        "score": change.score,
+        "stalled": round(change.stalled, 1),
+        "why": story.text,
+        "next": story.next,
+    }
+    return " ".join(f"{key}={Value(value)}" for key, value in fields.items() if value)

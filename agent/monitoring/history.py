@@ -1,0 +1,109 @@
+"""A pool's journal as the agent serves it: with indexes, wall-clock times and text."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import deque
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from gossip.stories import redact, tell
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from gossip.aio import Cluster
+    from gossip.swim.evidence import Change
+
+__all__ = ["History"]
+
+CLOCK_STEP = 0.1
+"""Seconds by which the wall clock must move against the monotonic one to count as a step."""
+MAX_CLOCK_STEPS = 64
+"""Steps remembered. Earlier changes are dated with the oldest offset."""
+
+
+class History:
+    """The status changes of one pool. A change's index is `base` plus its number."""
+
+    def __init__(self, cluster: Cluster, base: int, *, wan: bool) -> None:
+        self.wan = wan
+        self._cluster = cluster
+        self._base = base
+        self._dated = 0
+        self._offsets = deque([(0, time.time() - time.monotonic())], MAX_CLOCK_STEPS)
+
+    @property
+    def index(self) -> int:
+        """The index of the newest change. It grows across restarts too."""
+        return self._base + self._cluster.changes_version
+
+    def since(self, index: int) -> list[Change] | None:
+        """Return the changes after `index`, oldest first; None if any are lost or it is foreign."""
+        changes = self._cluster.changes(index - self._base)
+        return changes if len(changes) == self.index - index else None
+
+    def of(self, name: str) -> list[Change]:
+        """Return the changes of one member, newest first."""
+        return self._cluster.node.journal.of(name)[::-1]
+
+    def last(self, name: str) -> Change | None:
+        """Return a listed member's last change, even if the ring has lost it."""
+        return self._cluster.node.journal.latest.get(name)
+
+    def troubled_accusers(self) -> dict[str, int]:
+        """Return the members that keep accusing healthy ones, with their counts, worst first."""
+        return self._cluster.node.journal.accusers.troubled(time.monotonic())
+
+    async def wait(self, index: int, seconds: float | None) -> int:
+        """Return the index once it differs from `index`, after `seconds`, or at shutdown."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._cluster.changed(index - self._base)
+        return self.index
+
+    def date(self) -> None:
+        """Fix the wall-clock time of new changes, so that a later suspend cannot move them."""
+        offset = time.time() - time.monotonic()
+        if abs(offset - self._offsets[-1][1]) > CLOCK_STEP:
+            self._offsets.append((self._dated, offset))
+        self._dated = self._cluster.changes_version
+
+    def time_of(self, change: Change) -> str:
+        """Return the time of a change in RFC 3339."""
+        offsets = list(self._offsets)  # long lists are rendered on a thread
+        earlier = (offset for after, offset in reversed(offsets) if after < change.number)
+        moment = datetime.fromtimestamp(change.at + next(earlier, offsets[0][1]), UTC)
+        return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+    def render(
+        self, change: Change, visible: Callable[[str], bool] | None = None
+    ) -> dict[str, Any]:
+        """Return a change as JSON data. Evidence names only the members that are `visible`."""
+        if visible is not None:
+            change = redact(change, visible)
+        story, probe = tell(change, wan=self.wan), change.probe
+        return {
+            "Index": self._base + change.number,
+            "Time": self.time_of(change),
+            "Member": change.member,
+            "Before": change.before.value,
+            "After": change.after.value,
+            "Incarnation": change.incarnation,
+            "Accusers": list(change.accusers),
+            "Source": change.source,
+            "Way": change.way.value,
+            "Probe": probe
+            and {
+                "Seconds": round(probe.seconds, 3),
+                "TCP": probe.tcp.value,
+                "Relays": list(probe.relays),
+                "Nacks": list(probe.nacks),
+            },
+            "Score": change.score,
+            "Stalled": round(change.stalled, 3),
+            "Text": story.text,
+            "Next": story.next,
+        }

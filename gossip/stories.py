@@ -1,0 +1,234 @@
+"""Turns a change into sentences. Page, command, log and replay all take their text from here.
+
+The text depends on the change alone. It never cites the health score, which also rises on healthy
+members when a machine dies. Names are network text: escape the result for its destination.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from enum import Enum
+from shlex import quote
+from typing import TYPE_CHECKING, NamedTuple
+
+from gossip.swim.accusers import WINDOW
+from gossip.swim.evidence import State, Tcp, Way
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from gossip.swim.evidence import Change
+
+__all__ = ["NOTABLE_STALL", "TCP", "Story", "blame", "duration", "listing", "redact", "tell"]
+
+HIDDEN = "(hidden)"
+NOTABLE_STALL = 0.5
+"""Seconds of stalls that are worth a mention."""
+TCP = {
+    Tcp.UNTRIED: "TCP was not tried",
+    Tcp.UNREACHABLE: "TCP did not connect",
+    Tcp.REFUSED: "TCP was refused",
+    Tcp.SILENT: "TCP connected but stayed silent",
+    Tcp.CLOSED: "TCP connected but the ping was rejected",
+}
+
+
+class Story(NamedTuple):
+    """What happened and why, and the operator's next step, which may be empty."""
+
+    text: str
+    next: str = ""
+
+
+class _Cause(Enum):
+    """A reason for a failure, with the next step while it lasts and after the member is back."""
+
+    ENDED = (
+        "its process ended while its machine still answered (TCP was refused)",
+        "Start it again. If it is gone for good: gossip force-leave {argument}",
+        "If the restart was not planned, read the log of {name} for the reason.",
+    )
+    PAUSED = (
+        "its process existed but did not run (TCP connected but stayed silent)",
+        "On {name}, look for a stopped process, swapping or a lack of CPU.",
+        "On {name}, look for what held the process up: SIGSTOP, swapping or a lack of CPU.",
+    )
+    SLOW = (
+        "it kept sending and accepted TCP, but did not answer in time",
+        "On {name}, check CPU load and packet loss.",
+        "On {name}, check CPU load and packet loss.",
+    )
+    DEAF = (
+        "it could send but apparently heard nothing",
+        "Let UDP and TCP reach the gossip port of {name} (firewall, security group, route).",
+        "Find what kept traffic from reaching {name} (firewall, security group, route).",
+    )
+    REJECTED = (
+        "its port accepted TCP but rejected the ping",
+        "Check which program has the gossip port of {name}, and its keys and label.",
+        "",
+    )
+    GONE = (
+        "its machine was down, paused or cut off (no answer over UDP or TCP)",
+        "Check its machine and network. If it is gone for good: gossip force-leave {argument}",
+        "Ask whether it was paused or cut off: gossip explain -ask {argument}",
+    )
+    HERE = (
+        "neither it nor any relay answered this agent, so the fault may be on this side",
+        "Check this agent's network and load, and compare with `gossip members` elsewhere.",
+        "Check this agent's network and load.",
+    )
+    UNKNOWN = (
+        "this agent has no evidence of the cause",
+        "Ask its accusers: gossip explain -ask {argument}",
+        "Ask it and its accusers: gossip explain -ask {argument}",
+    )
+
+
+def tell(change: Change, *, wan: bool = False) -> Story:
+    """Explain a change. With `wan`, suggested commands address the WAN pool."""
+    name = change.member
+    if change.after is State.SUSPECT:
+        return Story(_suspected(change))
+    if change.before is change.after:
+        return _defended(change)
+    if (change.before, change.after) == (State.SUSPECT, State.ALIVE):
+        return _refuted(change)
+    if change.after is State.FAILED:
+        cause, step, _ = _cause(change).value
+        text = f"{name} failed: {cause}. {_verdict(change)}"
+    elif (change.before, change.after) == (State.FAILED, State.ALIVE):
+        cause, _, step = _cause(change).value
+        text = f"{name} is back {duration(change.lasted)} after it failed: {cause}."
+        if change.accused:
+            text += f" Meanwhile it accused {listing(change.accused)}."
+    else:
+        return Story(f"{name} {_routine(change)}.")
+    options = ("-wan " if wan else "") + ("-- " if name.startswith("-") else "")
+    return Story(text, step.format(name=name, argument=options + quote(name)))
+
+
+def blame(accuser: str, mistakes: int) -> Story:
+    """Explain that a member keeps accusing members that are well."""
+    return Story(
+        f"{accuser} made {mistakes} false accusations within {duration(WINDOW)}, "
+        f"so the trouble is probably at {accuser}.",
+        f"On {accuser}, check CPU load, packet loss and `gossip info` (health_score, stalls).",
+    )
+
+
+def redact(change: Change, visible: Callable[[str], bool]) -> Change:
+    """Replace the names in the evidence that a reader may not see."""
+
+    def hide(*names: str) -> tuple[str, ...]:
+        return tuple(name if not name or visible(name) else HIDDEN for name in names)
+
+    probe = change.probe
+    source, declared_by = hide(change.source, change.declared_by)
+    return replace(
+        change,
+        accusers=hide(*change.accusers),
+        accused=hide(*change.accused),
+        # The source of an exchange can be the address of any member.
+        source=HIDDEN if change.way is Way.EXCHANGE else source,
+        declared_by=declared_by,
+        probe=probe and replace(probe, relays=hide(*probe.relays), nacks=hide(*probe.nacks)),
+    )
+
+
+def duration(seconds: float) -> str:
+    """Format a duration in the unit that reads best."""
+    for unit, length in (("days", 86400), ("hours", 3600), ("minutes", 60)):
+        if seconds >= 2 * length:
+            return f"{seconds // length:.0f} {unit}"
+    if seconds < 0.1:
+        return f"{max(seconds * 1000, 1):.0f} ms"
+    return f"{seconds:.1f} s" if seconds < 10 else f"{seconds:.0f} s"
+
+
+def listing(names: Sequence[str]) -> str:
+    """Join names as in "a, b and c"."""
+    return f"{', '.join(names[:-1])} and {names[-1]}" if len(names) > 1 else "".join(names)
+
+
+def _cause(change: Change) -> _Cause:
+    probe = change.probe
+    tcp = probe.tcp if probe else Tcp.UNTRIED
+    if tcp in {Tcp.REFUSED, Tcp.CLOSED}:
+        return _Cause.ENDED if tcp is Tcp.REFUSED else _Cause.REJECTED
+    if probe and probe.relays and not probe.nacks and len(change.accusers) <= 1:
+        return _Cause.HERE
+    if change.heard or change.accused:
+        return _Cause.SLOW if tcp is Tcp.SILENT else _Cause.DEAF
+    return {Tcp.SILENT: _Cause.PAUSED, Tcp.UNREACHABLE: _Cause.GONE}.get(tcp, _Cause.UNKNOWN)
+
+
+def _suspected(change: Change) -> str:
+    start, probe = f"{change.member} is suspected", change.probe
+    if not change.accusers:
+        return f"{start} because {change.source or 'a peer'} lists it as suspect or failed."
+    start += f" by {listing(change.accusers)}"
+    if probe is None:
+        return f"{start}."
+    relays = f", directly or through {listing(probe.relays)}" if probe.relays else ""
+    return f"{start}: no answer in {duration(probe.seconds)}{relays}. {TCP[probe.tcp]}."
+
+
+def _verdict(change: Change) -> str:
+    if change.before is not State.SUSPECT:
+        return f"{change.declared_by or 'Another member'} declared it failed."
+    if not change.accusers:
+        return f"It was reported by a peer and did not object within {duration(change.lasted)}."
+    first, *others = change.accusers
+    return (
+        f"{first} suspected it, {listing(others) or 'nobody'} confirmed, "
+        f"and it did not object within {duration(change.lasted)}."
+    )
+
+
+def _refuted(change: Change) -> Story:
+    by = f" by {listing(change.accusers)}" if change.accusers else ""
+    alone = " alone" if len(change.accusers) == 1 else ""
+    text = f"{change.member} is alive: it refuted a suspicion{by}{alone}"
+    text += f" after {duration(change.lasted)}."
+    if change.mistakes:
+        blamed = blame(change.accusers[0], change.mistakes)
+        return Story(f"{text} {blamed.text}", blamed.next)
+    if change.probe and change.probe.tcp is Tcp.REFUSED:
+        text += " TCP had been refused, so it probably restarted."
+    return Story(text)
+
+
+def _defended(change: Change) -> Story:
+    by = f" by {listing(change.accusers)}" if change.accusers else ""
+    text = f"{change.member} (this agent) refuted an accusation{by}."
+    if change.stalled < NOTABLE_STALL:
+        return Story(text)
+    return Story(
+        f"{text} Shortly before, its process did not run for {duration(change.stalled)}.",
+        f"On {change.member}, look for a paused machine, SIGSTOP, swapping or a lack of CPU.",
+    )
+
+
+def _routine(change: Change) -> str:
+    """Describe a join, a leave or a removal, without the member's name."""
+    lasted = duration(change.lasted)
+    match change.before, change.after:
+        case _, State.FORGOTTEN:
+            text = f"was removed from the member list after {lasted} as {change.before}"
+        case State.FAILED, State.LEFT:
+            text = f"was marked as left {lasted} after it failed: a force-leave, or late news"
+        case _, State.LEFT if change.declared_by == change.member:
+            text = "left of its own accord"
+            text += "" if change.accusers else ". Nobody suspected it"
+        case _, State.LEFT:
+            text = "left: a leave was announced, by itself or by force-leave, and it fell silent"
+        case _, State.LEAVING:
+            text = "is announced as leaving"
+        case State.LEFT, _:
+            text = f"came back {lasted} after it left"
+        case State.LEAVING, _:
+            text = "is still running, although a leave was announced"
+        case _:
+            text = "(this agent) started" if change.number == 1 else "joined this agent's view"
+    return text

@@ -8,9 +8,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
+from agent.monitoring import witnesses
 from agent.monitoring.change_log import log_changes
 from agent.monitoring.history import History
 from agent.pools.coordinates import node_coordinates
@@ -71,6 +73,7 @@ class Pool:
         # Indexes must grow across restarts, or a client with an old index would keep waiting.
         self._index_base = int(time.time() * 1000)
         self.history = History(self.cluster, self._index_base, wan=name == "wan")
+        self.cluster.on_query(witnesses.QUERY, partial(witnesses.testify, self.cluster))
         self._joining: asyncio.Task[None] | None = None
         self._searching = False
         self._tasks = Tasks(self.log)

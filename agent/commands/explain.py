@@ -1,0 +1,99 @@
+"""``gossip explain``: tell why a member has its status, and what to do next."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+import textwrap
+
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
+from agent.commands.support.client import ApiError, segment
+from agent.commands.support.requests import heading, known, unknown
+from agent.flags import Flag, UsageError
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from typing import Any
+
+    from agent.commands.support.base import Context
+    from agent.commands.support.client import Client
+
+__all__ = ["COMMAND"]
+
+
+def run(context: Context) -> int:
+    """Print the agent's explanation of one member."""
+    if len(context.args) != 1 or not context.args[0]:
+        raise UsageError(["a single node name must be specified"])
+    name = context.args[0]
+    query = {key: "1" for key in ("ask", "wan") if context.flags.on(key)}
+    with heading("Error explaining"):
+        client = context.client()
+        try:
+            found = client.get(f"/v1/agent/members/{segment(name)}/explain", query).json()
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            raise CommandError(_not_found(client, name, wan="wan" in query)) from None
+    try:
+        text = "\n".join(_lines(found))
+    except (KeyError, TypeError):
+        raise CommandError("Error explaining: the agent's answer is not an explanation") from None
+    context.print_result(text, found)
+    return 0
+
+
+def _not_found(client: Client, name: str, *, wan: bool) -> str:
+    members = known(client, "/v1/agent/members", {"wan": "1"} if wan else None)
+    names = [str(member.get("Name")) for member in members or () if isinstance(member, dict)]
+    if name in names:
+        return "this agent keeps no journal; point -http-addr at a gossip-agent"
+    return unknown("member", name, names, "gossip members -wan" if wan else "gossip members")
+
+
+def _lines(found: dict[str, Any]) -> Iterator[str]:
+    day, clock = found["Since"][:10], found["Since"][11:21]
+    yield _line(
+        "",
+        f"{found['Member']} is {str(found['State']).upper()} since {day} {clock} UTC, "
+        f"for {found['For']}, as {found['Observer'] or 'this agent'} sees it.",
+    )
+    if found["Earlier"]:
+        yield _line("  ", f"(earlier changes left out: {found['Earlier']})")
+    for change in found["Changes"]:
+        if change["Time"][:10] != day:
+            day = change["Time"][:10]
+            yield _line("  ", day)
+        yield _line(f"  {change['Time'][11:21]}  ", change["Text"])
+    for note in found["Notes"]:
+        yield _line("  ", note)
+    # Never wrapped, so that a command in it can be copied.
+    yield printable(f"  Next: {found['Next'] or 'Nothing to do.'}")
+
+
+def _line(lead: str, text: str) -> str:
+    """Escape a line. On a terminal, wrap it with a hanging indent."""
+    line = printable(lead + text)
+    if not sys.stdout.isatty():
+        return line
+    width = max(shutil.get_terminal_size().columns, 40)
+    return textwrap.fill(line, width, subsequent_indent=" " * len(lead), break_on_hyphens=False)
+
+
+COMMAND = Command(
+    "explain",
+    "[options] name",
+    "Tells why a member has its status: who suspected it, on what evidence, and what to do next. "
+    "The answer is one agent's view since its start.",
+    flags=(
+        Flag("ask", "Also ask the accusers, and the member if it is back, for their evidence."),
+        Flag("wan", "Look at the WAN pool, where names are node.datacenter."),
+        *HTTP_FLAGS,
+    ),
+    examples=(
+        ("gossip explain web7", "Find out why web7 has failed."),
+        ("gossip explain -ask web7", "Add what the other agents saw."),
+    ),
+    run=run,
+)

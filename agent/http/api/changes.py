@@ -1,0 +1,83 @@
+"""``/v1/agent/changes`` and ``/v1/agent/members/NAME/...``: why members changed their status."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from typing import TYPE_CHECKING
+
+from agent.http.access import lists
+from agent.http.answers import to_json
+from agent.http.api.agent import MEMBERS_WAIT
+from agent.http.endpoint import Call, Methods, Reply, Route, Rows
+from agent.http.error_responses import HttpError
+from agent.http.query import blocking
+from agent.monitoring.explanation import explain
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from agent.pools.pool import Pool
+    from gossip.swim.evidence import Change
+
+__all__ = ["routes"]
+
+GAP = "X-Changes-Gap"
+"""Response header: the journal does not reach back to ``?since=``, so all of it is returned."""
+
+
+def routes() -> tuple[Route, ...]:
+    """Return the routes. Their `Call.shows` takes a member's name."""
+    return (
+        Route("/v1/agent/changes", Methods.READ, changes, lists("node", str), blocks=True),
+        Route("/v1/agent/members/", Methods.READ, member, lists("node", str)),
+    )
+
+
+async def changes(call: Call) -> Reply:
+    """List the journal, oldest first. ``?since=`` leaves out the changes up to that index."""
+    query, since = blocking(call.parameters, default=MEMBERS_WAIT), call.get("since")
+    try:
+        after = int(since or 0)
+    except ValueError:
+        raise HttpError(400, "Invalid since: not an index") from None
+    if (pool := _pool(call)) is None:
+        return Reply([])
+    index = await pool.history.wait(query.index, query.wait)
+    headers = {"X-Consul-Index": str(index)}
+    found = pool.history.since(after)
+    if found is None:
+        found = pool.cluster.changes()
+        if after:
+            headers[GAP] = "true"
+    if call.shows is not None:
+        found = [change for change in found if call.shows(change.member)]
+    return Reply(_rows(call, pool, found), headers, version=(pool.name, index, after))
+
+
+async def member(call: Call) -> Reply:
+    """Serve ``NAME/history``, newest first, and ``NAME/explain``, where ``?ask`` asks others.
+
+    A member that the token may not read looks like an unknown one.
+    """
+    name, _, view = call.rest.rpartition("/")
+    if view not in {"history", "explain"}:
+        raise HttpError(404, "Invalid URL path: not a recognized HTTP API endpoint")
+    pool = _pool(call)
+    if pool is None or not call.visible([name]) or not (found := pool.history.of(name)):
+        raise HttpError(404, "Unknown member")
+    if view == "history":
+        return Reply(_rows(call, pool, found))
+    with call.agent.asking() if call.has("ask") else nullcontext():
+        return Reply(await explain(pool, found, call.shows, ask=call.has("ask")))
+
+
+def _pool(call: Call) -> Pool | None:
+    return call.agent.wan if call.get("wan") else call.agent.lan
+
+
+def _rows(call: Call, pool: Pool, found: Sequence[Change]) -> Rows:
+    def render(change: Change) -> str:
+        # Unlike `json_text`, `to_json` replaces invalid UTF-8 in names.
+        return to_json(pool.history.render(change, call.shows), pretty=False).decode()
+
+    return Rows(found, render)

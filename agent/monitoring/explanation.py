@@ -1,0 +1,155 @@
+"""Explains one member: its changes, what is true of it now, and what other agents saw."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from agent.monitoring import witnesses
+from gossip.stories import NOTABLE_STALL, TCP, Story, blame, duration, listing, redact, tell
+from gossip.swim.evidence import Path, Probe, State
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
+
+    from agent.monitoring.witnesses import Testimony
+    from agent.pools.pool import Pool
+    from gossip.swim.evidence import Change
+
+__all__ = ["explain"]
+
+MAX_CHANGES = 12
+"""Changes shown. The member's history has the earlier ones."""
+MAX_WITNESSES = 4
+"""Agents asked. Their names must fit into one query."""
+LEAD = 2.0
+"""Seconds before a suspicion from which witnesses report."""
+_PATHS = {Path.RELAYED: "through a relay", Path.TCP: "over TCP"}
+
+
+async def explain(
+    pool: Pool, changes: Sequence[Change], visible: Callable[[str], bool] | None, *, ask: bool
+) -> dict[str, Any]:
+    """Return the explanation of a member's `changes`, newest first, as JSON data."""
+    history, last = pool.history, changes[0]
+    shown = [history.render(change, visible) for change in reversed(changes[:MAX_CHANGES])]
+    since = next((change for change in changes if change.before is not change.after), last)
+    notes, step = list(_present(pool, last, visible)), shown[-1]["Next"]
+    if ask:
+        notes += await _inquire(pool, changes, visible)
+        if "explain -ask" in step:
+            step = f"Read the log of {last.member}, and check its machine and network."
+    return {
+        "Member": last.member,
+        "Observer": name if _shows(visible, name := pool.cluster.config.name) else "",
+        "State": last.after.value,
+        "Since": history.time_of(since),
+        "For": duration(time.monotonic() - since.at),
+        "Earlier": len(changes) - len(shown),
+        "Changes": shown,
+        "Notes": [note.text for note in notes],
+        "Next": next((note.next for note in reversed(notes) if note.next), step),
+    }
+
+
+def _shows(visible: Callable[[str], bool] | None, name: str) -> bool:
+    return visible is None or visible(name)
+
+
+def _present(pool: Pool, last: Change, visible: Callable[[str], bool] | None) -> Iterator[Story]:
+    """Yield what has become known since the member's last change."""
+    name, cluster = last.member, pool.cluster
+    if suspected := cluster.suspects().get(name):
+        yield Story(
+            f"It has at most {duration(suspected.remaining)} left to object.",
+            "Wait: it will either refute the suspicion or be declared failed.",
+        )
+    elif last.after is State.FAILED:
+        if accused := cluster.node.journal.accused_by(name, time.monotonic()):
+            fuller = replace(last, accused=accused)
+            fuller = redact(fuller, visible) if visible else fuller
+            yield Story(
+                f"It could still send: it accused {listing(fuller.accused)} meanwhile.",
+                tell(fuller, wan=pool.history.wan).next,
+            )
+    elif last.after is State.ALIVE:
+        if mistakes := pool.history.troubled_accusers().get(name):
+            blamed = blame(name, mistakes)
+            yield Story(blamed.text) if tell(last).next else blamed
+        path, member = cluster.paths().get(name), cluster.member(name)
+        if path in _PATHS and member:
+            yield Story(
+                f"It is well, but answered this agent's last probe only {_PATHS[path]}.",
+                f"If this lasts, allow UDP both ways between this agent and port {member.port} "
+                f"of {name}.",
+            )
+
+
+async def _inquire(
+    pool: Pool, changes: Sequence[Change], visible: Callable[[str], bool] | None
+) -> list[Story]:
+    """Ask the accusers in the member's latest incident, and the member if it is back."""
+    cluster, name = pool.cluster, changes[0].member
+    incident = next((one for one in changes if _is_trouble(one)), None)
+    if incident is None:
+        return [Story("Nobody was asked, because no accusation is on record.")]
+    earlier = changes[changes.index(incident) :]
+    began = next((one for one in earlier if one.before is State.ALIVE), earlier[-1])
+    candidates = dict.fromkeys((name, *incident.accusers, incident.declared_by))
+    names = [
+        one
+        for one in candidates
+        if one != cluster.config.name
+        and cluster.node.journal.state(one) is State.ALIVE
+        and _shows(visible, one)
+    ]
+    seconds = time.monotonic() - began.at + LEAD
+    answers = await witnesses.ask(cluster, names[:MAX_WITNESSES], name, seconds)
+    notes = [_of_accuser(one, answer) for one, answer in answers.items() if one != name]
+    tcp = next((answer.tcp for answer in answers.values() if answer and answer.tcp), None)
+    if tcp and not incident.probe and State.FAILED in {incident.before, incident.after}:
+        fuller = replace(incident, probe=Probe(0.0, tcp))
+        story = tell(redact(fuller, visible) if visible else fuller, wan=pool.history.wan)
+        step = story.next if incident is changes[0] and "explain -ask" not in story.next else ""
+        notes.append(Story(f"With that evidence: {story.text}", step))
+    if name in answers:
+        notes.append(_of_accused(name, answers[name], incident.at - began.at))
+    return notes or [Story("There is no other live witness to ask.")]
+
+
+def _is_trouble(change: Change) -> bool:
+    return bool(change.accusers or {change.before, change.after} & {State.SUSPECT, State.FAILED})
+
+
+def _silent(name: str) -> Story:
+    return Story(f"{name} did not answer. Serf, Consul and plain library members never do.")
+
+
+def _of_accuser(name: str, answer: Testimony | None) -> Story:
+    if answer is None:
+        return _silent(name)
+    found = (
+        f"its probe failed, and {TCP[answer.tcp]}" if answer.tcp else "no failed probe on record"
+    )
+    text = f"{name} reports: {found}."
+    if answer.unreached:
+        text += f" It has also failed to reach {answer.unreached} of the other members."
+    if answer.stalled >= NOTABLE_STALL:
+        text += f" Its own process lost {duration(answer.stalled)} to stalls in that minute."
+    return Story(text)
+
+
+def _of_accused(name: str, answer: Testimony | None, absence: float) -> Story:
+    if answer is None:
+        return _silent(name)
+    if answer.stalled >= max(NOTABLE_STALL, absence / 2):
+        return Story(
+            f"{name} itself reports: its process did not run for {duration(answer.stalled)}.",
+            f"On {name}, look for a paused machine, SIGSTOP, swapping or a lack of CPU.",
+        )
+    if answer.unreached:
+        return Story(
+            f"{name} itself reports: it ran, and failed to reach {answer.unreached} of the others."
+        )
+    return Story(f"{name} itself reports: no long stall and no failed probe on record.")

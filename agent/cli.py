@@ -37,6 +37,7 @@ COMMANDS = {
     "decode": "Decode a gossip packet or stream",
     "event": "Fire a user event",
     "events": "List the recent user events, or follow them",
+    "explain": "Tell why a member has its status, and what to do next",
     "force-leave": "Put a failed member into the left state",
     "health": "Show the checks of a datacenter, or the instances of a service",
     "info": "Show counters of the agent",

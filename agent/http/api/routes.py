@@ -8,6 +8,7 @@ from agent.http.api import (
     agent,
     autopilot,
     catalog,
+    changes,
     checks,
     coordinate,
     event,
@@ -36,6 +37,7 @@ async def _root(_call: Call) -> Reply:
 ROUTES = (
     Route("/", Methods.READ, _root, OPEN),
     *agent.routes(),
+    *changes.routes(),
     *tokens.routes(),
     *checks.routes(),
     *services.routes(),

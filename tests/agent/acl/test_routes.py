@@ -64,6 +64,8 @@ CASES = [
     Case("GET agent/host", "operator:read"),
     Case("PUT agent/force-leave/x", "operator:write"),
     Case("GET agent/members", "node:read", "lead"),
+    Case("GET agent/changes", "node:read", "lead"),
+    Case("GET agent/members/lead/history", "node:read", "lead"),
     Case("PUT agent/maintenance?enable=false", "node:write"),
     Case("GET agent/services", "service:read", "web"),
     *(

@@ -115,7 +115,7 @@ def test_find_returns_the_route_and_the_rest_of_the_path(path: str, route: str, 
 @pytest.mark.parametrize(
     "path",
     [
-        "/v1/agent/members/",
+        "/v1/agent/self/",
         "/v1/agent/membersx",
         "/v1/agent",
         "/x/v1/y",
@@ -142,6 +142,8 @@ def test_a_prefix_without_its_slash_is_redirected() -> None:
 METHODS = {
     "/": "GET,HEAD",
     "/v1/agent/members": "GET,HEAD",
+    "/v1/agent/members/": "GET,HEAD",
+    "/v1/agent/changes": "GET,HEAD",
     "/v1/agent/self": "GET,HEAD",
     "/v1/agent/host": "GET,HEAD",
     "/v1/agent/join/": "PUT,GET,POST",

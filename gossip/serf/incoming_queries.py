@@ -175,6 +175,8 @@ class Queries:
                 return self._matches(expression, tags_of(own.meta).get(tag, ""))
 
     def _matches(self, expression: str, value: str) -> bool:
+        if expression.isascii() and expression.replace("-", "").isalnum():
+            return expression in value  # a plain word does not need RE2 and its memory
         # RE2 runs in linear time: the expression comes from the network. Imported at first use,
         # because most nodes never see a tag filter.
         import re2  # noqa: PLC0415

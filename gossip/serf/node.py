@@ -33,6 +33,7 @@ from gossip.serf.ring import EventRing
 from gossip.serf.tags import encode_own_tags, is_our_kind
 from gossip.serf.upkeep import Upkeep
 from gossip.serf.user_events import UserEvents
+from gossip.serf.views import Views
 from gossip.swim.clock import LocalClock
 from gossip.swim.journal import JOURNAL_SIZE
 from gossip.swim.members import NodeInfo, Status
@@ -152,6 +153,7 @@ class Node:
             {
                 "ping": lambda _query, _now: None,  # needs only the ack, which is already sent
                 "conflict": self.name_conflict.answer,
+                "view": Views(self).answer,
                 **KeyQueries(self, save_keys).handlers(),
             },
         )

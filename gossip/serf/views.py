@@ -1,0 +1,63 @@
+"""The ``_serf_view`` query, with which members compare their views. Serf has no such query.
+
+    request  salt (8 bytes), limit (8 bytes)
+    answer   digest (8 bytes), numbers of alive, leaving, left and failed members (4 bytes each)
+
+A member answers if its `ticket` is at most the limit. This selects an exact sample of a large pool,
+whose names would not fit into a query.
+
+The digest covers only the names of alive members. A new member never learns of those that failed or
+left before it joined, so their records differ in a healthy pool.
+"""
+
+from __future__ import annotations
+
+from hashlib import blake2b
+from struct import Struct
+from typing import TYPE_CHECKING
+
+from gossip.events import MemberStatus
+
+if TYPE_CHECKING:
+    from gossip.serf.node import Node
+    from gossip.wire.serf import Query
+
+__all__ = ["ANSWER", "COUNTED", "VIEW_QUERY", "Views", "ticket"]
+
+VIEW_QUERY = "_serf_view"
+ANSWER = Struct(">8s4I")
+COUNTED = (MemberStatus.ALIVE, MemberStatus.LEAVING, MemberStatus.LEFT, MemberStatus.FAILED)
+
+
+def ticket(salt: bytes, name: str) -> bytes:
+    """Return a member's position in the random order that the salt defines."""
+    return _hash(salt + name.encode("utf-8", "surrogateescape"))
+
+
+def _hash(data: bytes) -> bytes:
+    return blake2b(data, digest_size=8).digest()
+
+
+class Views:
+    """Summarizes the view of a `Node` for other members."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._version = 0
+        self._digest = b""
+
+    def digest(self) -> bytes:
+        """Return the hash of the alive members' names, computed once per change."""
+        members = self._node.members
+        if self._version != members.version:
+            names = "\0".join(sorted(members.names(MemberStatus.ALIVE)))
+            self._digest = _hash(names.encode("utf-8", "surrogateescape"))
+            self._version = members.version
+        return self._digest
+
+    def answer(self, query: Query, now: float) -> None:
+        """Answer the query if this member is in its sample."""
+        node = self._node
+        if ticket(query.payload[:8], node.config.name) <= query.payload[8:16]:
+            counts = (node.members.counts[status] for status in COUNTED)
+            node.queries.answer(query, ANSWER.pack(self.digest(), *counts), now)

@@ -24,6 +24,7 @@ __all__ = [
     "OPEN",
     "READABLE",
     "Access",
+    "authorize",
     "in_path",
     "lists",
     "own_node",
@@ -95,18 +96,19 @@ async def run_authorized(route: Route, call: Call) -> Reply:
     """
     if route.access is OPEN:
         return await route.handler(call)
-    await _authorize(route, call)
+    local = route.forwards is Forwards.NEVER
+    await authorize(route.access, call, local=local)
     if route.blocks and call.waits:
         # The token may lose rights during the wait, so check it again and repeat the read.
         await route.handler(call)
         call.parameters = {**call.parameters, "index": "", "hash": ""}
-        await _authorize(route, call)
+        await authorize(route.access, call, local=local)
     return await route.handler(call)
 
 
-async def _authorize(route: Route, call: Call) -> None:
-    access = route.access
-    rights = await call.agent.acl.rights(call.token, local=route.forwards is Forwards.NEVER)
+async def authorize(access: Access, call: Call, *, local: bool) -> None:
+    """Store the token's rights in the call, or raise `AclError`. `local` routes never forward."""
+    rights = await call.agent.acl.rights(call.token, local=local)
     for need in await access.needs(call, rights) if access.needs else ():
         if not rights.grants(need):
             raise AclError(f"{DENIED}: Missing {need}" if access.explains else DENIED)

@@ -114,7 +114,7 @@ class HttpServer(Listener):
         caller = Caller(remote_ip(request), local_ip(request), headers)
         answer = await self.dispatcher.dispatch(call, caller)
         if answer.lines is not None:
-            return await self._send_lines(request, answer.lines)
+            return await self._send_lines(request, answer.lines, answer.headers)
         return self._respond(answer.status, answer.body, answer.headers)
 
     async def ask(self, target: str, token: str = "") -> Answer:
@@ -124,13 +124,14 @@ class HttpServer(Listener):
         return await self.dispatcher.dispatch(call)
 
     async def _send_lines(
-        self, request: BaseRequest, lines: AsyncGenerator[str]
+        self, request: BaseRequest, lines: AsyncGenerator[str], headers: dict[str, str]
     ) -> WholeAnswer | StreamResponse:
         """Stream lines until the client disconnects. The stream counts as a blocking query."""
+        headers = {**self._headers, "Content-Type": TEXT, **headers}
         async with contextlib.aclosing(lines):
             try:
                 with self.gate.blocking_slot():
-                    return await send_lines(request, {**self._headers, "Content-Type": TEXT}, lines)
+                    return await send_lines(request, headers, lines)
             except HttpError as error:  # too many blocking queries
                 return self._respond(error.status, error.text.encode(), error.headers)
 

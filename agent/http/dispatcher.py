@@ -182,7 +182,7 @@ class Dispatcher:
         has_acls = self._agent.config.acl_datacenter
         reply = await (run_authorized(route, call) if has_acls else route.handler(call))
         if reply.lines is not None:
-            return Answer(200, lines=reply.lines)
+            return Answer(200, headers=reply.headers, lines=reply.lines)
         if reply.data is NOTHING:
             return Answer(reply.status, reply.text.encode("utf-8", "replace"), reply.headers)
         if isinstance(reply.data, bytes):

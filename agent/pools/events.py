@@ -31,6 +31,7 @@ from gossip.waiters import Waiters
 from gossip.wire import codec
 
 if TYPE_CHECKING:
+    import asyncio
     from collections.abc import Iterable, Sequence
 
     from agent.patterns import Pattern
@@ -227,11 +228,18 @@ def _index_of(event: UserEvent | None) -> int:
 
 
 class EventBuffer:
-    """The last `size` events, oldest first, with blocking queries for the list endpoint."""
+    """The last `size` events, oldest first, with blocking queries for the list endpoint.
+
+    Attributes:
+        count: the number of events ever appended. A stream uses it as its position.
+        listeners: set by each new event.
+    """
 
     def __init__(self, size: int = RING_SIZE) -> None:
         self._ring: deque[UserEvent] = deque(maxlen=size)
         self._waiters: Waiters[str] = Waiters()
+        self.count = 0
+        self.listeners: set[asyncio.Event] = set()
 
     def __len__(self) -> int:
         return len(self._ring)
@@ -249,6 +257,21 @@ class EventBuffer:
         self._ring.append(event)
         for name in changed:
             self._waiters.wake(name)
+        self.count += 1
+        for listener in self.listeners:
+            listener.set()
+
+    def since(self, count: int) -> list[UserEvent] | None:
+        """Return the events after the first `count`, or None if some have been dropped."""
+        new = self.count - count
+        return None if new > len(self._ring) else [self._ring[i] for i in range(-new, 0)]
+
+    def count_at(self, index: int) -> int | None:
+        """Return `count` as it was when the list had this index, or None if that is unknown."""
+        for count, event in enumerate(self._ring, self.count - len(self._ring) + 1):
+            if _index_of(event) == index:
+                return count
+        return 0 if index == _index_of(None) else None
 
     def recent(self, name: str = "") -> list[UserEvent]:
         """The events called exactly `name`, or all of them."""

@@ -12,7 +12,7 @@ from agent.http.error_responses import HttpError
 from agent.http.query import blocking, parse_truth
 from agent.pools.events import SIZE_LIMIT, UserEvent, check_event
 
-__all__ = ["routes"]
+__all__ = ["render_event", "routes"]
 
 
 def routes() -> tuple[Route, ...]:
@@ -42,7 +42,9 @@ async def fire(call: Call) -> Reply:
     payload = await call.read_body(SIZE_LIMIT)
     if _is_serf(call):
         coalesce = _truth(call, "coalesce", default=True)
-        return Reply(_render(await call.agent.fire_serf(call.rest, payload, coalesce=coalesce)))
+        return Reply(
+            render_event(await call.agent.fire_serf(call.rest, payload, coalesce=coalesce))
+        )
     event = await call.agent.fire(
         call.rest,
         payload,
@@ -50,7 +52,7 @@ async def fire(call: Call) -> Reply:
         service=call.get("service"),
         tag=call.get("tag"),
     )
-    return Reply(_render(event))
+    return Reply(render_event(event))
 
 
 def _check_fire(call: Call) -> None:
@@ -88,13 +90,14 @@ async def recent(call: Call) -> Reply:
     )
     ends = (events[0].id, events[-1].id, len(events)) if events else None
     return Reply(
-        lambda: [_render(event) for event in call.visible(events)],
+        lambda: [render_event(event) for event in call.visible(events)],
         {"X-Consul-Index": str(index)},
         version=(call.get("name"), ends),
     )
 
 
-def _render(event: UserEvent) -> dict[str, Any]:
+def render_event(event: UserEvent) -> dict[str, Any]:
+    """Render an event in Consul's format."""
     payload = base64.b64encode(event.payload).decode() if event.payload else None
     return {
         "ID": event.id,

@@ -1,0 +1,65 @@
+"""``/v1/agent/overview`` and ``/v1/agent/agreement``: the state of a pool as a whole."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from agent.acl.rights import Need
+from agent.acl.rules import Policy
+from agent.http.access import own_node, reads
+from agent.http.endpoint import Call, Methods, Reply, Route
+from agent.http.error_responses import HttpError
+from agent.monitoring.overview import Overview, Shows, round_trip
+
+if TYPE_CHECKING:
+    from agent.pools.pool import Pool
+
+__all__ = ["pool_of", "routes", "visible_members"]
+
+_ALL_NODES = Need("node", Policy.READ, tree=True)
+
+
+def routes() -> tuple[Route, ...]:
+    """Return the routes. Consul has neither."""
+    return (
+        Route("/v1/agent/overview", Methods.READ, overview, reads("agent", own_node)),
+        Route("/v1/agent/agreement", Methods.READ, agreement, reads("agent", own_node)),
+    )
+
+
+async def overview(call: Call) -> Reply:
+    """Tell whether all is well. ``?coordinates`` adds the members' positions."""
+    pool, shows = pool_of(call), visible_members(call)
+    data = Overview(call.agent, pool, shows).render()
+    if call.has("coordinates"):
+        known = pool.cluster.coordinates()
+        data["Coordinates"] = {
+            name: {
+                "Vec": [round(value, 6) for value in known[name].vec],
+                "RTT": round_trip(pool.cluster, name),
+            }
+            for name in filter(shows, known)
+        }
+    return Reply(data)
+
+
+async def agreement(call: Call) -> Reply:
+    """Tell whether the members see the same."""
+    comparison = await call.agent.agreements[pool_of(call).name].compare()
+    return Reply(comparison.render(visible_members(call)))
+
+
+def pool_of(call: Call) -> Pool:
+    """Return the pool that ``?wan=`` selects, or raise `HttpError` 404."""
+    pool = call.agent.wan if call.get("wan") else call.agent.lan
+    if pool is None:
+        raise HttpError(404, "This agent is not in the WAN pool")
+    return pool
+
+
+def visible_members(call: Call) -> Shows:
+    """Return the test for the members that the token may read; None if it may read all."""
+    if call.rights is None or call.rights.grants(_ALL_NODES):
+        return None
+    return partial(call.rights.reads, "node")

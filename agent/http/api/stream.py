@@ -1,0 +1,212 @@
+"""Server-sent events: members, their changes, user events and the overview.
+
+A stream has no queue, only a position in the journal and one in the event buffer. Each message's ID
+holds both, so a slow reader and one that reconnects catch up in the same way.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from contextlib import ExitStack, suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from agent.acl.rights import Need, Rights
+from agent.acl.rules import Policy
+from agent.http.access import Access, authorize, own_node
+from agent.http.answers import to_json
+from agent.http.api.agent import render_member
+from agent.http.api.event import render_event
+from agent.http.api.overview import pool_of, visible_members
+from agent.http.endpoint import Call, Methods, Reply, Route
+from agent.http.error_responses import HttpError
+from agent.http.guard import Guard
+from agent.monitoring.feed import Feed
+from agent.monitoring.overview import Shows, round_trip
+from agent.pools.events import event_index
+from gossip.errors import GossipError
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Iterator
+
+__all__ = ["routes"]
+
+HEARTBEAT_INTERVAL = 15.0
+"""Seconds of silence before a comment is sent. The token is checked at least this often."""
+BATCH = 64
+"""Rows or changes rendered before other tasks may run."""
+HEADERS = {
+    "Content-Type": "text/event-stream",
+    "Cache-Control": "no-store",
+    "X-Accel-Buffering": "no",  # nginx would hold messages back
+}
+PARTS = {
+    "members": "/v1/agent/members",
+    "events": "/v1/event/list",
+    "overview": "/v1/agent/overview",
+}
+"""The endpoint that has the data of each part. Blocking it blocks the part too."""
+
+_ID = re.compile(r"([0-9]{1,20})\.([0-9]{1,20})")
+
+
+def routes() -> tuple[Route, ...]:
+    """Return the routes. Consul has none of them."""
+    return (
+        Route("/v1/agent/stream", Methods.READ, stream, _ACCESS),
+        Route("/v1/agent/members/stream", Methods.READ, partial(stream, of="members"), _ACCESS),
+        Route("/v1/event/stream", Methods.READ, partial(stream, of="events"), _ACCESS),
+    )
+
+
+async def _needs(call: Call, _rights: Rights) -> list[Need]:
+    """Require a permission for the overview. Members and events are filtered instead."""
+    return [Need("agent", Policy.READ, own_node(call))] if "overview" in call.get("of") else []
+
+
+_ACCESS = Access(_needs)
+
+
+async def stream(call: Call, of: str = "") -> Reply:
+    """Stream the parts in ``?of=``, resuming after ``Last-Event-ID`` or ``?id=``."""
+    parts = set((of or call.get("of") or "members,events").split(","))
+    if not parts <= PARTS.keys():
+        raise HttpError(400, f"Invalid of: the parts are {', '.join(PARTS)}")
+    for part in parts:
+        Guard.of(call.agent.config).check_path(PARTS[part])
+    pool = pool_of(call)
+    feed = call.agent.feeds.setdefault(pool.name, Feed(call.agent, pool))
+    return Reply(headers=dict(HEADERS), lines=_Stream(call, feed, parts).messages())
+
+
+class _Stream:
+    """The position of one client. A journal index of 0 means that it lacks the member list."""
+
+    def __init__(self, call: Call, feed: Feed, parts: set[str]) -> None:
+        self._call, self._feed, self._parts = call, feed, parts
+        self._history, self._buffer = feed.pool.history, call.agent.events
+        self._woken = asyncio.Event()
+        self._overview: dict[str, Any] | None = None
+        self._scan = 0
+        self._index = 0 if "members" in parts else self._history.index
+        self._event_index = self._buffer.index()
+        self._event_count: int | None = self._buffer.count
+        if last := call.headers.get("Last-Event-ID") or call.get("id"):
+            known = _ID.fullmatch(last)
+            self._index, self._event_index = map(int, known.groups()) if known else (1, 0)
+            self._event_count = self._buffer.count_at(self._event_index)
+            first = self._history.index - feed.pool.cluster.changes_version
+            if self._index and not first <= self._index <= self._history.index:
+                self._event_index, self._event_count = 0, None  # the agent has restarted
+
+    async def messages(self) -> AsyncGenerator[str]:
+        """Yield batches of messages for as long as the token is accepted."""
+        clock = asyncio.get_running_loop().time
+        with ExitStack() as stack:
+            if self._parts != {"events"}:
+                stack.enter_context(self._feed.waking(self._woken))
+            if "events" in self._parts:
+                self._buffer.listeners.add(self._woken)
+                stack.callback(self._buffer.listeners.remove, self._woken)
+            deadline = clock()
+            while await self._is_authorized():
+                self._woken.clear()
+                news = await self._news()
+                if news or clock() >= deadline:
+                    yield "\n".join(news) or f": idle\n{self._id()}"
+                    deadline = clock() + HEARTBEAT_INTERVAL
+                if self._woken.is_set():
+                    await asyncio.sleep(0)  # catching up must not hold the loop
+                with suppress(TimeoutError):
+                    async with asyncio.timeout_at(deadline):
+                        await self._woken.wait()
+
+    async def _is_authorized(self) -> bool:
+        call, before = self._call, self._call.rights
+        if call.agent.config.acl_datacenter:
+            try:
+                await authorize(_ACCESS, call, local=True)
+            except GossipError:
+                return False
+        if call.rights is not before and "members" in self._parts:
+            self._index = 0  # other members may be visible now
+        return True
+
+    async def _news(self) -> list[str]:
+        news, shows = [], visible_members(self._call)
+        if "overview" in self._parts and (overview := self._feed.overview(shows)) != self._overview:
+            self._overview = overview
+            news.append(self._message("overview", _json(overview)))
+        if "members" in self._parts:
+            news += await self._members(shows)
+        else:
+            self._index = self._history.index
+        if "events" in self._parts:
+            news += self._events()
+        return news
+
+    async def _members(self, shows: Shows) -> list[str]:
+        scan, self._scan = self._scan, self._feed.scans
+        changes = self._history.since(self._index)
+        if changes is None:
+            gap = [self._message("gap", '{"Of":"members"}')] if self._index else []
+            return [*gap, await self._list(shows)]
+        # Updates go first: after a cut, the ID of a later change would skip them.
+        changed = {change.member for change in changes}
+        updated = filter(shows, self._feed.updated(scan, self._index))
+        news = [self._change(name, None, shows) for name in updated if name not in changed]
+        for change in changes[:BATCH]:
+            self._index += 1
+            if shows is None or shows(change.member):
+                news.append(self._change(change.member, self._history.render(change, shows), shows))
+        if len(changes) > BATCH:
+            self._woken.set()
+        return news
+
+    async def _list(self, shows: Shows) -> str:
+        """Render all members. Changes that happen meanwhile follow as messages of their own."""
+        self._index, rows = self._history.index, []
+        for name in filter(shows, [one.name for one in self._feed.pool.cluster.members()]):
+            if row := self._row(name, shows):
+                rows.append(_json(row))
+                if len(rows) % BATCH == 0:
+                    await asyncio.sleep(0)
+        return self._message("members", f"[{','.join(rows)}]")
+
+    def _change(self, name: str, change: dict[str, Any] | None, shows: Shows) -> str:
+        return self._message("change", _json({"Member": self._row(name, shows), "Change": change}))
+
+    def _row(self, name: str, shows: Shows) -> dict[str, Any] | None:
+        cluster = self._feed.pool.cluster
+        member, last = cluster.member(name), self._history.last(name)
+        if member is None:
+            return None
+        return render_member(member) | {
+            "State": last.after if last else member.status.name.lower(),
+            "Path": cluster.node.journal.paths.get(name),
+            "Change": self._history.render(last, shows) if last else None,
+            "RTT": round_trip(cluster, name),
+        }
+
+    def _events(self) -> Iterator[str]:
+        count, self._event_count = self._event_count, self._buffer.count
+        events = None if count is None else self._buffer.since(count)
+        if events is None:
+            events, self._event_index = self._buffer.recent(), event_index([])
+            yield self._message("gap", '{"Of":"events"}')
+        name, rights = self._call.get("name"), self._call.rights
+        for event in events:
+            self._event_index = event_index([event])
+            if name in {"", event.name} and (rights is None or rights.reads("event", event.name)):
+                yield self._message("event", _json(render_event(event)))
+
+    def _message(self, kind: str, data: str) -> str:
+        return f"event: {kind}\ndata: {data}\n{self._id()}"
+
+    def _id(self) -> str:
+        return f"id: {self._index}.{self._event_index}\n"
+
+
+def _json(data: object) -> str:
+    return to_json(data, pretty=False).decode()

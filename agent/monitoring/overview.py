@@ -1,0 +1,238 @@
+"""The overview of a pool: one headline with its reason and the next step, for page and ``top``."""
+
+from __future__ import annotations
+
+import time
+from bisect import bisect_right
+from collections import Counter
+from functools import cached_property
+from math import ceil, isfinite
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+
+from agent.monitoring.phrases import counted, members_that, roughly, some_names
+from gossip.serf.coordinates import distance
+from gossip.stories import blame
+from gossip.swim.evidence import Path, State, Tcp
+from gossip.wire.address import join_host_port
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from agent.agent import Agent
+    from agent.pools.pool import Pool
+    from gossip.aio import Cluster
+    from gossip.swim.evidence import Change
+
+__all__ = ["Overview", "Shows", "round_trip"]
+
+Shows: TypeAlias = "Callable[[str], bool] | None"
+"""Tells whether a token may see the named member. None allows all."""
+
+SCORE_DELAY = 10.0
+"""Seconds before a health score is shown. Healthy members have one briefly after a failure."""
+PARTITION_WINDOW = 60.0
+"""Failures within this many seconds may have one cause."""
+PARTITION_SHARE = 0.1
+"""The smallest share of the pool that is called a part."""
+_COUNTED = (State.ALIVE, State.SUSPECT, State.LEAVING, State.LEFT, State.FAILED)
+
+
+class _Finding(NamedTuple):
+    state: str
+    headline: str
+    reason: str = ""
+    next: str = ""
+
+
+def round_trip(cluster: Cluster, name: str) -> float | None:
+    """Return the estimated seconds to another member and back, if they are known."""
+    own, other = cluster.coordinate, cluster.coordinate_of(name)
+    if own is None or other is None or name == cluster.config.name:
+        return None
+    return round(seconds, 6) if isfinite(seconds := distance(own, other)) else None
+
+
+class Overview:
+    """A pool at one moment. Members that `shows` hides are neither named nor counted."""
+
+    def __init__(self, agent: Agent, pool: Pool, shows: Shows) -> None:
+        self._agent, self._pool, self._shows = agent, pool, shows
+        self._cluster = pool.cluster
+        self._own = pool.cluster.config.name
+        latest = pool.cluster.node.journal.latest
+        self._last = {name: latest[name] for name in filter(shows, latest)}
+        self._counts = Counter(change.after for change in self._last.values())
+        self._size = len(self._last) - self._counts[State.LEFT]
+        comparison = agent.agreements[pool.name].current
+        self._agreement = comparison.render(shows) if comparison else None
+
+    def render(self) -> dict[str, Any]:
+        """Return the JSON. The most serious finding is the headline, and the others are counted."""
+        losses = self._isolated() or self._partition() or self._failed()
+        findings = (losses, self._suspect(), self._accuser(), self._path(), self._differ())
+        first, *more = [one for one in findings if one] or [self._alone() or self._well()]
+        return {
+            "Node": self._own,
+            "Datacenter": self._agent.config.datacenter,
+            "Pool": self._pool.name,
+            "Pools": list(self._agent.agreements),
+            "Address": join_host_port(*self._cluster.local_address),
+            "State": first.state,
+            "Headline": first.headline,
+            "Reason": first.reason,
+            "Next": first.next,
+            "More": len(more),
+            "Counts": {state.value: self._counts[state] for state in _COUNTED},
+            "Parts": self._parts if first.state == "partition" else [],
+            "Agreement": self._agreement,
+            "Health": self._health(),
+            "Started": f"{self._agent.started:%Y-%m-%dT%H:%M:%SZ}",
+        }
+
+    def _health(self) -> dict[str, Any]:
+        telemetry = self._cluster.telemetry()
+        stalls = telemetry.samples["stall"]
+        return {
+            "Score": telemetry.score if telemetry.score_lasted >= SCORE_DELAY else 0,
+            "Stalls": stalls.count,
+            "StalledSeconds": round(stalls.total, 1),
+            "Queued": sum(telemetry.queues.values()),
+            "Encrypted": bool(self._cluster.node.keyring),
+        }
+
+    def _changes_to(self, *states: State) -> list[Change]:
+        """Return the last changes of the members in these states, oldest first."""
+        found = (change for change in self._last.values() if change.after in states)
+        return sorted(found, key=lambda change: change.number)
+
+    @cached_property
+    def _parts(self) -> list[list[str]]:
+        """Our side and the lost side, if many members vanished together; otherwise empty.
+
+        The other side cannot be observed. A machine that answered our TCP probe is not cut off,
+        and if most did, the processes have ended.
+        """
+        failed = self._changes_to(State.FAILED)
+        times = [change.at for change in failed]
+        spans = (range(n, bisect_right(times, at + PARTITION_WINDOW)) for n, at in enumerate(times))
+        burst = [failed[n] for n in max(spans, key=len, default=range(0))]
+        lost = [change for change in burst if not _machine_answers(change)]
+        unreachable = sum(change.probe is not None for change in lost)
+        enough = max(2 if unreachable else 3, PARTITION_SHARE * self._size)
+        if len(lost) < enough or unreachable < len(burst) - len(lost):
+            return []
+        here = self._changes_to(State.ALIVE, State.SUSPECT, State.LEAVING)
+        return [sorted(change.member for change in side) for side in (here, lost)] if here else []
+
+    # Findings
+
+    def _isolated(self) -> _Finding | None:
+        seeds, failed = self._pool.seeds, self._changes_to(State.FAILED)
+        if not seeds.isolated or (len(failed) == 1 and _machine_answers(failed[0])):
+            return None
+        loss = f"has lost {counted(len(failed), 'member')}" if failed else "cannot reach its pool"
+        trying = f" Trying {counted(len(seeds.addresses), 'seed')}." if seeds.addresses else ""
+        return _Finding(
+            "isolated",
+            f"{self._own} is alone: it {loss}",
+            f"Either its network is gone, or it is the only one left.{trying}",
+            f"Check the network of {self._own}, then whether the other agents run.",
+        )
+
+    def _partition(self) -> _Finding | None:
+        if not self._parts:
+            return None
+        here, lost = self._parts
+        return _Finding(
+            "partition",
+            f"The pool is in 2 parts: {len(here)} and {len(lost)} members",
+            f"{some_names(min(lost, here, key=len))} lost contact with the rest at once. "
+            "The network is cut, or the machines on the far side are down.",
+            f"Check the network between {self._own} and {lost[0]}. The parts rejoin by themselves.",
+        )
+
+    def _failed(self) -> _Finding | None:
+        changes = self._changes_to(State.FAILED)
+        if not changes:
+            return None
+        agreement = self._agreement["Text"] if self._agreement else ""
+        return self._story(changes, "has failed" if len(changes) == 1 else "have failed", agreement)
+
+    def _suspect(self) -> _Finding | None:
+        changes = self._changes_to(State.SUSPECT)
+        if not changes:
+            return None
+        case = self._cluster.suspects().get(changes[-1].member)
+        left = f"It has {ceil(case.remaining)} s left to object." if case else ""
+        return self._story(changes, "is in doubt" if len(changes) == 1 else "are in doubt", left)
+
+    def _story(self, changes: list[Change], predicate: str, addition: str) -> _Finding:
+        newest = self._pool.history.render(changes[-1], self._shows)
+        headline = f"{len(changes)} of {counted(self._size, 'member')} {predicate}"
+        reason = f"{newest['Text']} {addition}".rstrip()
+        return _Finding(newest["After"], headline, reason, newest["Next"])
+
+    def _accuser(self) -> _Finding | None:
+        for name, count in self._pool.history.troubled_accusers().items():
+            if name in self._last and self._last[name].after is State.ALIVE:
+                return _Finding(
+                    "accuser", f"{name} accuses members that are well", *blame(name, count)
+                )
+        return None
+
+    def _path(self) -> _Finding | None:
+        paths = self._cluster.paths()
+        for path, how in ((Path.TCP, "over TCP"), (Path.RELAYED, "through other members")):
+            names = sorted(name for name in paths if paths[name] is path and name in self._last)
+            if names and (member := self._cluster.member(names[0])):
+                return _Finding(
+                    "path",
+                    f"{members_that(len(names), 'answers', 'answer')} only {how}",
+                    f"The last UDP ping from {self._own} to {some_names(names)} had no answer.",
+                    f"Let UDP {member.port} through between them, in both directions.",
+                )
+        return None
+
+    def _differ(self) -> _Finding | None:
+        if not self._agreement or not (differ := self._agreement["Differ"]):
+            return None
+        return _Finding(
+            "differ",
+            f"{members_that(len(differ), 'sees', 'see')} something else",
+            self._agreement["Text"],
+            f"If it lasts for a minute, compare the members here and on {differ[0]['Name']}.",
+        )
+
+    def _alone(self) -> _Finding | None:
+        if self._size > 1 or self._shows is not None:
+            return None
+        join = "gossip join -wan" if self._pool.name == "wan" else "gossip join"
+        left = self._counts[State.LEFT]
+        return _Finding(
+            "alone",
+            f"{self._own} is the only member{'' if left else ' so far'}",
+            f"{members_that(left, 'has', 'have')} left." if left else "",
+            f"On another agent, run `{join} {join_host_port(*self._cluster.local_address)}`.",
+        )
+
+    def _well(self) -> _Finding:
+        alive, leaving = self._counts[State.ALIVE], self._counts[State.LEAVING]
+        headline = members_that(alive, "is alive", "are alive")
+        reasons = [] if self._shows is None else ["Only members that the token may read count."]
+        if leaving:
+            headline += f", and {leaving} leaving"
+        elif alive > 1:
+            headline = f"All {headline}"
+        if self._agreement and self._agreement["Agree"] == self._size > 1:
+            headline += ", and all agree"
+        elif self._agreement:
+            reasons.append(self._agreement["Text"])
+        if self._last:
+            newest = max(change.at for change in self._last.values())
+            reasons.append(f"Last change {roughly(time.monotonic() - newest)} ago.")
+        return _Finding("well", headline, " ".join(reasons))
+
+
+def _machine_answers(change: Change) -> bool:
+    tcp = change.probe.tcp if change.probe else Tcp.UNTRIED
+    return change.heard or tcp in {Tcp.REFUSED, Tcp.SILENT, Tcp.CLOSED}

@@ -16,7 +16,7 @@ from agent.commands.support.base import (
 )
 from agent.commands.support.client import ApiError
 from agent.commands.support.requests import follow, heading, own_name
-from agent.flags import Flag
+from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -47,6 +47,8 @@ def run(context: Context) -> int:
     query: dict[str, object] = {"wan": "1"} if context.flags.on("wan") else {}
     with heading("Error retrieving members"):
         client = context.client()
+        if context.flags.on("agreement"):
+            return _agreement(context, client, query)
         if context.flags.on("watch"):
             _watch(context, client, query, wanted)
             return 0
@@ -64,6 +66,24 @@ def run(context: Context) -> int:
         rows = list(_detailed(members) if detailed else _table(members))
         context.print(columns(_marked(rows, _name_to_mark(client, wan=context.flags.on("wan")))))
     return 0
+
+
+def _agreement(context: Context, client: Client, query: dict[str, object]) -> int:
+    """Print whether the members see the same. Return 2 unless all that were asked agree."""
+    if context.flags.on("watch") or context.flags.on("detailed") or context.flags.text("status"):
+        raise UsageError(["-agreement cannot be combined with -watch, -detailed or -status"])
+    result = client.get("/v1/agent/agreement", query).json()
+    if not isinstance(result, dict) or not result.keys() >= {"Text", "Differ", "Silent"}:
+        raise ApiError(f"the answer of {client.address} is not a comparison of views")
+    context.print_result(result["Text"], result)
+    counted = ["Alive", "Leaving", "Left", "Failed"]
+    rows = [
+        [one["Name"], "differs", *(str(one["Counts"].get(key.lower(), "-")) for key in counted)]
+        for one in result["Differ"]
+    ] + [[name, "no answer", *"-" * len(counted)] for name in result["Silent"]]
+    if rows and not context.json:
+        context.print(columns([["Node", "View", *counted], *rows]))
+    return NO_MATCH if rows else 0
 
 
 def _name_to_mark(client: Client, *, wan: bool) -> str:
@@ -178,6 +198,11 @@ COMMAND = Command(
     "-watch lists the current members and then every change until interrupted: join, leaving, "
     "leave, failed, update (address or tags) and reap (forgotten).",
     flags=(
+        Flag(
+            "agreement",
+            "Ask the members whether they consider the same members alive. Exits with 2 if one "
+            "differs or does not answer.",
+        ),
         Flag("detailed", "Show all tags instead of the columns made from them."),
         Flag(
             "status",
@@ -192,6 +217,7 @@ COMMAND = Command(
     examples=(
         ("gossip members", "List all members."),
         ("gossip members -status='failed|left'", "List the members that failed or left."),
+        ("gossip members -agreement", "Check that all members see the same."),
         ("gossip members -wan", "On a server, list the servers of all datacenters."),
         ("gossip members -watch -format json", "Follow the changes, one JSON object per line."),
         ("CONSUL_HTTP_ADDR=10.1.10.12:8500 gossip members -detailed", "Ask another agent."),

@@ -40,6 +40,7 @@ __all__ = [
     "Context",
     "columns",
     "command_of",
+    "has_colours",
     "printable",
 ]
 
@@ -332,7 +333,7 @@ def columns(rows: Iterable[Sequence[str]]) -> str:
     table = [[printable(cell) for cell in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(*table, strict=True)]
     padded = [[cell.ljust(width) for cell, width in zip(row, widths, strict=True)] for row in table]
-    if _has_colours() and "Status" in table[0]:
+    if has_colours() and "Status" in table[0]:
         status = table[0].index("Status")
         for row in padded[1:]:
             word = row[status].rstrip()
@@ -341,7 +342,7 @@ def columns(rows: Iterable[Sequence[str]]) -> str:
     return "\n".join("  ".join(row).rstrip() for row in padded)
 
 
-def _has_colours() -> bool:
+def has_colours() -> bool:
     """Whether stdout is a colour terminal and NO_COLOR is unset."""
     return (
         sys.stdout.isatty()

@@ -15,7 +15,7 @@ from urllib.parse import quote, urlencode, urlsplit
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Generator, Iterator, Mapping
     from typing import Any
 
 __all__ = ["DEFAULT_ADDRESS", "ApiError", "Client", "Response", "TlsSettings", "segment"]
@@ -211,20 +211,26 @@ class Client:
             raise ApiError(f"{self.address} answers with a web page and is not an agent", sent=True)
         return Response(self.address, answer.headers, data)
 
-    def lines(self, path: str, query: Mapping[str, object] | None = None) -> Iterator[str]:
-        """Yield the lines of an endless response.
+    def lines(
+        self,
+        path: str,
+        query: Mapping[str, object] | None = None,
+        *,
+        timeout: float | None = None,
+        max_line: int = MAX_LINE,
+    ) -> Generator[str]:
+        """Yield the lines of an endless response. Without `timeout` it may be idle for hours.
 
         Raises:
             ApiError: as for `request`, and whenever the response ends.
         """
         connection = self._connection()
         try:
-            with self._connection_errors(DEFAULT_TIMEOUT):
-                # No timeout: the stream may be idle for hours.
-                answer = self._ask(connection, "GET", _target(path, query), None, None)
+            with self._connection_errors(timeout or DEFAULT_TIMEOUT):
+                answer = self._ask(connection, "GET", _target(path, query), None, timeout)
                 if answer.status != 200:
                     raise _refusal(answer.status, answer.read(MAX_LINE))
-                while line := answer.readline(MAX_LINE):
+                while line := answer.readline(max_line):
                     yield line.decode("utf-8", "replace").removesuffix("\n")
             raise ApiError(f"{self.address} ended the connection", sent=True)
         finally:

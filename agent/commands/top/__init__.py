@@ -1,0 +1,96 @@
+"""``gossip top``: the state of the pool, live in a terminal."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+from queue import Queue
+from threading import Thread
+from typing import TYPE_CHECKING
+
+from agent.commands.support.base import HTTP_FLAGS, Command, has_colours, no_args
+from agent.commands.support.interrupts import Interrupts
+from agent.commands.support.requests import heading
+from agent.commands.top.frames import plain_frame, screen
+from agent.commands.top.model import Model
+from agent.commands.top.source import Source
+from agent.commands.top.terminal import Terminal
+from agent.flags import Flag
+
+if TYPE_CHECKING:
+    from agent.commands.support.base import Context
+    from agent.commands.top.source import Message
+
+__all__ = ["COMMAND"]
+
+MAX_QUEUED = 1024
+"""Messages that wait to be drawn. The reader then blocks."""
+FRAME_INTERVAL = 0.2
+"""Seconds between frames while no key is pressed."""
+
+
+def run(context: Context) -> int:
+    """Run until the user quits. Without a terminal, print one frame."""
+    no_args(context)
+    model = Model(filter=context.flags.text("filter"))
+    is_live = sys.stdin.isatty() and sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
+    with heading("Error reading the state of the cluster"):
+        source = Source(context.client(), wan=context.flags.on("wan"))
+        for message in source.snapshot(compare=context.json or not is_live):
+            model.receive(*message)
+    if context.json:
+        context.print_json({"Overview": model.overview, "Members": model.listed()})
+    elif is_live:
+        context.following = True
+        with (
+            Interrupts(signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT),
+            Terminal(colours=has_colours()) as terminal,
+        ):
+            _interact(model, source, terminal)
+    else:
+        context.print(plain_frame(model))
+    return 0
+
+
+def _interact(model: Model, source: Source, terminal: Terminal) -> None:
+    """Draw and handle keys. Requests run on threads, so a silent agent never blocks a key."""
+    inbox: Queue[Message] = Queue(MAX_QUEUED)
+    Thread(target=source.follow, args=(inbox.put,), daemon=True).start()
+    fetching = Thread()
+    while not model.done:
+        for _ in range(inbox.qsize()):
+            model.receive(*inbox.get())
+        if model.opened and model.wants_history and not fetching.is_alive():
+            model.wants_history = False
+            fetching = Thread(target=source.history, args=(model.opened, inbox.put), daemon=True)
+            fetching.start()
+        terminal.draw(screen(model, *terminal.measure()))
+        for key in terminal.keys(FRAME_INTERVAL):
+            model.press(key)
+
+
+COMMAND = Command(
+    "top",
+    "[options]",
+    "Shows whether all is well and, if not, why and what to do. Below are the members, troubled "
+    "ones first, and the latest changes. It reconnects if the agent goes away. Without a "
+    "terminal it prints one frame and exits.\n\n"
+    "Keys: j, k or the arrows select a member, Enter shows why it has its status, / filters, "
+    "c lists changes and events, Esc goes back, q quits.",
+    flags=(
+        Flag(
+            "filter",
+            "Show only members that match all of these words: part of a name, address or tag, "
+            "status:failed or path:tcp.",
+            value="words",
+        ),
+        Flag("wan", "Show the WAN pool."),
+        *HTTP_FLAGS,
+    ),
+    examples=(
+        ("gossip top", "Watch the cluster."),
+        ("gossip top -filter status:failed | cat", "Print one frame with the failed members."),
+    ),
+    run=run,
+)

@@ -1,0 +1,189 @@
+"""Lays out the screens of ``gossip top``: members, a member's history, and the news."""
+
+from __future__ import annotations
+
+import time
+from datetime import datetime
+from itertools import islice
+from math import ceil
+from typing import NamedTuple
+
+from agent.commands.support.reading import host_port
+from agent.commands.top.cells import fit, width_of, wrap
+from agent.commands.top.model import Json, Model, tags_of
+
+__all__ = ["Line", "plain_frame", "screen"]
+
+PLAIN_WIDTH = 80
+PLAIN_NEWS = 10
+BOLD, DIM, REVERSE, RED, GREEN, YELLOW = "1", "2", "7", "31", "32", "33"
+_MARKS = {"alive": "●", "suspect": "?", "failed": "✕", "leaving": "→", "event": "◆"}
+_STYLES = {"failed": RED, "suspect": YELLOW, "leaving": YELLOW, "left": DIM, "forgotten": DIM}
+_HEADLINES = {
+    **dict.fromkeys(("well", "alone"), ("●", GREEN)),
+    **dict.fromkeys(("isolated", "partition", "failed"), ("✕", RED)),
+}
+
+
+class Line(NamedTuple):
+    """One line, with ANSI attributes for all of it."""
+
+    text: str = ""
+    style: str = ""
+
+
+def plain_frame(model: Model) -> str:
+    """Return all members and the latest changes without control sequences."""
+    lines = [
+        *_head(model, PLAIN_WIDTH, 12),
+        *_table(model.listed(), PLAIN_WIDTH),
+        *_latest(model, PLAIN_NEWS),
+        Line(),
+        _health(model),
+    ]
+    return "\n".join(fit(line.text, PLAIN_WIDTH).rstrip() for line in lines)
+
+
+def screen(model: Model, width: int, height: int) -> list[Line]:
+    """Return exactly `height` lines of `width` cells. This also limits `model.scroll`."""
+    is_page = bool(model.opened) or model.shows_news
+    head = _head(model, width, 0 if is_page else height // 8)
+    room = max(height - len(head) - 2, 2)
+    if is_page:
+        body = _why(model, width) if model.opened else _entries(list(model.news), width)
+        model.scroll = min(model.scroll, max(len(body) - room, 0))
+        body, keys = body[model.scroll :], "j/k scroll  Esc back  q quit"
+    else:
+        body, keys = _members(model, width, room)
+    body = [*(body + [Line()] * room)[:room], _health(model)]
+    if model.error:
+        body = [line if line.style == REVERSE else Line(line.text, DIM) for line in body]
+    lines = [*head, *body, Line(keys, REVERSE)][:height]
+    return [Line(fit(text, width), style) for text, style in lines]
+
+
+def _head(model: Model, width: int, limit: int) -> list[Line]:
+    """Return title and headline, then reason and next step in up to `limit` lines each."""
+    view = model.overview
+    title = f"{view['Datacenter']} · as {view['Node']} sees it · {view['Pool'].upper()}"
+    counts = ", ".join(f"{count} {state}" for state, count in view["Counts"].items() if count)
+    mark, colour = _HEADLINES.get(view["State"], ("?", YELLOW))
+    headline = view["Headline"] + (f" (and {view['More']} more)" if view["More"] else "")
+    texts = [view["Reason"], view["Next"] and f"Next: {view['Next']}"]
+    if model.error:
+        mark, colour = "✕", RED
+        problem = "Refused by" if model.error.status else "No answer from"
+        headline = f"{problem} {view['Node']} since {_clock(model.lost_at)}"
+        pause = ceil(model.retry_at - time.monotonic())
+        when = f"in {pause} s" if pause > 0 else "now"
+        texts = [f"What you see is from then. Trying again {when}.", str(model.error)]
+    lines = [
+        Line(f"{fit(title, max(width - len(counts) - 1, 20))} {counts}", DIM),
+        Line(f"{mark} {headline}", f"{BOLD};{colour}"),
+    ]
+    for text in texts if limit else ():
+        parts = wrap(text, width - 2)
+        parts[limit - 1 :] = [" ".join(parts[limit - 1 :])]  # cut visibly by `fit`
+        lines += [Line(f"  {part}") for part in parts if part]
+    return [*lines, Line()]
+
+
+def _members(model: Model, width: int, room: int) -> tuple[list[Line], str]:
+    """Return the page of the table that has the cursor, the latest news, and the key line."""
+    rows = model.listed()
+    news = _latest(model, max(room // 4, room - max(len(rows), 1) - 4) if room >= 10 else 0)
+    size, cursor = room - len(news) - 1, model.cursor(rows)
+    first = max(min(cursor - size // 2, len(rows) - size), 0)
+    table = _table(rows[first : first + size], width)
+    if rows:
+        table[cursor - first + 1] = Line(table[cursor - first + 1].text, REVERSE)
+    keys = "j/k move  Enter why  / filter  c changes  q quit"
+    if model.typing:
+        keys = f"Filter: {model.filter}_   Enter keep  Esc clear"
+    elif model.filter:
+        keys = f"Filter: {model.filter}   Enter why  Esc clear  q quit"
+    place = f" {min(cursor + 1, len(rows))}/{len(rows)}"
+    return table + news, fit(keys, width - len(place)) + place
+
+
+def _table(rows: list[Json], width: int) -> list[Line]:
+    table = [["  Status", "Name", "Address", "Since", "Round trip", "Path"], *map(_cells, rows)]
+    widths = [max(map(width_of, column)) for column in zip(*table, strict=True)]
+    widths[0], widths[3], widths[5] = 9, 6, 7  # fixed, so that columns do not jump
+    for column in (1, 2):  # names give way first, then addresses
+        excess = max(sum(widths) + 2 * (len(widths) - 1) - width, 0)
+        widths[column] = max(widths[column] - excess, min(widths[column], 14))
+    styles = [BOLD, *(_STYLES.get(row["State"], "") for row in rows)]
+    lines = [
+        Line("  ".join(map(fit, cells, widths)), style)
+        for cells, style in zip(table, styles, strict=True)
+    ]
+    return lines if rows else [*lines, Line("  No member matches.")]
+
+
+def _cells(row: Json) -> list[str]:
+    return [
+        f"{_MARKS.get(row['State'], '-')} {row['State']}",
+        row["Name"],
+        host_port(row["Addr"], row["Port"]),
+        _age(row["Change"]["Time"]) if row["Change"] else "-",
+        "-" if row["RTT"] is None else f"{row['RTT'] * 1000:.1f} ms",
+        row["Path"] or "-",
+    ]
+
+
+def _latest(model: Model, count: int) -> list[Line]:
+    lines = [
+        Line(f"{_stamp(one)} {_text(one)}", _STYLES.get(one["After"], ""))
+        for one in islice(model.news, count)
+    ]
+    return [Line(), Line("What changed", BOLD), *lines] if lines else []
+
+
+def _why(model: Model, width: int) -> list[Line]:
+    row = model.rows.get(model.opened)
+    title = f"{model.opened} is {row['State'].upper() if row else 'FORGOTTEN'}"
+    lines = [Line(part, BOLD) for part in wrap(title, width)]
+    if model.history and (step := model.history[0]["Next"]):
+        lines += map(Line, wrap(f"Next: {step}", width))
+    lines += [Line(), *_entries(model.history, width), Line()]
+    facts = f"{host_port(row['Addr'], row['Port'])} {tags_of(row)}" if row else ""
+    return lines + [Line(part, DIM) for part in wrap(facts, width)]
+
+
+def _entries(news: list[Json], width: int) -> list[Line]:
+    """Return changes and events with their whole text."""
+    return [
+        Line(f"{'' if number else _stamp(one):10} {part}", _STYLES.get(one["After"], ""))
+        for one in news
+        for number, part in enumerate(wrap(_text(one), width - 11))
+    ] or [Line("No change is recorded.")]
+
+
+def _stamp(entry: Json) -> str:
+    return f"{_clock(entry['Time'])} {_MARKS.get(entry['After'], '-')}"
+
+
+def _text(entry: Json) -> str:
+    return str(entry.get("Text", f"Event {entry['Member']}"))
+
+
+def _health(model: Model) -> Line:
+    health = model.overview["Health"]
+    stalls = f"stalled for {health['StalledSeconds']:.1f} s" if health["Stalls"] else "no stalls"
+    queued = f"{health['Queued']} queued" if health["Queued"] else "queues empty"
+    encrypted = "encrypted" if health["Encrypted"] else "not encrypted"
+    text = f"This agent: health {health['Score']}, {stalls}, {queued}, {encrypted}"
+    return Line(text, YELLOW if health["Score"] else DIM)
+
+
+def _clock(moment: str) -> str:
+    return f"{datetime.fromisoformat(moment).astimezone():%H:%M:%S}"
+
+
+def _age(moment: str) -> str:
+    seconds = max(int(time.time() - datetime.fromisoformat(moment).timestamp()), 0)
+    for unit, length in (("d", 86400), ("h", 3600), ("min", 60)):
+        if seconds >= length:
+            return f"{seconds // length} {unit}"
+    return f"{seconds} s"

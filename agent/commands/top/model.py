@@ -1,0 +1,143 @@
+"""The state of ``gossip top``, changed by messages and keys."""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from agent.commands.support.reading import host_port
+
+if TYPE_CHECKING:
+    from agent.commands.support.client import ApiError
+
+__all__ = ["Json", "Model", "tags_of"]
+
+Json: TypeAlias = dict[str, Any]
+
+MAX_NEWS = 200
+"""Changes and events that are kept."""
+_RANK = {"failed": 0, "suspect": 1, "leaving": 2, "alive": 3}
+_FAR = 1_000_000
+_STEPS = {
+    "j": 1, "down": 1, "page down": 10, "G": _FAR, "end": _FAR,
+    "k": -1, "up": -1, "page up": -10, "g": -_FAR, "home": -_FAR,
+}  # fmt: skip
+
+
+@dataclass
+class Model:
+    """Everything that a frame shows.
+
+    Attributes:
+        news: changes and events, newest first.
+        error: why the connection was lost at `lost_at`; None while it is open.
+        selected: the member under the cursor; empty for the first one.
+        opened: the member whose `history` fills the screen, if any.
+        scroll: the first visible line of the history or the news.
+    """
+
+    overview: Json = field(default_factory=dict)
+    rows: dict[str, Json] = field(default_factory=dict)
+    news: deque[Json] = field(default_factory=lambda: deque(maxlen=MAX_NEWS))
+    history: list[Json] = field(default_factory=list)
+    error: ApiError | None = None
+    lost_at: str = ""
+    retry_at: float = 0.0
+    filter: str = ""
+    selected: str = ""
+    opened: str = ""
+    scroll: int = 0
+    typing: bool = False
+    shows_news: bool = False
+    wants_history: bool = False
+    done: bool = False
+
+    def receive(self, kind: str, data: Any) -> None:
+        """Apply a message. Unknown kinds are ignored."""
+        now = datetime.now(UTC).isoformat()
+        match kind:
+            case "overview":
+                self.overview, self.error = data, None
+            case "members":
+                self.rows, self.wants_history = {row["Name"]: row for row in data}, True
+            case "change" if data["Change"] is None:
+                self.rows[data["Member"]["Name"]] = data["Member"]
+            case "change":
+                self._change(data["Change"], data["Member"])
+            case "changes":
+                self.news.extendleft(data)
+            case "event":
+                self.news.appendleft({"Time": now, "After": "event", "Member": data["Name"]})
+            case "history" if data[0] == self.opened:
+                self.history = data[1]
+            case "lost":
+                self.lost_at = self.lost_at if self.error else now
+                self.error, self.retry_at = data
+
+    def _change(self, change: Json, row: Json | None) -> None:
+        name = change["Member"]
+        if row is None:
+            self.rows.pop(name, None)
+        else:
+            self.rows[name] = row
+        if all(known.get("Index") != change["Index"] for known in self.news):
+            self.news.appendleft(change)
+        self.wants_history |= name == self.opened
+
+    def listed(self) -> list[Json]:
+        """Return the members that match the filter, troubled ones first."""
+        words = self.filter.lower().split()
+        rows = [row for row in self.rows.values() if all(w in _searched(row) for w in words)]
+        return sorted(rows, key=_order)
+
+    def cursor(self, rows: list[Json]) -> int:
+        """Return the position of the selected member, or 0."""
+        return next((n for n, row in enumerate(rows) if row["Name"] == self.selected), 0)
+
+    def press(self, key: str) -> None:
+        """Apply a character or a named key."""
+        if self.typing and (len(key) == 1 or key in {"enter", "backspace"}):
+            self._type(key)
+        elif key == "q":
+            self.done = True
+        elif self.opened or self.shows_news:
+            self.scroll = max(self.scroll + _STEPS.get(key, 0), 0)
+            if key in {"escape", "enter", "backspace", "c"}:
+                self.opened, self.shows_news, self.scroll = "", False, 0
+        elif key == "escape":
+            self.filter, self.typing = "", False
+        elif key == "/":
+            self.typing = True
+        elif key == "c":
+            self.shows_news = True
+        elif rows := self.listed():
+            row = rows[min(max(self.cursor(rows) + _STEPS.get(key, 0), 0), len(rows) - 1)]
+            self.selected = row["Name"]
+            if key == "enter":
+                self.opened, self.wants_history = self.selected, True
+                self.history = [row["Change"]] if row["Change"] else []
+
+    def _type(self, key: str) -> None:
+        if key == "enter":
+            self.typing = False
+        elif key == "backspace":
+            self.filter = self.filter[:-1]
+        elif key.isprintable():
+            self.filter += key
+
+
+def tags_of(row: Json) -> str:
+    """Return a member's tags as ``key=value`` words."""
+    return " ".join(f"{key}={value}" for key, value in row["Tags"].items())
+
+
+def _searched(row: Json) -> str:
+    address = host_port(row["Addr"], row["Port"])
+    text = f"name:{row['Name']} {address} status:{row['State']} path:{row['Path']} {tags_of(row)}"
+    return text.lower()
+
+
+def _order(row: Json) -> tuple[int, bool, str]:
+    return _RANK.get(row["State"], len(_RANK)), row["Path"] not in {"tcp", "relayed"}, row["Name"]

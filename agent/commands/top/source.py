@@ -1,0 +1,83 @@
+"""Reads the agent's stream for ``gossip top``, and reconnects when it ends."""
+
+from __future__ import annotations
+
+import json
+import time
+from contextlib import closing
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from agent.commands.support.client import MAX_BODY, ApiError, Client, segment
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator, Iterator
+
+__all__ = ["Message", "Source"]
+
+Message: TypeAlias = tuple[str, Any]
+"""Kind and data of a stream message, or of our own ``changes``, ``history`` and ``lost``."""
+
+TIMEOUT = 20.0
+"""Seconds of silence after which the agent counts as lost. It sends a comment every 15."""
+MAX_PAUSE = 8.0
+"""Seconds between attempts to reconnect at most."""
+
+
+class Source:
+    """The messages about one pool."""
+
+    def __init__(self, client: Client, *, wan: bool) -> None:
+        self._client = client
+        self._query = {"wan": "1"} if wan else {}
+        self._id = ""
+
+    def snapshot(self, *, compare: bool) -> Iterator[Message]:
+        """Yield the present state; with `compare`, after comparing views. Raises `ApiError`."""
+        if compare:
+            self._client.get("/v1/agent/agreement", self._query, 2 * TIMEOUT)
+        with closing(self._stream()) as messages:
+            yield next(messages)  # the overview
+            yield next(messages)  # the members
+        yield "changes", self._client.get("/v1/agent/changes", self._query, TIMEOUT).objects()
+
+    def follow(self, deliver: Callable[[Message], None]) -> None:
+        """Deliver all messages after the snapshot. Never returns."""
+        pause = 1.0
+        while True:
+            try:
+                for message in self._stream():
+                    pause = 1.0
+                    deliver(message)
+            except ApiError as error:
+                deliver(("lost", (error, time.monotonic() + pause)))
+            time.sleep(pause)
+            pause = min(2 * pause, MAX_PAUSE)
+
+    def history(self, name: str, deliver: Callable[[Message], None]) -> None:
+        """Deliver a member's changes. On an error, the screen keeps the last known change."""
+        path = f"/v1/agent/members/{segment(name)}/history"
+        try:
+            deliver(("history", (name, self._client.get(path, self._query, TIMEOUT).objects())))
+        except ApiError:
+            return
+
+    def _stream(self) -> Generator[Message]:
+        query = self._query | {"of": "overview,members,events", "id": self._id}
+        lines = self._client.lines("/v1/agent/stream", query, timeout=TIMEOUT, max_line=MAX_BODY)
+        fields: dict[str, str] = {}
+        with closing(lines):
+            for line in lines:
+                key, _, value = line.partition(": ")
+                if key in {"id", "event", "data"}:
+                    fields[key] = value
+                elif not line:
+                    self._id = fields.get("id", self._id)
+                    if "data" in fields:
+                        yield fields.get("event", ""), self._parse(fields["data"])
+                    fields = {}
+
+    def _parse(self, text: str) -> Any:
+        try:
+            return json.loads(text)
+        except (ValueError, RecursionError):
+            raise ApiError(f"the stream of {self._client.address} is not JSON") from None

@@ -10,6 +10,7 @@ import asyncio
 import logging
 import random
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
@@ -21,6 +22,7 @@ from agent.local.anti_entropy.schedule import Syncer
 from agent.local.state import LocalState
 from agent.logs.lines import Value
 from agent.logs.stream import LogStream
+from agent.monitoring.agreement import Agreement
 from agent.overload import BusyError
 from agent.pools.coordinate_table import CoordinateTable
 from agent.pools.coordinates import datacenter_coordinates
@@ -48,6 +50,7 @@ if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
     from agent.leadership.leader import Leader
     from agent.leadership.shared import SharedServer
+    from agent.monitoring.feed import Feed
     from agent.pools.coordinates import DatacenterCoordinates
     from agent.pools.servers import Server
     from agent.store.entries import NodeEntry
@@ -109,6 +112,7 @@ class Agent:
     ) -> None:
         self.config = config
         self.node_id = node_id
+        self.started = datetime.now(UTC)
         self.events = EventBuffer()
         self.answering: list[Callable[[str], bool]] = []
         self.logs = logs or LogStream()
@@ -178,6 +182,8 @@ class Agent:
         self._asking = 0
         self._leaving: asyncio.Task[None] | None = None
         self._tasks = Tasks(log)
+        self.agreements = {pool.name: Agreement(pool.cluster, self._tasks) for pool in self._pools}
+        self.feeds: dict[str, Feed] = {}  # by pool name, created for the first stream
 
     # Lifecycle
 

@@ -57,6 +57,7 @@ COMMANDS = {
     "session": "List, show or destroy sessions",
     "store": "Copy a datacenter between catalog.db and etcd",
     "tls": "Make certificates for TLS between agents",
+    "top": "Show the state of the cluster, live in the terminal",
     "version": "Show the version",
     "watch": "Run a program whenever something changes",
 }

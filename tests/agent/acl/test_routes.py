@@ -55,6 +55,10 @@ CASES = [
     ),
     Case("GET agent/self", "agent:read"),
     Case("HEAD agent/monitor", "agent:read"),
+    Case("GET agent/overview", "agent:read"),
+    Case("GET agent/agreement", "agent:read"),
+    Case("HEAD agent/stream?of=overview", "agent:read"),
+    *(Case(f"HEAD {path}/stream", "filtered") for path in ("agent/members", "event")),
     *(
         Case(f"PUT agent/{path}", "agent:write", body={})
         for path in ("join/", "leave", "reload", "token/agent")
@@ -166,7 +170,10 @@ def test_every_route_has_a_case():
 def expectations(case):
     """Yield each token, its rules if it must be created, and whether it is permitted."""
     needed = dict(need.split(":") for need in case.needs.split() if ":" in need)
-    everything, anybody = dict.fromkeys(RESOURCES, "write"), case.needs in {"open", "known"}
+    everything, anybody = (
+        dict.fromkeys(RESOURCES, "write"),
+        case.needs in {"open", "known", "filtered"},
+    )
     yield "", None, anybody
     yield "unknown", None, case.needs == "open"
     for resource, level in needed.items():
@@ -176,7 +183,7 @@ def expectations(case):
         "agent:write",
         "node:read",
     }
-    yield "agent-master", None, is_local or case.needs == "open"
+    yield "agent-master", None, is_local or case.needs in {"open", "filtered"}
     yield "exact", needed or everything, bool(needed) or anybody
     yield "master", None, case.needs != "closed"
 

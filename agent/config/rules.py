@@ -379,9 +379,7 @@ def find_warnings(config: AgentConfig, encrypted: bool) -> Iterator[str]:  # noq
             "set encrypt on every member (`gossip keygen` makes a key)"
         )
     yield from _family_warnings(config)
-    for rule in config.telemetry.prefix_filter:
-        if not rule.startswith(("+", "-")):
-            yield f"telemetry.prefix_filter: {rule!r} is ignored: begin it with + or -"
+    yield from _telemetry_warnings(config)
     announced = config.advertise_addr or config.lan_bind
     if config.server and config.bind_addr not in {announced, *_UNSPECIFIED} and config.serf_lan:
         yield (
@@ -409,6 +407,12 @@ def find_warnings(config: AgentConfig, encrypted: bool) -> Iterator[str]:  # noq
         if getattr(config.limits, key) > MAX_BODY:
             yield f"limits.{key} is lowered to {MAX_BODY} bytes, the largest request between agents"
     yield from _definition_warnings(config)
+
+
+def _telemetry_warnings(config: AgentConfig) -> Iterator[str]:
+    for rule in config.telemetry.prefix_filter:
+        if not rule.startswith(("+", "-")):
+            yield f"telemetry.prefix_filter: {rule!r} is ignored: begin it with + or -"
 
 
 def _definition_warnings(config: AgentConfig) -> Iterator[str]:

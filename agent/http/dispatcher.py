@@ -21,6 +21,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import suppress
+from time import perf_counter
 from typing import TYPE_CHECKING
 
 from agent.acl.resolver import NEEDS_TLS
@@ -119,7 +120,13 @@ class Dispatcher:
                 call.parameters = parse_parameters(target.query)
                 if caller is not None and call.get("token"):
                     self._warn_about_url_token()
-            return await self._run(route, call)
+            began = perf_counter()
+            try:
+                return await self._run(route, call)
+            finally:
+                if caller is not None:
+                    seconds = perf_counter() - began
+                    self._agent.metrics.time_request(call.method, route.path, seconds)
         except (HttpError, GossipError) as error:
             return _error_answer(error)
         except Exception:

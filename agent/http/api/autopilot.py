@@ -18,7 +18,7 @@ from gossip.wire.address import join_host_port
 if TYPE_CHECKING:
     from agent.agent import Agent
 
-__all__ = ["routes"]
+__all__ = ["check_servers", "routes"]
 
 PROGRESS_PATH = "/v1/internal/store"
 TIMEOUT = 1.0
@@ -42,10 +42,19 @@ def routes() -> tuple[Route, ...]:
 
 
 async def health(call: Call) -> Reply:
-    """Ask every server and etcd member. As in Consul, the status is 429 unless all are healthy."""
-    agent = call.agent
+    """Report on the servers. As in Consul, the status is 429 unless all are healthy."""
+    report = await check_servers(call.agent)
+    return Reply(report, status=200 if report["Healthy"] else 429)
+
+
+async def check_servers(agent: Agent) -> dict[str, Any]:
+    """Ask every server and etcd member for its health."""
     members = sorted(
-        (one for one in agent.cluster.members() if one.status is not MemberStatus.LEFT),
+        (
+            one
+            for one in agent.cluster.members()
+            if one.tags.get("role") == "consul" and one.status is not MemberStatus.LEFT
+        ),
         key=lambda one: one.name,
     )
     (etcd, etcd_spare), servers = await asyncio.gather(
@@ -54,15 +63,15 @@ async def health(call: Call) -> Reply:
             *(_server(agent, one, server) for one in members if (server := server_of(one)))
         ),
     )
+    agent.metrics.stability.stamp(servers, agent.lan.history)
     is_healthy = bool(agent.leader()) and all(one["Healthy"] for one in (*servers, *etcd))
     spare = sum(one["Healthy"] and one["Voter"] for one in servers) - 1
-    report = {
+    return {
         "Healthy": is_healthy,
         "FailureTolerance": max(min(spare, etcd_spare), 0),
         "Servers": servers,
         "Etcd": etcd,
     }
-    return Reply(report, status=200 if is_healthy else 429)
 
 
 async def progress(call: Call) -> Reply:

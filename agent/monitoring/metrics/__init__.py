@@ -1,0 +1,1 @@
+"""Metrics under Consul's names and ours. `reporter` is loaded by the first scrape."""

@@ -1,0 +1,64 @@
+"""The agent's own measurements: request times and garbage collection."""
+
+from __future__ import annotations
+
+import gc
+import time
+from functools import cache
+from typing import TYPE_CHECKING
+
+from agent.monitoring.metrics.stability import Stability
+from gossip.swim.meter import Meter
+
+if TYPE_CHECKING:
+    from agent.monitoring.metrics.reporter import Reporter
+    from gossip.tasks import Tasks
+
+__all__ = ["Measurements"]
+
+
+class Measurements:
+    """What one agent measures besides its pools.
+
+    Attributes:
+        tasks: the agent's background tasks.
+        meter: samples under Consul's names and in Consul's units.
+        reporter: created by the first scrape.
+    """
+
+    def __init__(self, tasks: Tasks) -> None:
+        self.tasks = tasks
+        self.meter = Meter()
+        self.gc = _gc_timer()
+        self.stability = Stability()
+        self.reporter: Reporter | None = None
+
+    def time_request(self, method: str, route: str, seconds: float) -> None:
+        """Record a request. `route` is the declared path, and `method` is one that it accepts."""
+        self.meter.observe(_request_name(method, route), seconds * 1000)
+
+
+@cache  # bounded by the table of routes
+def _request_name(method: str, route: str) -> str:
+    return f"http.{method}{route.replace('/', '.')}{'_' if route.endswith('/') else ''}"
+
+
+class _GcTimer:
+    """Counts the garbage collections of this process and adds up their durations."""
+
+    def __init__(self) -> None:
+        self.runs = self.pause_ns = 0
+        self._began = time.perf_counter_ns()
+
+    def __call__(self, phase: str, _info: object) -> None:
+        if phase == "start":
+            self._began = time.perf_counter_ns()
+        else:
+            self.runs += 1
+            self.pause_ns += time.perf_counter_ns() - self._began
+
+
+@cache  # agents in one process share it
+def _gc_timer() -> _GcTimer:
+    gc.callbacks.append(timer := _GcTimer())
+    return timer

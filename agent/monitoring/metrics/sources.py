@@ -1,0 +1,146 @@
+"""Reads every series from the pools, the agent and the process. docs/metrics.md lists them."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import resource
+import sys
+import time
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from agent.monitoring.metrics.series import Series, counter, gauge
+from agent.monitoring.overview import SCORE_DELAY
+from agent.pools.events import EVENT_PREFIX
+from gossip.swim.meter import Sample
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from agent.agent import Agent
+    from agent.pools.pool import Pool
+    from gossip.telemetry import Telemetry
+
+__all__ = ["drop_reason", "process_series", "read_series"]
+
+_SUMMARIES = {
+    "probe": ("memberlist.probeNode", 1000),
+    "push_pull": ("memberlist.pushPullNode", 1000),
+    "gossip": ("memberlist.gossip", 1000),
+    "coordinate_adjustment": ("serf.coordinate.adjustment-ms", 1000),
+    "snapshot_append": ("serf.snapshot.appendLine", 1000),
+    "msgs_sent": ("serf.msgs.sent", 1),
+    "msgs_received": ("serf.msgs.received", 1),
+}
+"""The core's samples, with Consul's name and the factor to Consul's unit."""
+
+_DROPS = {
+    "undecryptable": "_refused_encrypt$",
+    "wrong_label": "_refused_label$",
+    "malformed": "_refused_|^parts_refused|^records_skipped",
+    "overload": "_dropped|_over_limit|_given_up|_unhandled",
+    "too_large": "_too_large",
+    "late": "_too_old|_before_start|_former_life|_late$|acks_unexpected",
+    "unexpected": "_unexpected|_unknown|_another_name|_other_versions",
+    "send_failed": "^sends?_",
+    "rejected": "_refused$|_in_clear",
+}
+"""Reasons, with patterns for the core's counters. A fixed set lets each series start at zero."""
+
+
+@cache  # bounded by the core's counters
+def drop_reason(stat: str) -> str | None:
+    """Return the first reason that matches a counter of the core; None if it counts no drop."""
+    if stat.startswith(("snapshot_", "notices_")):
+        return None
+    return next((reason for reason, pattern in _DROPS.items() if re.search(pattern, stat)), None)
+
+
+def read_series(agent: Agent) -> list[Series]:
+    """Return the current series of both formats. Consul's names begin with ``consul.``."""
+    pools = {pool: pool.cluster.telemetry() for pool in (agent.lan, agent.wan) if pool}
+    series = [*_consul_series(list(pools.values())), *_agent_series(agent)]
+    for pool, telemetry in pools.items():
+        series += _own_series(agent, pool, telemetry)
+    return series
+
+
+def _consul_series(pools: Sequence[Telemetry]) -> Iterator[Series]:
+    """Yield the series of Serf and memberlist. As in Consul 1.8, they combine both pools."""
+    for key in pools[0].counters:
+        layer = "serf" if key.startswith(("member_", "events")) else "memberlist"
+        count = sum(pool.counters[key] for pool in pools)
+        yield counter(f"consul.{layer}.{key.replace('_', '.')}", count)
+    for key in ("udp_sent", "udp_received", "tcp_sent"):
+        sizes = [pool.samples[key] for pool in pools]
+        yield Series("counter", f"consul.memberlist.{key.replace('_', '.')}", sizes)
+    for key, (name, scale) in _SUMMARIES.items():
+        samples = [pool.samples[key] for pool in pools]
+        yield Series("summary", f"consul.{name}", samples, scale=scale)
+    for name, count in pools[0].events.items():  # only the LAN pool carries user events
+        yield counter(f"consul.serf.events.{name}", count, event=name.removeprefix(EVENT_PREFIX))
+    scores = (pool.score for pool in pools if pool.score_lasted >= SCORE_DELAY)
+    yield gauge("consul.memberlist.health.score", max(scores, default=0))
+
+
+def _own_series(agent: Agent, pool: Pool, telemetry: Telemetry) -> Iterator[Series]:
+    dropped = dict.fromkeys(_DROPS, 0)
+    for stat, count in telemetry.stats.items():
+        if reason := drop_reason(stat):
+            dropped[reason] += count
+    for name, label, counts in (
+        ("gossip.suspicions_total", "outcome", telemetry.suspicions),
+        ("gossip.accusations_total", "accuser", telemetry.accusations),
+        ("gossip.probes_total", "path", telemetry.probes),
+        ("gossip.dropped_total", "reason", dropped),
+    ):
+        for value, count in counts.items():
+            yield counter(name, count, pool=pool.name, **{label: value})
+    for status, count in telemetry.members.items():
+        yield gauge("gossip.members", count, pool=pool.name, status=status)
+    stalls = telemetry.samples["stall"]
+    yield counter("gossip.stalls_total", stalls.count, pool=pool.name)
+    yield Series("counter", "gossip.stalled_seconds_total", [stalls], (("pool", pool.name),))
+    # The counts decide first, because `Seeds.isolated` walks the member list.
+    isolated = telemetry.members["alive"] <= 1 and pool.seeds.isolated
+    yield gauge("gossip.isolated", isolated, pool=pool.name)
+    yield gauge("gossip.views_differ", agent.agreements[pool.name].differing, pool=pool.name)
+
+
+def _agent_series(agent: Agent) -> Iterator[Series]:
+    measured, forwarded = agent.metrics, agent.forwarder.stats
+    for name, live in measured.meter.samples.items():
+        copy = Sample(live.count, live.total, live.squares, live.recent.copy())
+        yield Series("summary", f"consul.{name}", [copy])
+    failed = forwarded["failed_attempts"] + forwarded["timeouts"]
+    yield counter("consul.client.rpc", forwarded["sent"] + failed)
+    yield counter("consul.client.rpc.failed", failed)
+    if agent.config.server:
+        yield gauge("consul.server.isLeader", agent.leads)
+    yield gauge("consul.runtime.num_goroutines", len(asyncio.all_tasks()))
+    yield gauge("consul.runtime.heap_objects", sys.getallocatedblocks())
+    yield gauge("consul.runtime.total_gc_runs", measured.gc.runs)
+    yield gauge("consul.runtime.total_gc_pause_ns", measured.gc.pause_ns)
+    with suppress(OSError):
+        resident = _resident_bytes()
+        yield gauge("consul.runtime.alloc_bytes", resident)
+        yield gauge("consul.runtime.sys_bytes", resident)
+
+
+def process_series(agent: Agent) -> Iterator[Series]:
+    """Yield Prometheus's standard series for a process. Consul has them only in the text format."""
+    yield Series("counter", "process.cpu_seconds_total", [Sample(total=time.process_time())])
+    yield gauge("process.start_time_seconds", agent.started.timestamp())
+    yield gauge("process.max_fds", resource.getrlimit(resource.RLIMIT_NOFILE)[0])
+    with suppress(OSError):
+        yield gauge("process.resident_memory_bytes", _resident_bytes())
+        files = Path("/proc/self/fd")  # since Linux 6.2, its size is the number of entries
+        yield gauge("process.open_fds", files.stat().st_size or len(list(files.iterdir())))
+
+
+def _resident_bytes() -> int:
+    """Raise `OSError` on a system without /proc."""
+    return int(Path("/proc/self/statm").read_bytes().split()[1]) * resource.getpagesize()

@@ -1,0 +1,66 @@
+# Prometheus alert rules for gossip-agent. They assume one scrape job per datacenter.
+# Every agent reports the whole pool, so rules about the pool aggregate to a single alert.
+groups:
+  - name: gossip
+    rules:
+      - alert: GossipMemberFailed
+        expr: max by (job, pool) (gossip_members{status="failed"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Failed members in the {{ $labels.pool }} pool: {{ $value }}."
+          description: Run `gossip members -status failed`, then `gossip explain NODE`.
+
+      - alert: GossipAgentIsolated
+        expr: gossip_isolated == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reaches no other member."
+          description: Check its network, its gossip key and its join addresses.
+
+      - alert: GossipViewsDiffer
+        expr: >-
+          max by (job, pool) (gossip_members{status="alive"})
+          - min by (job, pool) (gossip_members{status="alive"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Agents disagree about the number of live members.
+          description: Run `gossip members -agreement` to see which agents differ.
+
+      # An accuser's series starts above zero, which increase() would miss. The second term
+      # covers series that are newer than the window, on agents that were scraped before it.
+      - alert: GossipFalseAccusations
+        expr: >-
+          max by (job, pool, accuser) (
+            increase(gossip_accusations_total[5m]) > 3
+            or (gossip_accusations_total > 3 unless gossip_accusations_total offset 5m)
+            and on (job, instance, pool) gossip_isolated offset 5m
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ or $labels.accuser "A member" }} keeps accusing healthy members.'
+          description: Check CPU and packet loss on the accuser, not on the accused.
+
+      - alert: GossipPathFails
+        expr: sum without (path) (rate(gossip_probes_total{path=~"relayed|tcp"}[5m])) > 0.05
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reaches some members only through relays or TCP."
+          description: Check that UDP passes in both directions on the gossip port.
+
+      - alert: GossipAgentStalls
+        expr: max without (pool) (increase(gossip_stalled_seconds_total[5m])) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} did not run for over 5 s in the last 5 minutes."
+          description: Check for CPU limits, swapping or a paused machine.
+
+      - alert: GossipUndecryptable
+        expr: rate(gossip_dropped_total{reason="undecryptable"}[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps receiving gossip that it cannot decrypt."
+          description: Run `gossip keyring -list` and look for a key that some members lack.

@@ -1,0 +1,94 @@
+"""A genuine Prometheus scrapes an agent, and runs the dashboard and the alerts."""
+
+import json
+import re
+import subprocess
+from string import Template
+from urllib.parse import urlencode
+
+from simulations.local.http_requests import request
+from simulations.local.ports import Ports
+from simulations.local.process import Process
+from simulations.local.wait import eventually
+from tests.support.forwarding import server
+from tests.support.metrics import ALERTS, DASHBOARD, ODD_NAMES, hear_of
+from tests.support.pages import blocks, page
+from tests.support.peers import require
+
+VARIABLES = {"job": "gossip", "pool": "lan", "instance": ".*", "__rate_interval": "1m"}
+TROUBLE = [
+    ("GossipMemberFailed", "gossip_members", 'status="failed"', "1x20"),
+    ("GossipAgentIsolated", "gossip_isolated", 'trouble="yes"', "1x20"),
+    ("GossipViewsDiffer", "gossip_members", 'status="alive"', "2x20"),
+    ("GossipFalseAccusations", "gossip_accusations_total", 'accuser="old"', "0+1x20"),
+    ("GossipFalseAccusations", "gossip_accusations_total", 'accuser="new"', "_x18 4x2"),
+    ("GossipPathFails", "gossip_probes_total", 'path="relayed"', "0+6x20"),
+    ("GossipAgentStalls", "gossip_stalled_seconds_total", "", "0+2x20"),
+    ("GossipUndecryptable", "gossip_dropped_total", 'reason="undecryptable"', "0+1x20"),
+]
+CALM = [
+    {"series": 'gossip_members{instance="b",status="alive"}', "values": "3x20"},
+    {"series": 'gossip_isolated{instance="a"}', "values": "0x20"},
+    {"series": 'gossip_accusations_total{instance="a",accuser="past"}', "values": "9x20"},
+    {"series": 'gossip_probes_total{instance="a",path="direct"}', "values": "0+60x20"},
+]
+
+
+async def test_the_documented_configuration_fills_every_panel(tmp_path):
+    binary, config = require("prometheus"), tmp_path / "prometheus.yml"
+    panels = json.loads(DASHBOARD.read_text())["panels"]
+    queries = [target["expr"] for panel in panels for target in panel["targets"]]
+    with Ports() as ports:
+        port = ports.take()
+        flags = [f"--web.listen-address=127.0.0.1:{port}", f"--storage.tsdb.path={tmp_path}/data"]
+        prometheus = Process(
+            "prometheus", [binary, f"--config.file={config}", *flags], log=tmp_path / "log"
+        )
+
+        async def query(text):
+            target = "/api/v1/query?" + urlencode({"query": Template(text).substitute(VARIABLES)})
+            return (await request(("127.0.0.1", port), "GET", target)).json()["data"]["result"]
+
+        async with server("lead", "dc1", bootstrap=True) as agent:
+            hear_of(agent, *ODD_NAMES)
+            text = blocks("yaml", page("metrics"))[0].replace("8500", str(agent.port))
+            config.write_text(text.replace("15s", "1s").replace("alerts.yml", str(ALERTS)))
+            async with prometheus:
+                await eventually(
+                    lambda: query("sum_over_time(up[1m]) >= 2"),
+                    within=90,
+                    what=prometheus.tail,
+                    every=0.2,
+                )
+                for text in queries:
+                    await eventually(
+                        lambda text=text: query(text.removesuffix(" > 0")), within=30, what=text
+                    )
+                accusers = await query("last_over_time(gossip_accusations_total[1m]) == 1")
+    assert {one["metric"]["accuser"] for one in accusers} == set(ODD_NAMES[:4])
+
+
+def test_each_kind_of_trouble_fires_its_alert_and_no_other(tmp_path):
+    tests = [
+        {
+            "interval": "1m",
+            "input_series": [
+                *CALM,
+                {"series": f'{name}{{instance="a",{label}}}', "values": values},
+            ],
+            "promql_expr_test": [
+                {
+                    "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
+                    "eval_time": "20m",
+                    "exp_samples": [{"labels": f'{{alertname="{alert}"}}', "value": 1}],
+                }
+            ],
+        }
+        for alert, name, label, values in TROUBLE
+    ]
+    path = tmp_path / "tests.json"
+    path.write_text(json.dumps({"rule_files": [str(ALERTS)], "tests": tests}))
+
+    subprocess.run([require("promtool"), "test", "rules", path], check=True, timeout=90)
+
+    assert {case[0] for case in TROUBLE} == set(re.findall(r"alert: (\w+)", ALERTS.read_text()))

@@ -23,6 +23,7 @@ from agent.local.state import LocalState
 from agent.logs.lines import Value
 from agent.logs.stream import LogStream
 from agent.monitoring.agreement import Agreement
+from agent.monitoring.metrics.measurements import Measurements
 from agent.overload import BusyError
 from agent.pools.coordinate_table import CoordinateTable
 from agent.pools.coordinates import datacenter_coordinates
@@ -182,6 +183,7 @@ class Agent:
         self._asking = 0
         self._leaving: asyncio.Task[None] | None = None
         self._tasks = Tasks(log)
+        self.metrics = Measurements(self._tasks)
         self.agreements = {pool.name: Agreement(pool.cluster, self._tasks) for pool in self._pools}
         self.feeds: dict[str, Feed] = {}  # by pool name, created for the first stream
 

@@ -191,6 +191,9 @@ SHOWS_THE_TIME = {
     # the status by at most one TTL, or discards it.
     "agent.local.files": {"time"},
     "agent.http.api.host": {"time", "time_ns"},  # host information
+    "agent.monitoring.metrics.formats": {"gmtime", "strftime"},  # the timestamp of a report
+    "agent.monitoring.metrics.reporter": {"time"},
+    "agent.monitoring.metrics.stability": {"now"},
     "agent.logs.file": {"time_ns"},  # in the names of files
     "agent.logs.stream": {"gmtime", "localtime", "strftime", "time"},  # log timestamps
     # The first member index, which should exceed those of the previous run. If the clock was set

@@ -63,6 +63,7 @@ CASES = [
         Case(f"PUT agent/{path}", "agent:write", body={})
         for path in ("join/", "leave", "reload", "token/agent")
     ),
+    Case("GET agent/metrics", "agent:read"),
     Case("GET internal/store", "open"),
     Case("GET operator/autopilot/health", "operator:read"),
     Case("GET agent/host", "operator:read"),

@@ -194,6 +194,7 @@ METHODS = {
     "/v1/operator/keyring": "GET,POST,PUT,DELETE",
     "/v1/agent/query/": "PUT",
     "/v1/kv/": "GET,PUT,DELETE",
+    "/v1/agent/metrics": "GET,HEAD",
     "/v1/operator/autopilot/health": "GET,HEAD",
     "/v1/internal/store": "GET,HEAD",
     "/v1/txn": "PUT",

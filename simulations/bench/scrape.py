@@ -11,6 +11,7 @@ import asyncio
 import select
 import socket
 import statistics
+import subprocess
 import sys
 import tempfile
 import time
@@ -43,7 +44,8 @@ def scrape(port: int, form: str, network: Network | None = None) -> float:
 
 def report(pid: int, port: int, network: Network, scrapes: int) -> None:
     """Print the figures of both formats."""
-    print(f"first scrape, which loads the code: {scrape(port, 'json'):.1f} ms")
+    before, first = cpu_seconds(pid), scrape(port, "json")
+    print(f"first scrape: {first:.1f} ms, {1000 * (cpu_seconds(pid) - before):.1f} ms of CPU")
     for form in ("prometheus", "json"):
         before = cpu_seconds(pid)
         times = [scrape(port, form) for _ in range(scrapes)]
@@ -83,6 +85,8 @@ def main() -> None:
     parser.add_argument("-scrapes", type=int, default=100, help="scrapes per figure (100)")
     options = parser.parse_args()
     with python_compiled(), Ports() as ports, tempfile.TemporaryDirectory() as folder:
+        # Compile the modules that the first scrape loads, as an installation would.
+        subprocess.run([sys.executable, "-m", "agent.monitoring.metrics.reporter"], check=True)
         asyncio.run(measure(options.n, options.scrapes, folder, ports))
 
 

@@ -49,7 +49,7 @@ class _Cause(Enum):
         "If the restart was not planned, read the log of {name} for the reason.",
     )
     PAUSED = (
-        "its process existed but did not run (TCP connected but stayed silent)",
+        "its process did not run, or far too slowly (TCP connected but stayed silent)",
         "On {name}, look for a stopped process, swapping or a lack of CPU.",
         "On {name}, look for what held the process up: SIGSTOP, swapping or a lack of CPU.",
     )
@@ -59,9 +59,9 @@ class _Cause(Enum):
         "On {name}, check CPU load and packet loss.",
     )
     DEAF = (
-        "it could send but apparently heard nothing",
-        "Let UDP and TCP reach the gossip port of {name} (firewall, security group, route).",
-        "Find what kept traffic from reaching {name} (firewall, security group, route).",
+        "it could send, but heard nothing or heard it too late",
+        "Let UDP and TCP reach the gossip port of {name} (firewall, route); then check its load.",
+        "Find what kept traffic from reaching {name} (firewall, route, overload).",
     )
     REJECTED = (
         "its port accepted TCP but rejected the ping",
@@ -79,7 +79,7 @@ class _Cause(Enum):
         "Check this agent's network and load.",
     )
     UNKNOWN = (
-        "this agent has no evidence of the cause",
+        "it stopped answering, for a reason that this agent did not see",
         "Ask its accusers: gossip explain -ask {argument}",
         "Ask it and its accusers: gossip explain -ask {argument}",
     )
@@ -158,7 +158,7 @@ def _cause(change: Change) -> _Cause:
         return _Cause.ENDED if tcp is Tcp.REFUSED else _Cause.REJECTED
     if probe and probe.relays and not probe.nacks and len(change.accusers) <= 1:
         return _Cause.HERE
-    if change.heard or change.accused:
+    if change.heard:
         return _Cause.SLOW if tcp is Tcp.SILENT else _Cause.DEAF
     return {Tcp.SILENT: _Cause.PAUSED, Tcp.UNREACHABLE: _Cause.GONE}.get(tcp, _Cause.UNKNOWN)
 
@@ -205,7 +205,7 @@ def _defended(change: Change) -> Story:
     if change.stalled < NOTABLE_STALL:
         return Story(text)
     return Story(
-        f"{text} Shortly before, its process did not run for {duration(change.stalled)}.",
+        f"{text} Its process recently did not run for {duration(change.stalled)} in total.",
         f"On {change.member}, look for a paused machine, SIGSTOP, swapping or a lack of CPU.",
     )
 
@@ -230,5 +230,5 @@ def _routine(change: Change) -> str:
         case State.LEAVING, _:
             text = "is still running, although a leave was announced"
         case _:
-            text = "(this agent) started" if change.number == 1 else "joined this agent's view"
+            text = "(this agent) started" if change.number == 1 else "appeared in the member list"
     return text

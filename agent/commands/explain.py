@@ -40,7 +40,10 @@ def run(context: Context) -> int:
         text = "\n".join(_lines(found))
     except (KeyError, TypeError):
         raise CommandError("Error explaining: the agent's answer is not an explanation") from None
-    context.print_result(text, found)
+    if context.json:
+        context.print_json(found)
+    else:
+        context.print(text)
     return 0
 
 

@@ -66,13 +66,16 @@ def _present(pool: Pool, last: Change, visible: Callable[[str], bool] | None) ->
             "Wait: it will either refute the suspicion or be declared failed.",
         )
     elif last.after is State.FAILED:
-        if accused := cluster.node.journal.accused_by(name, time.monotonic()):
-            fuller = replace(last, accused=accused)
-            fuller = redact(fuller, visible) if visible else fuller
-            yield Story(
-                f"It could still send: it accused {listing(fuller.accused)} meanwhile.",
-                tell(fuller, wan=pool.history.wan).next,
-            )
+        journal = cluster.node.journal
+        accused, case = journal.accused_by(name, time.monotonic()), journal.cases.get(name)
+        probe = last.probe or (case.probe if case else None)
+        fuller = replace(last, probe=probe, accused=accused, heard=last.heard or bool(accused))
+        fuller = redact(fuller, visible) if visible else fuller
+        step = tell(fuller, wan=pool.history.wan).next
+        if probe and not last.probe:
+            yield Story(f"This agent's own probe failed just afterwards: {TCP[probe.tcp]}.", step)
+        if accused:
+            yield Story(f"It could still send: it accused {listing(fuller.accused)}.", step)
     elif last.after is State.ALIVE:
         if mistakes := pool.history.troubled_accusers().get(name):
             blamed = blame(name, mistakes)
@@ -97,16 +100,17 @@ async def _inquire(
     earlier = changes[changes.index(incident) :]
     began = next((one for one in earlier if one.before is State.ALIVE), earlier[-1])
     candidates = dict.fromkeys((name, *incident.accusers, incident.declared_by))
-    names = [
-        one
-        for one in candidates
-        if one != cluster.config.name
-        and cluster.node.journal.state(one) is State.ALIVE
-        and _shows(visible, one)
-    ]
+    others = [one for one in candidates if one and one != cluster.config.name]
+    states = {one: cluster.node.journal.state(one) for one in others if _shows(visible, one)}
+    names = [one for one, state in states.items() if state is State.ALIVE]
     seconds = time.monotonic() - began.at + LEAD
     answers = await witnesses.ask(cluster, names[:MAX_WITNESSES], name, seconds)
     notes = [_of_accuser(one, answer) for one, answer in answers.items() if one != name]
+    notes += [
+        Story(f"{one} was not asked, because its status is now {state}.")
+        for one, state in states.items()
+        if one != name and one not in names
+    ]
     tcp = next((answer.tcp for answer in answers.values() if answer and answer.tcp), None)
     if tcp and not incident.probe and State.FAILED in {incident.before, incident.after}:
         fuller = replace(incident, probe=Probe(0.0, tcp))
@@ -145,7 +149,7 @@ def _of_accused(name: str, answer: Testimony | None, absence: float) -> Story:
         return _silent(name)
     if answer.stalled >= max(NOTABLE_STALL, absence / 2):
         return Story(
-            f"{name} itself reports: its process did not run for {duration(answer.stalled)}.",
+            f"{name} itself reports: it did not run for {duration(answer.stalled)} in total.",
             f"On {name}, look for a paused machine, SIGSTOP, swapping or a lack of CPU.",
         )
     if answer.unreached:

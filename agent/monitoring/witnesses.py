@@ -67,12 +67,14 @@ async def ask(
     found: dict[str, Testimony | None] = dict.fromkeys(witnesses)
     if not found:
         return found  # a query without names would go to everybody
+    waiting = set(found)
     payload = _QUESTION.pack(round(seconds)) + name.encode("utf-8", "surrogateescape")
     async with cluster.query(QUERY, payload, nodes=list(found), timeout=TIMEOUT) as replies:
         async for reply in replies:
             if isinstance(reply, QueryAnswer) and reply.node in found:
                 found[reply.node] = _decode(reply.payload)
-            if all(found.values()):
+                waiting.discard(reply.node)
+            if not waiting:
                 break
     return found
 

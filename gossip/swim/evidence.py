@@ -79,7 +79,7 @@ class Change:
         stalled: seconds lost to our own stalls that ended in the last minute.
         lasted: seconds that the member spent in `before`.
         declared_by: the sender of the dead message. A member that leaves sends its own.
-        heard: packets from the member arrived while it was suspect, and it still failed.
+        heard: its packets or accusations arrived while it was suspect, and it still failed.
         accused: members that it accused while it was suspect or failed itself.
         mistakes: the first accuser's recent false accusations, if they suggest trouble there.
     """

@@ -228,6 +228,7 @@ class Journal:
             case.accusers += (accuser,)
         if (other := self.cases.get(accuser)) and len(other.accused) < MAX_NAMES:
             other.accused.setdefault(name, self._membership.driver_time(now))
+            other.heard |= self.state(accuser) is State.SUSPECT
 
     def _locate(self, name: str, address: Address | None) -> None:
         old = self._addresses.pop(name, None)

@@ -3,6 +3,7 @@
     nat     every source port is renumbered, see `simulations.local.nat`
     link    loopback has link-local addresses too, which need a zone: LINK_LOCAL
     hosts   eth0 and eth1 are up without addresses; `ip` adds them
+    router  forwards between machines, see `simulations.cluster.machines`
 
 A namespace applies to a whole process, so the tests run in a child process.
 """
@@ -15,8 +16,10 @@ import socket
 import struct
 import subprocess
 import sys
+from pathlib import Path
 from typing import NoReturn
 
+from simulations.cluster.nftables import replace_rules
 from simulations.local.namespace import isolate
 from simulations.local.nat import rewrite_source_ports
 from tests import ROOT
@@ -64,7 +67,18 @@ def _add_link_local() -> None:
             fcntl.ioctl(handle, _SIOCSIFADDR, request)
 
 
-_KINDS = {"nat": _renumber_ports, "link": _add_link_local, "hosts": _add_interfaces}
+def _forward() -> None:
+    Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+    replace_rules([])  # fails without nftables
+    _add_interfaces()  # fails without veth
+
+
+_KINDS = {
+    "nat": _renumber_ports,
+    "link": _add_link_local,
+    "hosts": _add_interfaces,
+    "router": _forward,
+}
 
 
 def main(kind: str, cases: str) -> int:  # noqa: RET503 - at its end it is another program

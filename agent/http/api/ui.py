@@ -1,0 +1,47 @@
+"""``/ui/``: the files of the page. They hold no data, so they need no token."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import cache
+from pathlib import Path
+
+from agent.http.access import OPEN
+from agent.http.endpoint import Call, Methods, Reply, Route
+from agent.http.error_responses import HttpError
+
+__all__ = ["routes"]
+
+FOLDER = Path(__file__).parents[2] / "monitoring" / "ui"
+TYPES = {
+    ".css": "text/css; charset=utf-8",
+    ".html": "text/html; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".svg": "image/svg+xml",
+}
+HEADERS = {
+    "Content-Security-Policy": (
+        "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self';"
+        " img-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none';"
+        " require-trusted-types-for 'script'"
+    ),
+    "Cache-Control": "no-cache",  # modules of two versions must not meet after an upgrade
+}
+
+
+def routes() -> tuple[Route, ...]:
+    """Return the route of the page."""
+    return (Route("/ui/", Methods.READ, serve, OPEN),)
+
+
+async def serve(call: Call) -> Reply:
+    """Send one file. The requested name is only a key, and never reaches the file system."""
+    files = await asyncio.to_thread(_files)
+    if (name := call.rest or "index.html") not in files:
+        raise HttpError(404, "No such file: the page is at /ui/")
+    return Reply(files[name], HEADERS | {"Content-Type": TYPES[Path(name).suffix]})
+
+
+@cache
+def _files() -> dict[str, bytes]:
+    return {path.name: path.read_bytes() for path in FOLDER.iterdir() if path.suffix in TYPES}

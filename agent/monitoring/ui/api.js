@@ -1,0 +1,47 @@
+// Requests to the agent. The token travels only in a header.
+
+import { view } from "./state.js";
+
+const TIMEOUT = 10_000;
+const STREAM_SILENCE = 40_000; // the agent sends a comment every 15 s
+
+export const token = () => sessionStorage.getItem("token");
+export const setToken = (value) => sessionStorage.setItem("token", value);
+
+/** Send a request for the chosen pool. An error has a `status` if the agent answered. */
+export async function request(path, options) {
+  const url = new URL(`../v1/${path}`, location.href);
+  if (view.wan) url.searchParams.set("wan", "1");
+  const response = await fetch(url, {
+    headers: token() ? { "X-Consul-Token": token() } : {},
+    cache: "no-store",
+    redirect: "error",
+    signal: AbortSignal.timeout(TIMEOUT),
+    ...options,
+  });
+  const { status } = response;
+  if (!response.ok) throw Object.assign(new Error(await response.text()), { status });
+  return response;
+}
+
+export const get = async (path) => (await request(path)).json();
+
+/** Yield server-sent events as [kind, data]. EventSource is no option: it cannot send a header. */
+export async function* stream(path, controller) {
+  const abortAfter = (delay) => setTimeout(() => controller.abort(), delay);
+  let watchdog = abortAfter(TIMEOUT);
+  const response = await request(path, { signal: controller.signal });
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  let partial = "";
+  for (let piece; !(piece = await reader.read()).done; ) {
+    clearTimeout(watchdog);
+    watchdog = abortAfter(STREAM_SILENCE);
+    const messages = (partial + piece.value).split("\n\n");
+    partial = messages.pop();
+    for (const message of messages) {
+      const lines = message.split("\n");
+      const field = (name) => lines.find((line) => line.startsWith(name))?.slice(name.length);
+      yield [field("event: "), JSON.parse(field("data: ") || "null")];
+    }
+  }
+}

@@ -1,0 +1,59 @@
+// Turns names, numbers and times into text.
+
+const NAME_LIMIT = 32;
+const INVISIBLE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu;
+const DAY = 86_400;
+
+export const compare = new Intl.Collator("en", { numeric: true }).compare;
+export const number = (value) => value.toLocaleString("en");
+export const plural = (count, noun) => `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
+export const address = ({ Addr, Port }) => `${Addr.includes(":") ? `[${Addr}]` : Addr}:${Port}`;
+
+/** Spell out control and direction characters, with which a name could pass for another. */
+export function visible(text) {
+  const code = (char) => char.codePointAt(0).toString(16).toUpperCase().padStart(4, "0");
+  return String(text).replace(INVISIBLE, (char) => `U+${code(char)}`);
+}
+
+export function short(text, limit = NAME_LIMIT) {
+  const letters = [...visible(text)];
+  return letters.slice(0, limit).join("") + (letters.length > limit ? "…" : "");
+}
+
+export function some(names, limit = 3) {
+  const rest = names.length > limit ? ` and ${number(names.length - limit)} more` : "";
+  return names.slice(0, limit).map((name) => short(name)).join(", ") + rest;
+}
+
+export function milliseconds(seconds) {
+  return seconds == null ? "–" : `${(seconds * 1000).toFixed(seconds < 0.01 ? 1 : 0)} ms`;
+}
+
+export const secondsSince = (time) => (Date.now() - new Date(time)) / 1000;
+
+export function age(time) {
+  const seconds = secondsSince(time);
+  if (seconds < 60) return "< 1 min";
+  if (seconds < 3600) return `${Math.floor(seconds / 60)} min`;
+  if (seconds < DAY) return `${Math.floor(seconds / 3600)} h`;
+  return plural(Math.floor(seconds / DAY), "day");
+}
+
+/** The local time of day, or the date if it is more than a day ago. */
+export function clock(time) {
+  const date = new Date(time);
+  return secondsSince(time) < DAY ? date.toTimeString().slice(0, 8) : day(date);
+}
+
+export const day = (time) => new Date(time).toDateString().slice(4, 10);
+export const moment = (time) => `${day(time)}, ${new Date(time).toTimeString().slice(0, 8)}`;
+
+/** Decode an event's payload. Binary payloads are shown by their size. */
+export function payload(event) {
+  const bytes = Uint8Array.from(atob(event.Payload ?? ""), (char) => char.charCodeAt(0));
+  try {
+    return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
+  } catch {
+    return `(${plural(bytes.length, "byte")})`;
+  }
+}

@@ -1,0 +1,75 @@
+// The header, the headline and this agent's health. The agent words the headline, if it answers.
+
+import { token } from "./api.js";
+import { $, bdi, facts, fill, html, muted, nextStep, status } from "./dom.js";
+import { clock, moment, plural, short, visible } from "./format.js";
+import { state, view } from "./state.js";
+
+const LOOKS = { // state -> [tone, mark]; all others are warnings
+  well: ["alive", "✓"],
+  alone: ["event", "1"],
+  suspect: ["suspect", "?"],
+  failed: ["failed", "✕"],
+  partition: ["failed", "✕"],
+  isolated: ["failed", "✕"],
+  connecting: ["left", "·"],
+  locked: ["event", "!"],
+};
+
+function verdict({ overview, outage }) {
+  if (!outage) return overview ?? { State: "connecting", Headline: "Connecting" };
+  if (outage.status === 403) {
+    return {
+      State: "locked",
+      Headline: token() ? "The agent refused this token" : "This agent needs a token",
+      Reason: `It answered: ${short(outage.message, 200)}`,
+      Next: "Enter a token that may read this agent, and the nodes and events you want to see.",
+    };
+  }
+  const seconds = Math.ceil((outage.retryAt - Date.now()) / 1000);
+  const name = overview ? short(overview.Node) : "the agent";
+  return {
+    Headline: `No ${outage.status ? "data" : "answer"} from ${name} since ${clock(outage.since)}`,
+    Reason: [
+      overview && "What you see is from then. ",
+      outage.status && `The answer was ${outage.status}: ${short(outage.message, 200)}. `,
+      seconds > 0 ? `Trying again in ${seconds} s.` : "Trying again now.",
+    ],
+    Next: "Check that the agent runs, or open this page on another member.",
+  };
+}
+
+export function renderHeadline() {
+  const { overview, outage } = state;
+  const { State, Headline, Reason, Next, More } = verdict(state);
+  const [tone, mark] = LOOKS[State] ?? ["suspect", "!"];
+  document.title = visible(`${mark} ${Headline} · ${overview?.Datacenter ?? "gossip-agent"}`);
+  $("verdict").className = tone;
+  fill($("mark"), mark);
+  fill($("headline"), Headline);
+  fill($("reason"), Reason, More && muted(` And ${plural(More, "more problem")}.`));
+  fill($("next"), nextStep(Next));
+  fill($("connection"), outage ? status("left", "offline") : overview && status("alive", "live"));
+  $("pool").hidden = !view.wan && !(overview?.Pools.length > 1);
+  if (State === "locked") $("token-form").hidden = false;
+}
+
+export function renderAgent() {
+  const { Node, Datacenter, Address, Started, Agreement, Health } = state.overview;
+  const { Score, Stalls, StalledSeconds, Queued, Encrypted } = Health;
+  fill($("viewpoint"), html("b", {}, Datacenter), muted(" · as ", bdi(short(Node)), " sees it"));
+  const summary = [
+    Score ? `health score ${Score}` : "healthy",
+    Stalls ? plural(Stalls, "stall") : "no stalls",
+    Queued ? `${Queued} queued` : "queues empty",
+    Encrypted ? "encrypted" : "not encrypted",
+  ];
+  fill($("agent-summary"), summary.join(" · "));
+  fill($("agent-facts"), facts({
+    "Gossip address": Address,
+    Started: moment(Started),
+    "Health score": `${Score} (0 is healthy; a higher score makes it slower to accuse)`,
+    Stalls: Stalls && `The process did not run for ${StalledSeconds.toFixed(1)} s in total.`,
+    Agreement: Agreement?.Text,
+  }));
+}

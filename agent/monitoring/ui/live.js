@@ -1,0 +1,107 @@
+// Keeps `state` current through one stream, and reconnects when the stream ends.
+
+import { get, stream } from "./api.js";
+import { changed, state } from "./state.js";
+
+const KEPT = 256; // changes, and events
+const POLL_INTERVAL = 10_000;
+const FIRST_RETRY = 1000;
+const LONGEST_RETRY = 30_000;
+
+let connection; // the AbortController of the current stream
+let retryTimer;
+let retryDelay = FIRST_RETRY;
+let lastHeard = Date.now();
+
+/** Replace the stream. A hidden tab has none, as browsers allow six connections per host. */
+export async function connect() {
+  clearTimeout(retryTimer);
+  connection?.abort();
+  const own = (connection = new AbortController());
+  if (document.hidden) return;
+  const poller = setInterval(() => poll(own), POLL_INTERVAL);
+  let failure = {};
+  try {
+    for await (const [kind, data] of stream("agent/stream?of=members,events,overview", own)) {
+      receive(kind, data, own);
+    }
+  } catch (error) {
+    failure = error;
+  }
+  clearInterval(poller);
+  if (own === connection) retryLater(failure);
+  own.abort();
+}
+
+/** Drop all data, because it belongs to another pool or token. */
+export function clear() {
+  Object.assign(state, { overview: null, outage: null, changes: [], events: [] });
+  state.members.clear();
+  state.coordinates.clear();
+  changed();
+}
+
+function retryLater({ status, message }) {
+  const wasSilent = connection.signal.aborted;
+  const since = state.outage?.since ?? (wasSilent ? lastHeard : Date.now());
+  if (status === 403) clear();
+  state.outage = { since, retryAt: Date.now() + retryDelay, status, message };
+  retryTimer = setTimeout(connect, retryDelay);
+  retryDelay = Math.min(2 * retryDelay, LONGEST_RETRY);
+  changed();
+}
+
+function receive(kind, data, own) {
+  lastHeard = Date.now();
+  if (kind === "overview") {
+    Object.assign(state, { overview: data, outage: null });
+    retryDelay = FIRST_RETRY;
+  } else if (kind === "members") { // the first message, and the one after a gap
+    state.members = new Map(data.map((row) => [row.Name, row]));
+    loadPast(own);
+    poll(own);
+  } else if (kind === "change") {
+    if (data.Member) state.members.set(data.Member.Name, data.Member);
+    else state.members.delete(data.Change.Member);
+    if (data.Change) state.changes = merge("Index", state.changes, [data.Change]);
+  } else if (kind === "event") {
+    state.events = merge("ID", state.events, [{ ...data, Time: new Date().toISOString() }]);
+  }
+  changed();
+}
+
+function merge(key, ...lists) {
+  return [...new Map(lists.flat().map((item) => [item[key], item])).values()].slice(-KEPT);
+}
+
+function loadPast(own) {
+  const paths = [["changes", "Index", "agent/changes"], ["events", "ID", "event/list"]];
+  for (const [name, key, path] of paths) {
+    const before = new Set(state[name]);
+    load(path, own, (past) => {
+      const listed = new Set(past.map((item) => item[key]));
+      const current = state[name].filter((item) => listed.has(item[key]) || !before.has(item));
+      state[name] = merge(key, past, current);
+    });
+  }
+}
+
+/** Fetch what the stream does not carry. This also detects an agent that hangs. */
+function poll(own) {
+  load("agent/overview?coordinates", own, ({ Coordinates }) => {
+    state.coordinates = new Map(Object.entries(Coordinates));
+  });
+  get("agent/agreement").catch(() => {}); // the result arrives with the next overview
+}
+
+async function load(path, own, use) {
+  try {
+    const data = await get(path);
+    if (own.signal.aborted) return;
+    lastHeard = Date.now();
+    use(data);
+    changed();
+  } catch (error) {
+    if (!error.status) own.abort(); // a refusal leaves the rest of the page working
+  }
+}

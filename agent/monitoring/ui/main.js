@@ -1,0 +1,73 @@
+// Connects the controls, and renders the page whenever the state or the view changes.
+
+import { fireEvent, forgetMember } from "./actions.js";
+import { setToken } from "./api.js";
+import { $ } from "./dom.js";
+import { renderFeed } from "./feed.js";
+import { renderAgent, renderHeadline } from "./headline.js";
+import { handleKey } from "./keys.js";
+import { clear, connect } from "./live.js";
+import { renderMap } from "./map.js";
+import { renderMember } from "./member.js";
+import { readView, setView, state, view } from "./state.js";
+import { renderTable } from "./table.js";
+
+const RENDER_PAUSE = 100; // milliseconds; a burst of changes is rendered once
+
+let renderTimer = null;
+let renderedAt = -Infinity;
+
+function render() {
+  renderTimer = null;
+  $("data").hidden = !state.overview;
+  $("data").classList.toggle("stale", Boolean(state.outage));
+  $("filter").value = view.filter;
+  renderHeadline();
+  renderMember();
+  if (state.overview) {
+    renderMap();
+    renderAgent();
+    renderFeed();
+    renderTable();
+  }
+  renderedAt = performance.now();
+}
+
+function renderSoon() {
+  renderTimer ??= setTimeout(render, Math.max(0, renderedAt + RENDER_PAUSE - performance.now()));
+}
+
+addEventListener("statechange", renderSoon);
+addEventListener("popstate", readView);
+addEventListener("keydown", handleKey);
+addEventListener("visibilitychange", connect);
+addEventListener("submit", (event) => event.preventDefault());
+addEventListener("click", ({ target }) => {
+  const member = target.closest("[data-member]")?.dataset.member;
+  if (member) setView({ member });
+  if (target.matches("[data-close]")) target.closest("dialog").close();
+});
+new ResizeObserver(renderSoon).observe($("map"));
+setInterval(() => state.outage && renderHeadline(), 1000); // the countdown
+
+$("filter").oninput = () => setView({ filter: $("filter").value });
+$("pool").onchange = () => location.assign($("pool").value ? "?wan=1" : location.pathname);
+$("member").oncancel = $("close-member").onclick = () => setView({ member: "" });
+$("forget").onclick = forgetMember;
+$("fire-form").onsubmit = fireEvent;
+$("open-keys").onclick = () => $("keys").showModal();
+$("open-token").onclick = () => {
+  $("token-form").toggleAttribute("hidden");
+  $("token").focus();
+};
+$("token-form").onsubmit = () => {
+  setToken($("token").value.trim());
+  $("token-form").reset();
+  $("token-form").hidden = true;
+  clear();
+  connect();
+};
+
+readView();
+$("pool").value = view.wan && "1";
+connect();

@@ -1,0 +1,47 @@
+// What the page knows (`state`) and what the reader chose (`view`, kept in the URL).
+
+export const STATES = ["failed", "suspect", "leaving", "alive", "left"]; // the worst first
+
+/** Tags that agents set for each other. Only a member's own panel shows them. */
+const INTERNAL_TAGS = new Set([
+  "acls", "bootstrap", "build", "expect", "ft_fs", "ft_si", "gapi", "glead", "grpc_port",
+  "grpc_tls_port", "id", "port", "raft_vsn", "rc_tm", "use_tls", "vsn", "vsn_max", "vsn_min",
+  "wan_join_port",
+]);
+
+export const state = {
+  overview: null,
+  members: new Map(), // name -> row
+  coordinates: new Map(), // name -> {Vec, RTT}
+  changes: [], // oldest first
+  events: [], // oldest first; those that arrived while we watched have a Time
+  outage: null, // {since, retryAt, status, message} while there is no stream
+};
+
+export const view = {};
+
+export const isTroubled = (row) => row.State === "failed" || row.State === "suspect";
+export const version = (row) => row.Tags.build?.split(":")[0] ?? "";
+export const ownTags = (row) =>
+  Object.entries(row.Tags).filter(([key, value]) => value && !INTERNAL_TAGS.has(key));
+
+export function roundTrip(row) {
+  const answers = row.State === "alive" && row.Name !== state.overview.Node;
+  return answers ? (state.coordinates.get(row.Name)?.RTT ?? row.RTT) : null;
+}
+
+export const changed = () => dispatchEvent(new Event("statechange"));
+
+export function readView() {
+  const parameters = new URLSearchParams(location.search);
+  for (const key of ["wan", "filter", "order", "member"]) view[key] = parameters.get(key) ?? "";
+  changed();
+}
+
+/** Change the view. Opening a member adds a history entry, so that Back closes it. */
+export function setView(values) {
+  const chosen = Object.entries({ ...view, ...values }).filter(([, value]) => value);
+  const url = chosen.length ? `?${new URLSearchParams(chosen)}` : location.pathname;
+  history[values.member ? "pushState" : "replaceState"](null, "", url);
+  readView();
+}

@@ -1,0 +1,96 @@
+// The member table, with its filter and order.
+
+import { $, bdi, fill, html, list, memberButton, muted, status, tag } from "./dom.js";
+import { address, age, compare, milliseconds, number, plural, short } from "./format.js";
+import { STATES, isTroubled, ownTags, roundTrip, setView, state, version, view } from "./state.js";
+
+const ROW_LIMIT = 2000; // troubled members are shown beyond it
+
+const tags = (row) => ownTags(row).map((pair) => pair.join("="));
+const path = (row) => (row.Name === state.overview.Node ? "" : (row.Path ?? ""));
+
+const COLUMNS = { // `text` is what the filter searches; `rank` replaces it for sorting
+  status: { title: "Status", text: (row) => row.State, rank: (row) => STATES.indexOf(row.State) },
+  name: { title: "Name", text: (row) => row.Name },
+  address: { title: "Address", text: address },
+  since: { title: "Since", rank: (row) => -Date.parse(row.Change?.Time) || 0 },
+  rtt: { title: "Round trip", rank: (row) => roundTrip(row) ?? Infinity },
+  path: { title: "Path", text: path },
+  version: { title: "Version", text: version },
+  tag: { title: "Tags", text: (row) => tags(row).join(" ") },
+};
+
+function matches(row, term) {
+  const [, key, value] = term.match(/^(\w+):(.*)/) ?? [];
+  const contains = (column, text) => column.text?.(row).toLowerCase().includes(text);
+  if (COLUMNS[key]?.text) return contains(COLUMNS[key], value);
+  return Object.values(COLUMNS).some((column) => contains(column, term));
+}
+
+function order() {
+  const key = view.order.replace(/^-/, "");
+  return Object.hasOwn(COLUMNS, key) ? [key, key === view.order ? 1 : -1] : ["status", 1];
+}
+
+function sorted(rows) {
+  const [key, direction] = order();
+  const { text, rank } = COLUMNS[key];
+  const difference = (a, b) => (rank ? rank(a) - rank(b) : compare(text(a), text(b)));
+  return rows.sort((a, b) => direction * difference(a, b) || compare(a.Name, b.Name));
+}
+
+function buildRow([row, since, rtt]) {
+  const isDetour = row.Path === "relayed" || row.Path === "tcp";
+  const cells = [
+    status(row.State),
+    [memberButton(row.Name), row.Name === state.overview.Node && muted(" this agent")],
+    address(row),
+    since,
+    rtt,
+    html("span", { class: isDetour ? "suspect toned" : "muted" }, path(row) || "–"),
+    muted(bdi(short(version(row)) || "–")),
+    tags(row).map((text) => tag(short(text))),
+  ];
+  return html("tr", { class: row.State }, cells.map((cell) => html("td", {}, cell)));
+}
+
+function buildHeading([key, direction]) {
+  const button = html("button", { class: "plain", value: key }, COLUMNS[key].title);
+  button.onclick = () => setView({ order: direction > 0 ? `-${key}` : key });
+  const sort = direction && { "aria-sort": direction > 0 ? "ascending" : "descending" };
+  return html("th", { scope: "col", ...sort }, button);
+}
+
+function buildCount({ name, count, pressed }) {
+  const label = status(name, `${number(count)} ${name}`);
+  const button = html("button", { value: name, "aria-pressed": pressed }, label);
+  button.onclick = () => setView({ filter: pressed ? "" : `status:${name}` });
+  return button;
+}
+
+export function renderTable() {
+  const all = [...state.members.values()];
+  const counts = STATES.map((name) => ({
+    name,
+    count: all.filter((row) => row.State === name).length,
+    pressed: view.filter === `status:${name}`,
+  }));
+  list($("counts"), counts.filter(({ count, pressed }) => count || pressed), buildCount);
+
+  const [sortKey, direction] = order();
+  const headings = Object.keys(COLUMNS).map((key) => [key, key === sortKey ? direction : 0]);
+  list($("columns"), headings, buildHeading);
+
+  const terms = view.filter.toLowerCase().match(/\S+/g) ?? [];
+  const found = sorted(all.filter((row) => terms.every((term) => matches(row, term))));
+  const shown = found
+    .filter((row, index) => index < ROW_LIMIT || isTroubled(row))
+    .map((row) => [row, row.Change ? age(row.Change.Time) : "–", milliseconds(roundTrip(row))]);
+  list($("rows"), shown, buildRow);
+  fill(
+    $("table-note"),
+    shown.length < all.length && `${number(shown.length)} of ${plural(all.length, "member")}.`,
+    shown.length < found.length && " The filter searches all of them.",
+    !all.length && "This token may not read any member.",
+  );
+}

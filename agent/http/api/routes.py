@@ -23,6 +23,7 @@ from agent.http.api import (
     status,
     tokens,
     txn,
+    ui,
 )
 from agent.http.endpoint import Call, Methods, Reply, Route
 
@@ -35,6 +36,7 @@ async def _root(_call: Call) -> Reply:
 
 ROUTES = (
     Route("/", Methods.READ, _root, OPEN),
+    *ui.routes(),
     *agent.routes(),
     *tokens.routes(),
     *checks.routes(),

@@ -29,6 +29,7 @@ CASES = [
         Case(f"GET {path}", "open")
         for path in (
             "/",
+            "/ui/",
             "status/leader",
             "status/peers",
             "catalog/datacenters",
@@ -146,7 +147,7 @@ CASES = [
 
 def parts(case):
     method, path = case.request.split()
-    return method, path if path == "/" else f"/v1/{path}"
+    return method, path if path.startswith("/") else f"/v1/{path}"
 
 
 def rules(policies):

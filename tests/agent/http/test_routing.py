@@ -141,6 +141,7 @@ def test_a_prefix_without_its_slash_is_redirected() -> None:
 
 METHODS = {
     "/": "GET,HEAD",
+    "/ui/": "GET,HEAD",
     "/v1/agent/members": "GET,HEAD",
     "/v1/agent/self": "GET,HEAD",
     "/v1/agent/host": "GET,HEAD",

@@ -52,7 +52,12 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "use_streaming_backend",
         "xds",
     ),
-    "there is no web interface": ("ui", "ui_config", "ui_content_path", "ui_dir"),
+    "the built-in page is always at /ui/, unless http_config.block_endpoints lists it": (
+        "ui",
+        "ui_config",
+        "ui_content_path",
+        "ui_dir",
+    ),
     "there is no service mesh": (
         "config_entries",
         "connect",
@@ -297,9 +302,15 @@ def judge(values: Mapping[str, Any]) -> tuple[list[tuple[str, str]], list[str]]:
 
 def _without_effect(values: Mapping[str, Any]) -> Iterator[str]:
     for key, value in values.items():
-        settled = value is True if key in _DISABLED else _asks_for_nothing(value)
-        if key not in REFUSED and not settled:
+        if key not in REFUSED and not _is_already_so(key, value):
             yield key
+
+
+def _is_already_so(key: str, value: Any) -> bool:
+    """Whether a value describes what this agent does anyway."""
+    if key == "ui_config":
+        return value in ({}, {"enabled": True})
+    return value is True if key == "ui" or key in _DISABLED else _asks_for_nothing(value)
 
 
 def _asks_for_nothing(value: Any) -> bool:

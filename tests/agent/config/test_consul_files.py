@@ -183,17 +183,18 @@ IDLE: dict[str, Any] = {
     "raft_protocol": 3,
     "recursors": ["127.0.0.1"],
     "telemetry": {"prometheus_retention_time": "5m"},
-    "ui_config": {"enabled": True},
+    "ui_config": {"enabled": False},
 }
 
 
 def test_ignored_keys_are_listed_in_one_warning(tmp_path: Path) -> None:
-    config = load(tmp_path, IDLE, argv=(*DATA, "-ui", "-recursor=127.0.0.2"))
+    config = load(tmp_path, IDLE, argv=(*DATA, "-ui=false", "-recursor=127.0.0.2"))
     (warning,) = config.warnings()
     assert warning == (
         "settings that have no effect here: addresses.dns, dns_config, ports.dns, recursors (no DNS is "
-        "served); ports.grpc (no HTTPS, gRPC or Consul RPC is served); ui, ui_config (there is no web "
-        "interface); connect (there is no service mesh); performance, raft_protocol (the store is SQLite "
+        "served); ports.grpc (no HTTPS, gRPC or Consul RPC is served); ui, ui_config (the built-in "
+        "page is always at /ui/, unless http_config.block_endpoints lists "
+        "it); connect (there is no service mesh); performance, raft_protocol (the store is SQLite "
         "or etcd, without Raft); telemetry (no "
         "metrics are sent)"
     )
@@ -201,14 +202,15 @@ def test_ignored_keys_are_listed_in_one_warning(tmp_path: Path) -> None:
 
 def test_every_flag_of_consul_is_known(tmp_path: Path) -> None:
     for name, (key, value) in CONSUL_FLAGS.items():
-        argv = (*DATA, f"-{name}={8600 if value else 'true'}")
+        switch = "false" if name == "ui" else "true"
+        argv = (*DATA, f"-{name}={8600 if value else switch}")
         if name == "segment":
             assert "flag -segment: network segments" in errors_of(tmp_path, argv=argv)[0]
             continue
         (warning,) = load(tmp_path, argv=argv).warnings()
         assert warning.startswith(f"settings that have no effect here: {key} (")
     assert (
-        load(tmp_path, argv=(*DATA, "-dns-port=-1", "-grpc-port=-1", "-ui=false")).warnings() == []
+        load(tmp_path, argv=(*DATA, "-dns-port=-1", "-grpc-port=-1", "-ui")).warnings() == []
     )
 
 
@@ -218,7 +220,7 @@ def test_disabling_an_absent_feature_causes_no_warning(tmp_path: Path) -> None:
         "connect": {"enabled": False},
         "disable_remote_exec": True,
         "ports": {"grpc": -1},
-        "ui_config": {"enabled": False},
+        "ui_config": {"enabled": True},
         "verify_incoming_https": False,
         "acl_datacenter": "dc1",
         "tls_min_version": "tls12",

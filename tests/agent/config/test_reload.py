@@ -378,7 +378,7 @@ def open_when_read(fifo: Path) -> int:
 
 def test_a_reload_logs_each_warning_once(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
-    settings.write_text('{"ui": true}')
+    settings.write_text('{"ui": false}')
     with started(*client(tmp_path, f"-config-file={settings}")) as agent:
         agent.until("no effect here: ui ")
         settings.write_text('{"recursors": ["127.0.0.1"]}')

@@ -1,7 +1,7 @@
 // Keyboard shortcuts.
 
 import { $ } from "./dom.js";
-import { setView } from "./state.js";
+import { hasData, setView } from "./state.js";
 import { renderTable } from "./table.js";
 
 function step(sibling) {
@@ -23,13 +23,13 @@ const ANYWHERE = {
     $("events").open = true;
     $("events").firstElementChild.focus();
   },
-  Escape: () => setView({ filter: "" }),
+  Escape: () => setView({ find: "" }),
 };
 const IN_TABLE = { ...ANYWHERE, ArrowDown: down, ArrowUp: up }; // elsewhere, arrows scroll
 const IN_FILTER = { ArrowDown: down, Enter: down };
 
 function keysAt(target) {
-  if (!$("shortcuts").checked || document.querySelector("dialog[open]")) return {};
+  if (!hasData() || !$("shortcuts").checked || document.querySelector("dialog[open]")) return {};
   if (target === $("filter")) return IN_FILTER;
   if (target.matches("input, select")) return {};
   return target.closest("#members") ? IN_TABLE : ANYWHERE;

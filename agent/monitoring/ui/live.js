@@ -33,10 +33,9 @@ export async function connect() {
   own.abort();
 }
 
-/** Drop all data, because it belongs to another pool or token. */
+/** Drop all data, because it belongs to another token. */
 export function clear() {
-  Object.assign(state, { overview: null, outage: null, changes: [], events: [] });
-  state.members.clear();
+  Object.assign(state, { overview: null, members: null, outage: null, changes: [], events: [] });
   state.coordinates.clear();
   changed();
 }
@@ -56,9 +55,9 @@ function receive(kind, data, own) {
   if (kind === "overview") {
     Object.assign(state, { overview: data, outage: null });
     retryDelay = FIRST_RETRY;
-  } else if (kind === "members") { // the first message, and the one after a gap
+  } else if (kind === "members") { // at the start, and after a gap
     state.members = new Map(data.map((row) => [row.Name, row]));
-    loadPast(own);
+    loadPast(data, own);
     poll(own);
   } else if (kind === "change") {
     if (data.Member) state.members.set(data.Member.Name, data.Member);
@@ -74,8 +73,15 @@ function merge(key, ...lists) {
   return [...new Map(lists.flat().map((item) => [item[key], item])).values()].slice(-KEPT);
 }
 
-function loadPast(own) {
-  const paths = [["changes", "Index", "agent/changes"], ["events", "ID", "event/list"]];
+/** Load the changes and events from before this stream. The rows reveal the journal's end. */
+function loadPast(rows, own) {
+  const since = rows
+    .map((row) => BigInt(row.Change?.Index ?? 0) - BigInt(KEPT))
+    .reduce((a, b) => (a > b ? a : b), 0n);
+  const paths = [
+    ["changes", "Index", `agent/changes?since=${since}`],
+    ["events", "ID", "event/list"],
+  ];
   for (const [name, key, path] of paths) {
     const before = new Set(state[name]);
     load(path, own, (past) => {

@@ -9,7 +9,7 @@ import { handleKey } from "./keys.js";
 import { clear, connect } from "./live.js";
 import { renderMap } from "./map.js";
 import { renderMember } from "./member.js";
-import { readView, setView, state, view } from "./state.js";
+import { hasData, readView, setView, state, view } from "./state.js";
 import { renderTable } from "./table.js";
 
 const RENDER_PAUSE = 100; // milliseconds; a burst of changes is rendered once
@@ -19,12 +19,12 @@ let renderedAt = -Infinity;
 
 function render() {
   renderTimer = null;
-  $("data").hidden = !state.overview;
+  $("data").hidden = !hasData();
   $("data").classList.toggle("stale", Boolean(state.outage));
-  $("filter").value = view.filter;
+  $("filter").value = view.find;
   renderHeadline();
   renderMember();
-  if (state.overview) {
+  if (hasData()) {
     renderMap();
     renderAgent();
     renderFeed();
@@ -50,7 +50,7 @@ addEventListener("click", ({ target }) => {
 new ResizeObserver(renderSoon).observe($("map"));
 setInterval(() => state.outage && renderHeadline(), 1000); // the countdown
 
-$("filter").oninput = () => setView({ filter: $("filter").value });
+$("filter").oninput = () => setView({ find: $("filter").value });
 $("pool").onchange = () => location.assign($("pool").value ? "?wan=1" : location.pathname);
 $("member").oncancel = $("close-member").onclick = () => setView({ member: "" });
 $("forget").onclick = forgetMember;

@@ -35,7 +35,7 @@ function byGroup(rows, width, height) {
   discs(groups.length, width, height).forEach((disc, index) => {
     const [name, members] = groups[index];
     const caption = `${short(name, 18)} · ${number(members.length)}`;
-    const outline = state.overview.State === "partition" ? partClass(partOf(members[0])) : "";
+    const outline = partClass(partOf(members[0]));
     plan.dots.push(...members.map((row, n) => ({ row, ...within(disc, n, members.length) })));
     plan.backdrop.push(
       svg("circle", { class: `group ${outline}`, cx: disc.x, cy: disc.y, r: disc.r }),
@@ -57,12 +57,11 @@ function byDistance(rows, width, height) {
   const y = height - 10;
   const unmeasured = waiting.length > 0 && `${number(waiting.length)} not measured`;
   const farthest = known.at(-1);
+  const placed = known.map((row, n) => ({ row, r, ...points[n] }));
   return {
-    dots: [
-      ...known.map((row, n) => ({ row, r, outline: partClass(partOf(row)), ...points[n] })),
-      ...waiting.map((row, n) => ({ row, r, x: width - 130 - n * gap, y })),
-    ],
+    dots: [...placed, ...waiting.map((row, n) => ({ row, r, x: width - 130 - n * gap, y }))],
     backdrop: [
+      ...drawParts(placed),
       svg("path", { class: "scale", d: `M1 ${y - 2}v5h${seconds * scale}v-5` }),
       svg("text", { x: seconds * scale + 28, y }, milliseconds(seconds)),
       svg("text", { x: width - 60, y }, unmeasured),
@@ -75,24 +74,38 @@ function byDistance(rows, width, height) {
   };
 }
 
-function drawDot({ row, x, y, r, outline = "" }) {
+function drawDot({ row, x, y, r }) {
   const inCrowd = state.members.size > FEW && !isTroubled(row);
   const isSelf = row.Name === state.overview.Node;
   return svg(
     "g",
     { class: row.State, "data-member": row.Name, transform: `translate(${x} ${y})` },
     svg("title", {}, `${row.Name}: ${row.State}`),
-    svg("circle", { r, class: inCrowd ? `crowd ${outline}` : outline }),
+    svg("circle", { r, class: inCrowd ? "crowd" : "" }),
     isSelf && svg("circle", { r: r + 3, class: "ring" }),
     row.State !== "alive" && r >= 6 && svg("text", { class: "glyph" }, MARKS[row.State]),
   );
 }
 
+/** Arrows are bent, so that opposite ones do not cover each other. */
 function drawArrow([from, to]) {
-  const length = Math.hypot(to.x - from.x, to.y - from.y);
-  const point = (pixels) => ["x", "y"].map((k) => from[k] + ((to[k] - from[k]) * pixels) / length);
-  const [start, end] = [from.r + 3, length - to.r - 4];
-  return start < end && svg("path", { class: "arrow", d: `M${point(start)}L${point(end)}` });
+  const [dx, dy] = [to.x - from.x, to.y - from.y];
+  if (Math.hypot(dx, dy) < from.r + to.r + 8) return null;
+  const bend = [from.x + dx / 2 + dy / 6, from.y + dy / 2 - dx / 6];
+  const edge = ({ x, y, r }) => {
+    const share = (r + 4) / Math.hypot(bend[0] - x, bend[1] - y);
+    return [x + (bend[0] - x) * share, y + (bend[1] - y) * share];
+  };
+  return svg("path", { class: "arrow", d: `M${edge(from)}Q${bend} ${edge(to)}` });
+}
+
+/** Outline each part: a wide stroke on its members' places, covered by a narrower one. */
+function drawParts(dots) {
+  return state.overview.Parts.flatMap((names, index) => {
+    const part = new Set(names);
+    const d = dots.map(({ row, x, y }) => (part.has(row.Name) ? `M${x} ${y}h0` : "")).join("");
+    return [partClass(index), "inner"].map((name) => svg("path", { class: `halo ${name}`, d }));
+  });
 }
 
 /** Name the dots in order, and skip a name that would cover an earlier one. */

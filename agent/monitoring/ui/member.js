@@ -3,7 +3,7 @@
 import { get } from "./api.js";
 import { $, bdi, facts, fill, html, nextStep, status, tag } from "./dom.js";
 import { address, milliseconds, moment } from "./format.js";
-import { roundTrip, state, version, view } from "./state.js";
+import { hasData, roundTrip, state, version, view } from "./state.js";
 
 const PATHS = {
   direct: "Answered directly",
@@ -35,7 +35,7 @@ async function loadHistory(name, last) {
 }
 
 export function renderMember() {
-  if (!view.member || !state.overview) {
+  if (!view.member || !hasData()) {
     loaded = "";
     $("member").close();
     return;

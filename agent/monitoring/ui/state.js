@@ -11,15 +11,16 @@ const INTERNAL_TAGS = new Set([
 
 export const state = {
   overview: null,
-  members: new Map(), // name -> row
+  members: null, // a Map: name -> row
   coordinates: new Map(), // name -> {Vec, RTT}
   changes: [], // oldest first
   events: [], // oldest first; those that arrived while we watched have a Time
   outage: null, // {since, retryAt, status, message} while there is no stream
 };
 
-export const view = {};
+export const view = {}; // the filter is `find`, because the agent itself reads ?filter=
 
+export const hasData = () => Boolean(state.overview && state.members);
 export const isTroubled = (row) => row.State === "failed" || row.State === "suspect";
 export const version = (row) => row.Tags.build?.split(":")[0] ?? "";
 export const ownTags = (row) =>
@@ -34,7 +35,7 @@ export const changed = () => dispatchEvent(new Event("statechange"));
 
 export function readView() {
   const parameters = new URLSearchParams(location.search);
-  for (const key of ["wan", "filter", "order", "member"]) view[key] = parameters.get(key) ?? "";
+  for (const key of ["wan", "find", "order", "member"]) view[key] = parameters.get(key) ?? "";
   changed();
 }
 

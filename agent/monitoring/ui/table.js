@@ -64,7 +64,7 @@ function buildHeading([key, direction]) {
 function buildCount({ name, count, pressed }) {
   const label = status(name, `${number(count)} ${name}`);
   const button = html("button", { value: name, "aria-pressed": pressed }, label);
-  button.onclick = () => setView({ filter: pressed ? "" : `status:${name}` });
+  button.onclick = () => setView({ find: pressed ? "" : `status:${name}` });
   return button;
 }
 
@@ -73,7 +73,7 @@ export function renderTable() {
   const counts = STATES.map((name) => ({
     name,
     count: all.filter((row) => row.State === name).length,
-    pressed: view.filter === `status:${name}`,
+    pressed: view.find === `status:${name}`,
   }));
   list($("counts"), counts.filter(({ count, pressed }) => count || pressed), buildCount);
 
@@ -81,7 +81,7 @@ export function renderTable() {
   const headings = Object.keys(COLUMNS).map((key) => [key, key === sortKey ? direction : 0]);
   list($("columns"), headings, buildHeading);
 
-  const terms = view.filter.toLowerCase().match(/\S+/g) ?? [];
+  const terms = view.find.toLowerCase().match(/\S+/g) ?? [];
   const found = sorted(all.filter((row) => terms.every((term) => matches(row, term))));
   const shown = found
     .filter((row, index) => index < ROW_LIMIT || isTroubled(row))

@@ -1,0 +1,263 @@
+"""The page in headless Chromium: against real agents, then against staged pools."""
+
+import asyncio
+import json
+import math
+from contextlib import AsyncExitStack
+
+import pytest
+import pytest_asyncio
+from playwright.async_api import expect
+
+from simulations.local.ports import Ports
+from tests import ROOT
+from tests.support.agents import WAN, eventually, running
+from tests.support.browser import chromium
+from tests.support.clients import ours
+from tests.support.peers import missing
+from tests.support.staged_pool import staged
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+expect.set_options(timeout=45_000)
+
+AXE = ROOT / "tests/clients/node_modules/axe-core/axe.min.js"
+PATIENT = {"suspicion_mult": 300}
+OVERFLOWS = "document.documentElement.scrollWidth > innerWidth"
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def browser():
+    async with chromium() as browser:
+        yield browser
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def page(browser):
+    """A tab that must not log, throw, ask another host or put a token in a URL."""
+    messages, urls = [], []
+    async with await browser.new_context() as context:
+        page = await context.new_page()
+        page.on("console", lambda message: messages.append(message.text))
+        page.on("pageerror", lambda error: messages.append(error.stack))
+        page.on("request", lambda request: urls.append(request.url))
+        yield page
+    expected = ("net::ERR_", "status of 403")  # stopped agents and refused tokens
+    assert [text for text in messages if not any(part in text for part in expected)] == []
+    assert len({url.split("/")[2] for url in urls}) == 1
+    assert [url for url in urls if "secret" in url] == []
+
+
+def url_of(agent):
+    return f"http://127.0.0.1:{agent.port}/ui/"
+
+
+def row(name):
+    return f'#rows tr:has([value="{name}"])'
+
+
+async def shows(page, selector, text):
+    await expect(page.locator(selector)).to_contain_text(text)
+
+
+async def counts(page, selector, count):
+    await expect(page.locator(selector)).to_have_count(count)
+
+
+async def enter(page, selector, text):
+    await page.fill(selector, text)
+    await page.keyboard.press("Enter")
+
+
+async def test_a_pause_a_kill_and_a_restart_of_processes_are_shown(page, tmp_path):
+    async with AsyncExitStack() as stack:
+        ports = stack.enter_context(Ports())
+        agents = one, two, three = [ours(name, tmp_path, ports) for name in ("one", "two", "three")]
+        for agent in agents:
+            stack.push_async_callback(agent.process.close)
+            await agent.start()
+        await asyncio.gather(*(agent.ready(45) for agent in agents))
+        await page.goto(f"{one.url}/ui")
+        await shows(page, "h1", "one is the only member")
+        await shows(page, "#next code", "gossip join")
+        await one.join([two.gossip, three.gossip])
+        await shows(page, "h1", "All 3 members are alive")
+
+        three.process.pause()
+        await shows(page, row("three"), "failed")
+        await shows(page, "#feed", "accused by")
+        three.process.resume()
+        await two.join([three.gossip])
+        await shows(page, row("three"), "alive")
+
+        await three.process.kill()
+        await shows(page, "h1", "1 of 3 members has failed")
+        await page.click(f"{row('three')} button")
+        history = (await one.call("GET", "/v1/agent/members/three/history")).json()
+        await shows(page, "#history", history[0]["Text"])
+        await page.click("#forget")
+        await page.fill("#confirm-name", "two")
+        await expect(page.locator("#confirm-button")).to_be_disabled()
+        await enter(page, "#confirm-name", "three")
+        await counts(page, row("three"), 0)
+
+        await one.process.kill()
+        await shows(page, "h1", "No answer from one since")
+        await counts(page, ".stale #rows tr", 2)
+        await one.restart(45)
+        await shows(page, "#connection", "live")
+        await one.fire("restarted")
+        await shows(page, "#event-list", "restarted")
+
+
+async def test_an_event_is_fired_once_and_listed_after_earlier_ones(page):
+    async with running() as agent:
+        await agent.put("/v1/event/fire/earlier", b"\xff\xfe")
+        await page.goto(url_of(agent))
+        await page.click("#events summary")
+        await page.fill("#event-name", "a/b?c")
+        await enter(page, "#event-payload", "<b>ü</b>")
+        await enter(page, "#confirm-name", "a/b?c")
+        await expect(page.locator("#event-list li")).to_have_text(
+            ["◆a/b?c <b>ü</b>", "◆earlier (2 bytes)"]
+        )
+        await shows(page, "#feed", "a/b?c")
+
+
+async def test_a_server_offers_its_wan_pool(page):
+    async with running(**WAN) as agent:
+        await page.goto(url_of(agent))
+        await page.select_option("#pool", label="WAN")
+        await shows(page, row("one.dc1"), "this agent")
+
+
+async def test_with_acls_the_page_asks_for_a_token_and_shows_what_it_may_read(page):
+    acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "root"}
+    rules = 'agent "" { policy = "read" } node "one" { policy = "read" }'
+    async with (
+        running(bootstrap=True, pool=PATIENT, **WAN, **acl) as agent,
+        running("concealed", pool=PATIENT) as other,
+    ):
+        await other.put(f"/v1/agent/join/{agent.gossip}")
+        token = json.dumps({"ID": "secret", "Rules": rules}).encode()
+        assert (await agent.put("/v1/acl/create?token=root", token)).status == 200
+        await page.goto(url_of(agent))
+        await shows(page, "h1", "needs a token")
+        await enter(page, "#token", "wrong-secret")
+        await shows(page, "h1", "refused this token")
+        await enter(page, "#token", "secret")
+        await shows(page, row("one"), "alive")
+        await page.reload()
+
+        await page.click("#events summary")
+        await enter(page, "#event-name", "deploy")
+        await enter(page, "#confirm-name", "deploy")
+        await shows(page, "#confirm-error", "Permission denied")
+        assert "concealed" not in await page.content()
+
+        await page.keyboard.press("Escape")
+        await page.click("#open-token")
+        await enter(page, "#token", "")
+        await shows(page, "h1", "needs a token")
+        await expect(page.locator("#data")).to_be_hidden()
+
+
+async def test_hostile_names_stay_text_and_keep_the_layout(page):
+    names = [
+        "<img src=x onerror=alert(1)>",
+        "a\u202egnp.exe",
+        "W" * 128,
+        "__proto__",
+        'a/"?#\u2028',
+    ]
+    async with staged(1) as pool:
+        for name in names:
+            pool.add(name, **{name: name, "build": name})
+            pool.change(name, "failed", *names)
+        pool.overview |= {"Reason": " ".join(names), "Next": f"Run: gossip {names[2]}"}
+        await page.set_viewport_size({"width": 390, "height": 800})
+        await page.goto(pool.url)
+        for text in (names[0], "aU+202Egnp.exe", "W" * 32 + "…", 'a/"?#U+2028'):
+            await shows(page, "#rows", text)
+        assert "\u202e" not in await page.text_content("body")
+        assert not await page.evaluate(OVERFLOWS)
+        await page.click(f"{row(names[2])} button")
+        await shows(page, "#member-name", names[2])
+
+
+async def test_a_large_pool_is_capped_but_no_failure_is_hidden(page):
+    async with staged(2010) as pool:
+        pool.change("web-2009", "failed", *list(pool.rows)[:90])
+        await page.goto(f"{pool.url}?order=name")
+        await shows(page, "#table-note", "2,001 of 2,010")
+        await counts(page, "#map-list li:has-text('accuses')", 20)
+        await shows(page, "#drawing > g:last-of-type", "web-2009: failed")
+        await page.fill("#filter", "status:alive WEB-2005")
+        await counts(page, "#rows tr", 1)
+
+
+async def test_the_map_keeps_the_ratio_of_distances(page):
+    async with staged(4) as pool:
+        for number, (a, b) in enumerate([(0, 0), (0.03, 0), (0, 0.04)]):
+            pool.coordinates[f"web-{number}"]["Vec"] = [0, 0, a, 0, 0, 0, b, 0]
+        del pool.coordinates["web-3"]
+        await page.goto(pool.url)
+        await shows(page, "#map", "1 not measured")
+        a, b, c = await page.evaluate("""[0, 1, 2]
+            .map(n => document.querySelector(`#map [data-member="web-${n}"]`).getCTM())
+            .map(({e, f}) => [e, f])""")
+        assert math.dist(a, b) / math.dist(b, c) == pytest.approx(3 / 5, rel=0.01)
+
+
+async def test_the_keyboard_reaches_a_story_and_the_url_keeps_it(page):
+    async with staged(9) as pool:
+        await page.goto(f"{pool.url}?order=-name")
+        await counts(page, "#rows tr", 9)
+        await page.keyboard.type("/tag:nyc\njjk")
+        pool.change("web-4", "suspect")
+        await shows(page, "#rows tr:focus-within", "suspect")
+        await page.keyboard.press("Enter")
+        await shows(page, "#history", "web-4 is suspect")
+        await page.reload()
+        await shows(page, "#history", "web-4 is suspect")
+        await page.keyboard.press("Escape")
+        await counts(page, "dialog[open]", 0)
+        await shows(page, "#rows tr", ["web-7", "web-4", "web-1"])
+        await page.keyboard.press("Escape")
+        await counts(page, "#rows tr", 9)
+
+
+async def test_a_hidden_tab_closes_its_stream_and_catches_up(page):
+    set_hidden = """value => {
+        Object.defineProperty(document, "hidden", {value, configurable: true});
+        document.dispatchEvent(new Event("visibilitychange", {bubbles: true}));
+    }"""  # headless tabs are never hidden
+    async with staged(2) as pool:
+        await page.goto(pool.url)
+        await counts(page, "#feed li", 2)
+        await page.evaluate(set_hidden, True)
+        await eventually(lambda: not pool.streams, seconds=45)
+        pool.change("web-1", "left")
+        await page.evaluate(set_hidden, False)
+        await shows(page, row("web-1"), "left")
+        await counts(page, "#feed li", 3)
+
+
+@pytest.mark.parametrize(("theme", "width"), [("light", 1280), ("dark", 390)])
+async def test_axe_finds_no_violation(page, theme, width):
+    if not AXE.exists():
+        missing("axe-core is not installed: npm ci --prefix tests/clients")
+    violations = "axe.run().then(r => r.violations.map(v => [v.id, v.nodes[0].html]))"
+    async with staged(5) as pool:
+        for number, state in enumerate(["failed", "suspect", "leaving", "left"], 1):
+            pool.change(f"web-{number}", state, "web-0")
+        await page.emulate_media(color_scheme=theme)
+        await page.set_viewport_size({"width": width, "height": 1400})
+        await page.goto(pool.url)
+        for selector in ("#events summary", "#agent summary", "#open-token"):
+            await page.click(selector)
+        await page.evaluate(AXE.read_text())
+        assert await page.evaluate(violations) == []
+        assert not await page.evaluate(OVERFLOWS)
+        await page.click(f"{row('web-1')} button")
+        await shows(page, "#history", "failed")
+        assert await page.evaluate(violations) == []

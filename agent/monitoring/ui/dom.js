@@ -6,6 +6,9 @@ export const MARKS = {
   alive: "●", suspect: "?", failed: "✕", leaving: "→", left: "–", forgotten: "–", event: "◆",
 };
 
+/** A command in backticks or at the end. Shell syntax, which a name could add, never matches. */
+const COMMAND = /`?(gossip (?:join|info|explain|force-leave)[\w .:%[\]-]*)(?:`|$)/;
+
 export const $ = (id) => document.getElementById(id);
 
 const nodes = (children) =>
@@ -76,7 +79,7 @@ export function facts(values) {
 /** The next step. A click selects a command in it, ready to copy. */
 export function nextStep(text) {
   if (!text) return [];
-  const parts = text.replace(/(?<=^|: )gossip [^`]*$/, "`$&`").split(/`(gossip [^`]*)`/);
+  const parts = text.split(COMMAND);
   const shown = parts.map((part, index) => (index % 2 ? html("code", {}, part) : part));
   return [html("b", {}, "Next: "), ...shown];
 }

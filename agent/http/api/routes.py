@@ -18,12 +18,15 @@ from agent.http.api import (
     local_health,
     local_service,
     operator,
+    overview,
     serf_query,
     services,
     session,
     status,
+    stream,
     tokens,
     txn,
+    ui,
 )
 from agent.http.endpoint import Call, Methods, Reply, Route
 
@@ -36,6 +39,7 @@ async def _root(_call: Call) -> Reply:
 
 ROUTES = (
     Route("/", Methods.READ, _root, OPEN),
+    *ui.routes(),
     *agent.routes(),
     *changes.routes(),
     *tokens.routes(),
@@ -45,6 +49,8 @@ ROUTES = (
     *local_health.routes(),
     *host.routes(),
     *event.routes(),
+    *stream.routes(),
+    *overview.routes(),
     *catalog.routes(),
     *health.routes(),
     *kv.routes(),

@@ -13,6 +13,7 @@ Serf counts every answer. We count one per known member, so invented names canno
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.errors import LimitError, WireError
@@ -67,7 +68,7 @@ class NameConflict:
             return
         if now < self._next_vote_at:
             self._scheduled = True
-            node.membership.timers.call_at(self._next_vote_at, lambda now: self._resume(other, now))
+            node.membership.timers.call_at(self._next_vote_at, partial(self._resume, other))
             return
         name = node.config.name
         question = Question("_serf_conflict", name.encode("utf-8", "surrogateescape"))

@@ -9,6 +9,7 @@ push/pull are applied as intents, but not rebroadcast.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 from gossip.events import MemberStatus
@@ -154,19 +155,19 @@ class Intents:
         if member.status is not MemberStatus.LEAVING:
             members.erase(member, now)
             return
-
-        def erase_unless_back(now: float) -> None:
-            # Serf erases unconditionally. We keep a member that refuted or still answers, because
-            # no later message would add it again.
-            record = self._node.membership.table.get(member.info.name)
-            if members.get(member.info.name) is member and (
-                member.status in {MemberStatus.LEAVING, MemberStatus.LEFT}
-                and (record is None or record.gone)
-            ):
-                members.erase(member, now)
-
         delay = config.broadcast_timeout + config.leave_propagate_delay
-        self._node.membership.timers.call_at(now + delay, erase_unless_back)
+        self._node.membership.timers.call_at(now + delay, partial(self._erase_unless_back, member))
+
+    def _erase_unless_back(self, member: SerfMember, now: float) -> None:
+        members = self._node.members
+        # Serf erases unconditionally. We keep a member that refuted or still answers, because
+        # no later message would add it again.
+        record = self._node.membership.table.get(member.info.name)
+        if members.get(member.info.name) is member and (
+            member.status in {MemberStatus.LEAVING, MemberStatus.LEFT}
+            and (record is None or record.gone)
+        ):
+            members.erase(member, now)
 
     def _is_missing(self, name: str) -> bool:
         """Whether we have a join intent for an unknown member."""

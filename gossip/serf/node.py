@@ -13,6 +13,7 @@ seconds; inside, local time is used (see `gossip.swim.clock`).
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from gossip.events import MemberStatus
@@ -56,6 +57,20 @@ if TYPE_CHECKING:
 __all__ = ["Node"]
 
 USER = bytes((MessageType.USER,))
+
+
+class _Join:
+    """Announces a join once, after the first of its exchanges has succeeded."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._announced = False
+
+    def exchanged(self, exchange: Exchange, now: float) -> None:
+        staying = self._node.lifecycle is Lifecycle.ALIVE  # a join would supersede our leave intent
+        if exchange.error is None and staying and not self._announced:
+            self._announced = True
+            self._node.intents.announce_join(now)
 
 
 class Node:
@@ -137,7 +152,7 @@ class Node:
             ).offer
         self._snapshot = snapshot
         if snapshot is not None:
-            emit = self._recording(emit, snapshot)
+            emit = partial(self._record_and_emit, snapshot, emit)
         self.notify = emit
         requests = Requests(self.membership.state_exchange.exchange_with_anyone)
         self.intents = Intents(self, requests)
@@ -150,7 +165,7 @@ class Node:
         self.queries = Queries(
             self,
             {
-                "ping": lambda _query, _now: None,  # needs only the ack, which is already sent
+                "ping": self._answer_ping,
                 "conflict": self.name_conflict.answer,
                 **KeyQueries(self, save_keys).handlers(),
             },
@@ -205,19 +220,11 @@ class Node:
         self, addresses: Sequence[Address], now: float, *, ignore_old: bool
     ) -> list[Exchange]:
         """`join` at local time."""
-        announced = False
-
-        def joined(exchange: Exchange, now: float) -> None:
-            nonlocal announced
-            staying = self.lifecycle is Lifecycle.ALIVE  # a join would supersede our leave intent
-            if exchange.error is None and staying and not announced:
-                announced = True
-                self.intents.announce_join(now)
-
+        join = _Join(self)
         exchanges: list[Exchange] = []
         for address in addresses:
             exchange = self.membership.join(address, now, ignore_old=ignore_old)
-            exchange.on_done(joined)
+            exchange.on_done(join.exchanged)
             exchanges.append(exchange)
         return exchanges
 
@@ -304,6 +311,10 @@ class Node:
             ConfigError: they do not fit; nothing was changed.
         """
         self.membership.update_meta(encode_own_tags(tags), self.enter(now))
+
+    def set_reconnect_timeout(self, seconds: float, _now: float) -> None:
+        """Change how long failed members are kept."""
+        self.members.reconnect_timeout = seconds
 
     def move(self, addr: bytes, now: float) -> bool:
         """Change the advertised address. Return False if other members know the old one.
@@ -417,17 +428,16 @@ class Node:
         self.user_events.forget_before(snapshot.event_clock + 1)
         self.queries.min_time = snapshot.query_clock + 1
 
-    def _recording(
-        self, emit: Callable[[Event, float], None], snapshot: Snapshot
-    ) -> Callable[[Event, float], None]:
-        """Wrap `emit` to record events in the snapshot before coalescing or delivery."""
+    def _record_and_emit(
+        self, snapshot: Snapshot, emit: Callable[[Event, float], None], event: Event, now: float
+    ) -> None:
+        """Record an event in the snapshot before coalescing or delivery."""
+        if not snapshot.record(event):
+            self.stats["snapshot_members_refused"] += 1
+        emit(event, now)
 
-        def record_and_emit(event: Event, now: float) -> None:
-            if not snapshot.record(event):
-                self.stats["snapshot_members_refused"] += 1
-            emit(event, now)
-
-        return record_and_emit
+    def _answer_ping(self, _query: object, _now: float) -> None:
+        """Do nothing: a ping query needs only the ack, which is already sent."""
 
     def _left(self, _now: float) -> None:
         self.lifecycle = Lifecycle.LEFT

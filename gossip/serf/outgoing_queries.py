@@ -13,6 +13,7 @@ Keys are never sent unencrypted in queries or replies; see `KEY_QUERIES`.
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from functools import partial
 from math import ceil, log10
 from typing import TYPE_CHECKING
 
@@ -160,9 +161,7 @@ class QueryManager:
         deadline = now + query.timeout_ns / 1e9
         open_query = OpenQuery(query, deadline, limit, on_reply, on_closed, secret=secret)
         self._open[query.ltime, query.id] = open_query
-        open_query.timer = node.membership.timers.call_at(
-            deadline, lambda now: self.close(open_query, now)
-        )
+        open_query.timer = node.membership.timers.call_at(deadline, partial(self.close, open_query))
         node.witness(node.query_clock, query.ltime)
         node.queries.receive(query, now, source=None, sealed=True)
         queue = node.membership.dissemination.queries
@@ -182,7 +181,7 @@ class QueryManager:
         our own.
         """
         node = self._node
-        open_query = self._open.get((response.ltime, response.id))
+        open_query = self.find(response.ltime, response.id)
         counter = "query_responses_unexpected"
         if open_query is not None and open_query.secret and not sealed:
             counter = "key_answers_in_clear"
@@ -196,6 +195,10 @@ class QueryManager:
         elif open_query is not None:
             counter = open_query.receive(response, now)
         node.stats[counter] += 1
+
+    def find(self, ltime: int, query_id: int) -> OpenQuery | None:
+        """Return the open query with this time and ID, or None."""
+        return self._open.get((ltime, query_id))
 
     def is_ours(self, query: Query) -> bool:
         """Whether a query is one of ours that is open: its replies need no network."""

@@ -61,6 +61,7 @@ class Rejoin:
         self._pause = FIRST_PAUSE
         self._waiting: list[Address] = []
         self._together = 1
+        self._trying = 0
         self._missing_rounds = MISSING_ROUNDS
         self._settle_at = now + SETTLE_TIME
         # Peers of the previous run not yet seen in this one.
@@ -124,20 +125,18 @@ class Rejoin:
             self._look_at(now + self._rng.uniform(0.75, 1.25) * self._pause)
             self._pause = min(2 * self._pause, MAX_PAUSE)
             return
-        left = len(group)
-
-        def tried(_exchange: Exchange, now: float) -> None:
-            nonlocal left
-            left -= 1
-            if left:
-                return
-            if self._alone() and self._node.lifecycle is Lifecycle.ALIVE:
-                self._next_group(now)
-            else:
-                self._look(now)
-
+        self._trying = len(group)
         for exchange in self._node.join_pool(group, now, ignore_old=False):
-            exchange.on_done(tried)
+            exchange.on_done(self._tried)
+
+    def _tried(self, _exchange: Exchange, now: float) -> None:
+        self._trying -= 1
+        if self._trying:
+            return
+        if self._alone() and self._node.lifecycle is Lifecycle.ALIVE:
+            self._next_group(now)
+        else:
+            self._look(now)
 
     # After a successful join
 

@@ -8,6 +8,7 @@ event.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -87,13 +88,10 @@ class EventRepair:
         self._newest = max(self._newest, ltime - 1)
 
     def _watch(self, now: float, *, asked: int, upto: int) -> None:
-        def look(now: float) -> None:
-            self._look(now, asked=asked, upto=upto)
-
         self._watching = True
-        self._timers.call_at(now + self._patience(), look)
+        self._timers.call_at(now + self._patience(), partial(self._look, asked, upto))
 
-    def _look(self, now: float, *, asked: int, upto: int) -> None:
+    def _look(self, asked: int, upto: int, now: float) -> None:
         self._watching = False
         hole = self._ring.first_hole(self._settled + 1, upto, self._clock.time)
         if hole is not None and asked < MAX_REQUESTS and self._requests.ask(now):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.events import MemberStatus
@@ -36,11 +37,12 @@ class Upkeep:
         *,
         first: float | None = None,
     ) -> None:
-        def run(now: float) -> None:
-            self._schedule(now, interval, task)
-            task(now)
-
+        run = partial(self._run, interval, task)
         self._node.membership.timers.call_at(now + (interval if first is None else first), run)
+
+    def _run(self, interval: float, task: Callable[[float], None], now: float) -> None:
+        self._schedule(now, interval, task)
+        task(now)
 
     def _reap(self, now: float) -> None:
         node = self._node

@@ -49,7 +49,7 @@ class Exchange:
         self.refused = False
         self.displaced = False
         self._membership = membership
-        self._reader = StreamReader(membership.stream_codec, dialer=self.dialer)
+        self.reader = StreamReader(membership.stream_codec, dialer=self.dialer)
         self._deadline = deadline
         self._out = bytearray()
         self._on_done: list[Callable[[Exchange, float], None]] = []
@@ -62,7 +62,7 @@ class Exchange:
     @property
     def busy(self) -> bool:
         """Whether `work` can make progress without further bytes."""
-        return not self.done and self._reader.busy
+        return not self.done and self.reader.busy
 
     def on_done(self, callback: Callable[[Exchange, float], None]) -> None:
         """Have ``callback(exchange, now)`` called once when this exchange is done."""
@@ -76,7 +76,7 @@ class Exchange:
     def receive_data(self, data: bytes, now: float) -> None:
         """Process received bytes."""
         if not self.done:
-            self._reader.feed(data)
+            self.reader.feed(data)
             self._advance(self._membership.enter(now))
 
     def work(self, now: float) -> None:
@@ -113,13 +113,13 @@ class Exchange:
 
     def _advance(self, now: float) -> None:
         try:
-            message = self._reader.read()
+            message = self.reader.read()
             if message is not None:
                 self._membership.journal.learning(Way.EXCHANGE, self.address)
                 self._handle(message, now)
         except WireError as error:
             self._membership.stats[f"streams_refused_{error.layer}"] += 1
-            if not self.dialer and (reply := self._reader.error_reply(error)) is not None:
+            if not self.dialer and (reply := self.reader.error_reply(error)) is not None:
                 self._out += reply
             self._fail(str(error), now)
         except GossipError as error:
@@ -264,7 +264,7 @@ class InboundExchange(Exchange):
                     return
                 self._send(Ack(message.seq_no).encode())
             case UserMessage():
-                sealed = self._reader.sealed
+                sealed = self.reader.sealed
                 membership.delegate.notify_message(message.payload, None, now, sealed=sealed)
             case ErrorReply(error):
                 self._fail(f"the peer reports: {error}", now)

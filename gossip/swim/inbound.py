@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.swim.exchange import Exchange, InboundExchange
@@ -48,8 +49,11 @@ class Inbound:
             membership.notice(f"too many connections to the gossip port {port} {report}")
         if not accepted:
             return None
-        exchange.on_done(lambda _exchange, _now: self._places.free(exchange))
+        exchange.on_done(partial(self._free, exchange))
         return exchange
+
+    def _free(self, exchange: InboundExchange, _ended: Exchange, _now: float) -> None:
+        self._places.free(exchange)
 
     def _displace(self, exchange: InboundExchange) -> None:
         stats = self._membership.stats

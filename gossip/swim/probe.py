@@ -15,6 +15,7 @@ shortens the wait for indirect acks. A probe in flight during a stall is abandon
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.swim.evidence import Path, Probe, Tcp, Way
@@ -293,17 +294,17 @@ class Prober:
             return
         requester = _reply_address(request.source_addr, request.source_port, source)
         seq_no = self._next_seq_no()
-
-        def expire(now: float) -> None:
-            relayed = self._relayed.pop(seq_no)
-            if relayed.wants_nack:
-                membership.send(Nack(relayed.seq_no).encode(), relayed.requester, now)
-
+        expire = partial(self._expire_relayed, seq_no)
         timer = membership.timers.call_at(now + self._config.probe_timeout, expire)
         self._relayed[seq_no] = _RelayedPing(
             requester, request.seq_no, timer, wants_nack=request.nack
         )
         membership.send(self._ping(seq_no, request.node), format_address(request.target, port), now)
+
+    def _expire_relayed(self, seq_no: int, now: float) -> None:
+        relayed = self._relayed.pop(seq_no)
+        if relayed.wants_nack:
+            self._membership.send(Nack(relayed.seq_no).encode(), relayed.requester, now)
 
 
 def _reply_address(addr: bytes, port: int, source: Address) -> Address:

@@ -5,6 +5,7 @@ Members that a peer reports as dead or suspect only become suspect here, so they
 
 from __future__ import annotations
 
+from functools import partial
 from math import ceil, log2
 from typing import TYPE_CHECKING
 
@@ -72,7 +73,7 @@ class StateExchange:
         an exchange is.
         """
         if self._membership.rng.random() * len(self._membership.table) < EXCHANGES_PER_RETURN:
-            self._settle(lambda now: self._exchange_with(member, now), now)
+            self._settle(partial(self._exchange_with, member), now)
 
     def _settle(self, exchange: Callable[[float], None], now: float) -> None:
         if self._settling is None or not self._settling.pending:

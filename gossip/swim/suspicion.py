@@ -11,6 +11,7 @@ probe of the suspect, a full round later.
 
 from __future__ import annotations
 
+from functools import partial
 from math import floor, log, log10
 from typing import TYPE_CHECKING
 
@@ -153,18 +154,16 @@ class Suspicions:
             self._timers.cancel(timer)
             self._schedule(name, suspicion, now)
 
+    def _on_warning(self, name: str, suspicion: Suspicion, now: float) -> None:
+        suspicion.warn(now + self._config.probe_timeout)
+        self._warn(name, now)
+        self._schedule(name, suspicion, now)
+
     def _schedule(self, name: str, suspicion: Suspicion, now: float) -> None:
-        def warn(now: float) -> None:
-            suspicion.warn(now + self._config.probe_timeout)
-            self._warn(name, now)
-            self._schedule(name, suspicion, now)
-
-        def time_out(now: float) -> None:
-            self._declare_dead(name, now)
-
         if suspicion.warned:
-            at, callback = suspicion.deadline, time_out
+            at, callback = suspicion.deadline, partial(self._declare_dead, name)
         else:
-            at, callback = suspicion.deadline - self._config.probe_timeout, warn
+            at = suspicion.deadline - self._config.probe_timeout
+            callback = partial(self._on_warning, name, suspicion)
         # A late confirmation can move the deadline into the past, which would look like a stall.
         self._held[name] = (suspicion, self._timers.call_at(max(at, now), callback))

@@ -120,7 +120,7 @@ class KnownBody(BodyReader):
 
 def read_known_states(exchange: Exchange, states: States) -> None:
     """Have an exchange recognise states that were sent before."""
-    exchange._reader._body = KnownBody(states)  # noqa: SLF001 - not given by the core's constructor
+    exchange.reader._body = KnownBody(states)  # noqa: SLF001 - not given by the core's constructor
 
 
 class SettledExchange(StateExchange):

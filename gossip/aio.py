@@ -8,6 +8,7 @@ node's output goes to subscribers and waiting callers.
 from __future__ import annotations
 
 import asyncio
+import time
 from operator import index
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
@@ -16,7 +17,7 @@ from gossip.admission import Admission
 from gossip.arguments import checked_names, checked_payload, checked_tags, checked_text
 from gossip.config import Config
 from gossip.driver import Driver
-from gossip.errors import GossipError, JoinError, LimitError, config_error, listed
+from gossip.errors import GossipError, JoinError, LimitError, RecordError, config_error, listed
 from gossip.events import MemberStatus, QueryReceived
 from gossip.keyring_file import KeyringFile
 from gossip.keys import KeyManager
@@ -24,6 +25,7 @@ from gossip.machine import machine_of
 from gossip.notices import NoticeLog
 from gossip.own_address import OwnAddress
 from gossip.queries import QueryHandlers, QueryReplies
+from gossip.recording.recorder import Recorder
 from gossip.resolve import resolve_all
 from gossip.retry import join_until_answered
 from gossip.serf.leave import Lifecycle
@@ -85,6 +87,8 @@ class Cluster(PoolView):
         super().__init__(config)
         self._admit = None if admit is None else Admission(admit)
         self._rng = rng
+        self._recorder = Recorder(config.record_size) if config.record_size else None
+        self._exporting = asyncio.Lock()
         self._driver = Driver(self._clock, self._stats, self._publish)
         self._meter = self._driver.meter
         self._own_address = OwnAddress(self._machine, config.bind, self._driver.wake)
@@ -147,6 +151,11 @@ class Cluster(PoolView):
                 raise GossipError("the cluster was closed while it started")
             self._own_address = OwnAddress(machine, self.config.bind, self._driver.wake)
             advertise = self.config.advertise or self._own_address.find()
+            admit: Admit | None = self._admit
+            save_keys = self._keyring_file.save if self._keyring_file else None
+            if self._recorder is not None:
+                admit = admit and self._recorder.admitting(admit)
+                save_keys = save_keys and self._recorder.saving(save_keys)
             self._node = Node(
                 self.config,
                 parse_ip(advertise),
@@ -155,13 +164,15 @@ class Cluster(PoolView):
                 new_nonce=machine.nonce,
                 now=self._clock(),
                 keyring=keyring,
-                admit=self._admit,
+                admit=admit,
                 snapshot=self._snapshot.snapshot if self._snapshot else None,
-                save_keys=self._keyring_file.save if self._keyring_file else None,
+                save_keys=save_keys,
             )
         except BaseException:
             await self.close()
             raise
+        if self._recorder is not None:
+            self._recorder.attach(self._node, self._clock())
         self._driver.run(self._node)
         if not self.config.advertise:
             self._own_address.follow(self._node)
@@ -454,7 +465,33 @@ class Cluster(PoolView):
         """
         node = self._usable()
         self.config = self.config.replace(reconnect_timeout=seconds)
-        node.members.reconnect_timeout = seconds
+        node.set_reconnect_timeout(seconds, self._clock())
+
+    async def record(self, *, payloads: bool = False, anonymous: bool = False) -> bytes:
+        """Return the recent inputs, without keys, as a file for ``python -m simulations replay``.
+
+        Args:
+            payloads: keep the payloads of events and queries.
+            anonymous: replace names, tags and addresses too.
+
+        Raises:
+            RecordError: `Config.record_size` is 0, or both options were given.
+            GossipError: the cluster is closed.
+        """
+        from gossip.recording.export import export  # noqa: PLC0415 - rarely needed
+
+        self._usable()
+        if self._recorder is None:
+            raise RecordError("the flight recorder is off, because record_size is 0")
+        async with self._exporting:
+            return await asyncio.to_thread(
+                export,
+                self._recorder.ring.chunks(),
+                epoch=time.time() - self._clock(),
+                paused=self._recorder.paused,
+                payloads=payloads,
+                anonymous=anonymous,
+            )
 
     # Internals
 

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 __all__ = ["Config"]
 
 MAX_USER_EVENT_SIZE = 9 * 1024  # Serf's hard ceiling; the default limit is far below
+MAX_RECORD_SIZE = 16 << 20
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -159,6 +160,10 @@ class Config:
     """Longest delay for merging member changes and same-named events (Serf: 3 s); 0 is off."""
     quiescent_period: float = 0.0
     """Deliver coalesced events early after this long without a new one (Serf's agent: 1 s)."""
+
+    # Diagnosis
+    record_size: int = 0
+    """Bytes of recent inputs that the flight recorder keeps for `Cluster.record`; 0 is off."""
 
     @classmethod
     def lan(cls, name: str, **settings: Unpack[Settings]) -> Config:
@@ -306,5 +311,6 @@ _RANGES: dict[str, tuple[float, float]] = {
     "protocol_version": (2, 5),
     "coalesce_period": (0, 3600),
     "quiescent_period": (0, 3600),
+    "record_size": (0, MAX_RECORD_SIZE),
 }
 assert set(_RANGES) <= {f.name for f in fields(Config)}  # noqa: S101 - guards this table itself

@@ -14,6 +14,7 @@ __all__ = [
     "JoinError",
     "LimitError",
     "QueryError",
+    "RecordError",
     "WireError",
     "config_error",
     "listed",
@@ -45,6 +46,10 @@ class ConfigError(GossipError, ValueError):
 
 class ConfigTypeError(ConfigError, TypeError):
     """A setting or tag is of the wrong type."""
+
+
+class RecordError(GossipError):
+    """A flight record cannot be made, read or replayed."""
 
 
 class JoinError(GossipError):

@@ -66,6 +66,7 @@ class Settings(TypedDict, total=False):
     coordinates: bool
     coalesce_period: float
     quiescent_period: float
+    record_size: int
 
 
 class Changes(Settings, total=False):

@@ -1,0 +1,63 @@
+"""``gossip record save``: write the flight recorder's content to a file."""
+
+from __future__ import annotations
+
+from agent.commands.support.arguments import subcommand
+from agent.commands.support.base import Command, CommandError
+from agent.commands.support.requests import heading
+from agent.flags import Flag, UsageError
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from agent.commands.support.base import Context
+
+__all__ = ["COMMAND"]
+
+TIMEOUT = 300.0
+"""Seconds to wait. The agent rewrites every recorded message."""
+_OPTIONS = ("payloads", "anonymous", "wan")
+
+
+def run(context: Context) -> int:
+    """Fetch the record and write it, readable only by its owner."""
+    from pathlib import Path  # noqa: PLC0415 - help and completion load this module too
+
+    from gossip.files import write_private  # noqa: PLC0415
+
+    _, args = subcommand(context, "record", {"save": _OPTIONS})
+    if len(args) != 1 or not args[0]:
+        raise UsageError(["save expects one file name"])
+    path = Path(args[0])
+    query = {name: 1 for name in _OPTIONS if context.flags.on(name)}
+    with heading("Error fetching the record"):
+        data = context.client().get("/v1/agent/record", query, TIMEOUT).body
+    try:
+        if path.exists() and not path.is_file():
+            raise CommandError(f"cannot write {path}: it is not a regular file")
+        write_private(path, data)
+    except OSError as error:
+        raise CommandError(f"cannot write {path}: {error.strerror or error}") from None
+    context.print_result(
+        f"Saved {len(data)} bytes. Replay them with: python -m simulations replay {path}",
+        {"File": str(path), "Bytes": len(data)},
+    )
+    return 0
+
+
+COMMAND = Command(
+    "record",
+    "save [options] file",
+    "Saves the agent's recent gossip, so that an incident can be replayed offline. Gossip keys "
+    "and the payloads of events and queries are replaced. Names, tags and addresses stay.",
+    flags=(
+        Flag("payloads", "Keep the payloads of events and queries."),
+        Flag("anonymous", "Replace names, tags and addresses too."),
+        Flag("wan", "Save the WAN pool of a server."),
+    ),
+    examples=(
+        ("gossip record save incident.rec", "Save the record."),
+        ("gossip record save -anonymous report.rec", "Save it for a public bug report."),
+    ),
+    run=run,
+    words=("save",),
+)

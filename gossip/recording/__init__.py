@@ -1,0 +1,1 @@
+"""The flight recorder: keeps a node's recent inputs so that they can be replayed offline."""

@@ -1,0 +1,145 @@
+"""Removes keys and payloads from a record.
+
+Keys and payloads become serial numbers of the same length. Equal ones get equal numbers, because
+the core finds duplicates by their bytes. Unlike a hash, a number cannot confirm a guess. Messages
+that do not parse are blanked, and bytes in a field that is not listed here count as a payload.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import TYPE_CHECKING, Any
+
+from gossip.errors import GossipError, RecordError, WireError
+from gossip.wire import serf
+from gossip.wire.body import BodyReader
+from gossip.wire.codec import pack_large, unpack
+from gossip.wire.keyring import decode_key, encode_key
+from gossip.wire.limits import STREAM_SLICE
+from gossip.wire.messages import Message, PushPull, UserMessage, decode_message
+
+if TYPE_CHECKING:
+    from gossip.recording.format import Effect, Step
+
+__all__ = ["MESSAGES", "Cleaner", "blank", "stream_message"]
+
+_KEYS = {"Config.keys", "Keyring.keys", "_Request.key"}
+MESSAGES = {
+    "Broadcast.message", "Dissemination._index", "TransmitQueue._index", "PingExchange._ping",
+    "_Probe.ping",
+}  # fmt: skip
+_PUBLIC = {
+    "NodeInfo.addr", "NodeInfo.meta", "NodeInfo.vsn", "Query.addr", "Query.filters",
+    "PacketCodec.label_bytes", "PacketCodec.label_header",
+    "StreamCodec.label_bytes", "StreamCodec.label_header", "PoolCoordinates._payload",
+}  # fmt: skip
+_INVALID = b"\xc1"
+"""Neither a message type nor the start of a msgpack value."""
+
+
+def stream_message(data: bytes) -> Message:
+    """Decode the message of a ``stream`` effect."""
+    reader = BodyReader()
+    for start in range(0, len(data), STREAM_SLICE):
+        if (message := reader.feed(data[start : start + STREAM_SLICE])) is not None:
+            return message
+    raise RecordError("the record is damaged: a TCP message is incomplete")
+
+
+class Cleaner:
+    """Replaces the secrets of one record. With `payloads`, it replaces only keys."""
+
+    def __init__(self, *, payloads: bool) -> None:
+        self._keep_payloads = payloads
+        self._numbers: defaultdict[int, dict[bytes, int]] = defaultdict(dict)
+
+    def field(self, place: str, data: Any) -> Any:
+        """Clean the text or bytes that a checkpoint holds in ``Class.field``."""
+        if isinstance(data, str) or place in _PUBLIC:
+            return data
+        if place in _KEYS:
+            return self._stand_in(data)
+        return self._message(data) if place in MESSAGES else self._payload(data)
+
+    def step(self, step: Step) -> Step:
+        """Clean a step."""
+        name, number, values, effects = step
+        if name != "move":  # whose bytes are an address
+            values = tuple(self._payload(v) if isinstance(v, bytes) else v for v in values)
+        return name, number, values, tuple(map(self._effect, effects))
+
+    def _effect(self, effect: Effect) -> Effect:
+        kind, content, *rest = effect
+        if kind in {"packet", "sent"}:
+            content = [self._message(part) for part in content]
+        elif kind == "stream":
+            message = stream_message(content)
+            if isinstance(message, PushPull):
+                message.user_state = self._serf(message.user_state)
+                content = message.encode()
+            elif isinstance(message, UserMessage):
+                content = UserMessage(self._serf(message.payload)).encode_stream()
+        return kind, content, *rest
+
+    def _stand_in(self, secret: bytes) -> bytes:
+        numbers = self._numbers[len(secret)]
+        return numbers.setdefault(secret, len(numbers)).to_bytes(len(secret))
+
+    def _message(self, data: bytes) -> bytes:
+        try:
+            if isinstance(decode_message(data), UserMessage):
+                return data[:1] + self._serf(data[1:])
+            return _rewritten(data)
+        except WireError:
+            return blank(data)
+
+    def _serf(self, data: bytes, *, relayed: bool = False) -> bytes:
+        try:
+            match message := serf.decode_serf(data):
+                case serf.JoinIntent() | serf.LeaveIntent() | serf.Query(name="_serf_conflict"):
+                    return _rewritten(data)  # these hold only a member's name
+                case serf.UserEvent() | serf.Query() | serf.QueryResponse():
+                    return _rewritten(data, Payload=self._payload(message.payload))
+                case serf.Relay(payload=inner) if not relayed:
+                    return data[: len(data) - len(inner)] + self._serf(inner, relayed=True)
+                case serf.StateSync():
+                    for _, events in message.events:
+                        events[:] = [(name, self._payload(payload)) for name, payload in events]
+                    return message.encode()
+        except WireError:
+            pass
+        return blank(data)
+
+    def _payload(self, data: bytes) -> bytes:
+        """Replace a payload. Keys are recognized by content, since answers name no query."""
+        has_keys = data[:1] in {b"\x07", b"\x08"} and b"Key" in data
+        try:
+            match message := serf.decode_serf(data) if has_keys or data[:1] == b"\x06" else None:
+                case serf.KeyRequest(key):
+                    return serf.KeyRequest(self._stand_in(key)).encode().ljust(len(data), b"\0")
+                case serf.KeyResponse() if message.encode() == data:
+                    message.keys = [self._key_text(key) for key in message.keys]
+                    message.primary_key = self._key_text(message.primary_key)
+                    return message.encode()
+                case serf.ConflictResponse() if message.encode() == data:
+                    return data  # a vote, which the core reads
+        except GossipError:
+            pass
+        return data if self._keep_payloads and not has_keys else self._stand_in(data)
+
+    def _key_text(self, text: str) -> str:
+        return text and encode_key(self._stand_in(decode_key(text)))
+
+
+def _rewritten(data: bytes, **changes: bytes) -> bytes:
+    """Return a message with some fields replaced, and with zeros for any trailing bytes."""
+    fields, trailing = unpack(data[1:], "record")
+    body = data[1 : len(data) - len(trailing)]
+    if any(changes.values()):
+        body = pack_large(fields | {name.encode(): value for name, value in changes.items()})
+    return (data[:1] + body).ljust(len(data), b"\0")
+
+
+def blank(data: bytes) -> bytes:
+    """Return a malformed message of the same type and length."""
+    return data[:1].ljust(len(data), _INVALID)

@@ -1,0 +1,226 @@
+"""Records the inputs of a node.
+
+The core knows nothing of this. The recorder *taps* methods of one node and its exchanges: it
+shadows each with an instance attribute that calls the method and notes what happened.
+
+    recording --any failure--> paused --RETRY_INTERVAL, new checkpoint--> recording
+
+A failure never reaches the node. While the recorder is paused, its earlier steps can be saved.
+"""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+from weakref import WeakValueDictionary
+
+from gossip.errors import RecordError, WireError
+from gossip.recording.checkpoint import capture
+from gossip.recording.ring import Ring
+from gossip.wire.messages import Message, UserMessage
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from gossip.events import Admit, Member
+    from gossip.recording.format import Effect
+    from gossip.serf.key_queries import KeyChange
+    from gossip.serf.node import Node
+    from gossip.swim.exchange import Exchange
+    from gossip.wire.address import Address
+    from gossip.wire.packet import PacketCodec
+    from gossip.wire.stream import StreamReader
+
+    _Arguments = Callable[..., tuple[Any, ...]]
+
+__all__ = ["EXCHANGE_INPUTS", "NODE_INPUTS", "Recorder"]
+
+logger = logging.getLogger(__name__)
+
+RETRY_INTERVAL = 300.0
+"""Seconds between a failure and the next attempt to record."""
+
+NODE_INPUTS: dict[str, _Arguments] = {
+    **dict.fromkeys(("handle_timeout", "leave", "event_pause", "close_queries"), lambda now: (now,)),
+    "receive_packet": lambda _data, addr, now: (now, addr),
+    "accept": lambda addr, now: (now, addr),
+    "join": lambda addresses, now, ignore_old=True: (now, addresses, ignore_old),
+    "force_leave": lambda name, now, prune=False, **_: (now, name, prune),
+    "user_event": lambda name, payload, now, coalesce=True: (now, name, payload, coalesce),
+    "query": lambda q, now, **_: (
+        now, q.name, q.payload, q.nodes, q.tags, q.request_ack, q.relay_factor, q.timeout
+    ),
+    "close_query": lambda query, now: (now, query.ltime, query.id),
+    "respond": lambda query, payload, now: (now, query.name, payload, query.ltime, query.id),
+    "set_tags": lambda tags, now: (now, dict(tags)),
+    "set_reconnect_timeout": lambda seconds, now: (now, seconds),
+    "move": lambda addr, now: (now, addr),
+}  # fmt: skip
+"""The inputs by method name. Each function turns a call's arguments into those of its step."""
+EXCHANGE_INPUTS: dict[str, _Arguments] = {
+    **dict.fromkeys(
+        ("connected", "work", "receive_eof", "handle_timeout", "refuse"), lambda now: (now,)
+    ),
+    "receive_data": lambda _data, now: (now,),
+    "fail": lambda error, now: (now, error),
+}
+
+
+class Recorder:
+    """Keeps about `size` bytes of one node's latest inputs.
+
+    Pass the node's callbacks through `admitting` and `saving`, then `attach` the new node.
+
+    Attributes:
+        paused: why nothing is being recorded, or an empty string.
+    """
+
+    def __init__(self, size: int) -> None:
+        self.ring = Ring(size)
+        self.paused = ""
+        self._retry_at = 0.0
+        self._now = 0.0
+        self._node: Node | None = None
+        self._effects: list[Effect] | None = None  # a list while an input runs
+        self._exchanges: WeakValueDictionary[int, Exchange] = WeakValueDictionary()
+        self._last_number = 0
+        self._keys_saved: Callable[[str | None, float], None] | None = None
+
+    def admitting(self, admit: Admit) -> Admit:
+        """Wrap `admit` to record its verdicts."""
+
+        def tapped(members: Sequence[Member]) -> str | None:
+            reason = admit(members)
+            self._note("admit", reason)
+            return reason
+
+        return tapped
+
+    def saving(self, save: Callable[[KeyChange], None]) -> Callable[[KeyChange], None]:
+        """Wrap `save_keys` to record the outcome of each change."""
+
+        def tapped(change: KeyChange) -> None:
+            self._keys_saved = change.saved
+            saved = self._input("keys_saved", 0, change.saved, lambda error, now: (now, error))
+            save(replace(change, saved=saved))
+
+        return tapped
+
+    def attach(self, node: Node, now: float) -> None:
+        """Start recording a node that has had no input yet."""
+        self._node, self._now = node, now
+        membership, codec = node.membership, node.membership.packet_codec
+        _tap(codec, "decode", partial(self._decode, codec))
+        _tap(membership, "send_packet", self._send)
+        _tap(membership, "dial", self._dial)
+        _tap(membership, "accept", self._accept)
+        self._tap_inputs(node, 0, NODE_INPUTS)
+        self._checkpoint()
+
+    # Steps
+
+    def _tap_inputs(self, owner: object, number: int, inputs: dict[str, _Arguments]) -> None:
+        for name, arguments in inputs.items():
+            setattr(owner, name, self._input(name, number, getattr(owner, name), arguments))
+
+    def _input(
+        self, name: str, number: int, method: Callable[..., Any], arguments: _Arguments
+    ) -> Callable[..., Any]:
+        def tapped(*args: Any, **options: Any) -> Any:
+            if self._effects is not None:  # called by another input, as it will be in the replay
+                return method(*args, **options)
+            effects = self._effects = []
+            try:
+                return method(*args, **options)
+            finally:
+                self._effects = None
+                try:
+                    values = arguments(*args, **options)
+                    self._now = values[0]
+                    if not self.paused:
+                        self.ring.add((name, number, values, effects))
+                    if self._now >= self._retry_at if self.paused else self.ring.full:
+                        self._checkpoint()
+                except Exception as error:  # noqa: BLE001 - must not reach the node
+                    self._pause(error)
+
+        return tapped
+
+    def _checkpoint(self) -> None:
+        try:
+            root = [self._node, dict(self._exchanges), self._keys_saved, self._now]
+            self.ring.begin(capture(root), after_gap=bool(self.paused))
+            self.paused = ""
+        except Exception as error:  # noqa: BLE001 - must not reach the node
+            self._pause(error)
+
+    def _pause(self, error: Exception) -> None:
+        # The text of an unexpected error might quote a payload.
+        reason = str(error) if isinstance(error, RecordError) else type(error).__name__
+        if not self.paused:
+            logger.warning("flight recorder paused; retrying every %ds: %s", RETRY_INTERVAL, reason)
+        self.paused, self._retry_at = reason, self._now + RETRY_INTERVAL
+
+    # Effects
+
+    def _note(self, *effect: object) -> None:
+        if self._effects is not None:
+            self._effects.append(effect)
+
+    def _decode(
+        self, codec: PacketCodec, decode: Callable[[bytes], list[bytes]], data: bytes
+    ) -> list[bytes]:
+        try:
+            parts = decode(data)
+        except WireError as error:
+            self._note("refused", error.layer)
+            raise
+        self._note("packet", parts, codec.sealed, codec.dropped_parts)
+        return parts
+
+    def _read(self, reader: StreamReader, read: Callable[[], Message | None]) -> Message | None:
+        try:
+            message = read()
+        except WireError as error:
+            self._note("refused", error.layer)
+            raise
+        if message is not None and not self.paused:
+            try:
+                encode = message.encode_stream if type(message) is UserMessage else message.encode
+                self._note("stream", encode(), reader.sealed, getattr(message, "skipped", 0))
+            except Exception as error:  # noqa: BLE001 - must not reach the node
+                self._pause(error)
+        return message
+
+    def _send(
+        self, send: Callable[..., None], parts: Sequence[bytes], to: Address, *, crc: bool = False
+    ) -> None:
+        self._note("sent", parts, to)
+        send(parts, to, crc=crc)
+
+    def _dial(self, dial: Callable[[Exchange], None], exchange: Exchange) -> None:
+        self._note("dial", type(exchange).__name__, exchange.address, self._follow(exchange))
+        dial(exchange)
+
+    def _accept(
+        self, accept: Callable[[Address, float], Exchange | None], address: Address, now: float
+    ) -> Exchange | None:
+        exchange = accept(address, now)
+        if exchange is not None:
+            self._note("accepted", self._follow(exchange))
+        return exchange
+
+    def _follow(self, exchange: Exchange) -> int:
+        """Tap a new exchange and return its number."""
+        self._last_number += 1
+        self._exchanges[self._last_number] = exchange
+        self._tap_inputs(exchange, self._last_number, EXCHANGE_INPUTS)
+        _tap(exchange.reader, "read", partial(self._read, exchange.reader))
+        return self._last_number
+
+
+def _tap(owner: object, name: str, through: Callable[..., Any]) -> None:
+    """Route calls of a method through a function, which gets the method as its first argument."""
+    setattr(owner, name, partial(through, getattr(owner, name)))

@@ -1,0 +1,1 @@
+"""Replays the flight recorder's files; see `gossip.recording`."""

@@ -1,0 +1,114 @@
+"""Describes a finished replay, in the words that the agent uses."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from gossip.errors import WireError
+from gossip.stories import tell
+from gossip.wire.address import join_host_port
+from gossip.wire.messages import decode_message
+
+if TYPE_CHECKING:
+    from gossip.recording.format import Effect
+    from gossip.swim.evidence import Change
+    from simulations.replay.replay import Replay
+
+__all__ = ["as_json", "as_lines", "printable"]
+
+
+def as_json(run: Replay, member: str | None = None) -> dict[str, Any]:
+    """Return the result as JSON data, for all members or for one."""
+
+    def clock(at: float) -> str:
+        moment = datetime.fromtimestamp(run.epoch + at, UTC)
+        return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+    def shown(changes: list[Change]) -> list[dict[str, str]]:
+        stories = ((change, tell(change)) for change in changes if member in {None, change.member})
+        return [
+            {
+                "Time": clock(change.at),
+                "Member": str(change.member),
+                "Before": change.before.value,
+                "After": change.after.value,
+                "Text": story.text,
+                "Next": story.next,
+            }
+            for change, story in stories
+        ]
+
+    difference = run.difference and {
+        "Time": clock(run.difference.at),
+        "Changes": len(shown(run.changes[: run.difference.changes])),
+        "Recorded": _output(run.difference.recorded),
+        "Replayed": _output(run.difference.replayed),
+    }
+    return {
+        "Node": run.node.config.name,
+        "Start": clock(run.start),
+        "End": clock(run.now),
+        "Inputs": run.inputs,
+        "Outputs": run.outputs,
+        "Paused": run.paused,
+        "Earlier": shown(run.earlier),
+        "Changes": shown(run.changes),
+        "Recorded": None if run.recorded is run.changes else shown(run.recorded),
+        "Difference": difference,
+    }
+
+
+def as_lines(result: dict[str, Any], *, explain: str | None) -> list[str]:
+    """Return the result of `as_json` for a terminal."""
+
+    def told(changes: list[dict[str, str]]) -> list[str]:
+        form = "{Member}  {Before} -> {After}" + ("  {Text}" if explain else "")
+        return [f"{change['Time'][11:-1]}  {form.format_map(change)}" for change in changes]
+
+    changes, difference = result["Changes"], result["Difference"]
+    earlier = result["Earlier"] if explain else []
+    lines = told(changes)
+    if difference:
+        mark = "--- first difference: recorded {Recorded}, replayed {Replayed} ---"
+        line = f"{difference['Time'][11:-1]}  {mark.format_map(difference)}"
+        lines.insert(difference["Changes"], line)
+    lines[:0] = ["{Node}: {Inputs} inputs from {Start} to {End}".format_map(result), *told(earlier)]
+    if not earlier and not changes:
+        lines.append(f"The record has no change of {explain or 'any member'}.")
+    elif explain and (advice := (earlier + changes)[-1]["Next"]):
+        lines.append(f"Next: {advice}")
+    if result["Recorded"] is not None:
+        lines.append(f"Failed as recorded: {_failed(result['Recorded'])}")
+        lines.append(f"Failed with these settings: {_failed(changes)}")
+    if difference:
+        lines.append(
+            "After the mark this is an estimate: the others still answer the recorded run."
+        )
+    else:
+        lines.append(f"Exact: all {result['Outputs']} packets and connections match the record.")
+    if result["Paused"]:
+        lines.append(f"The record ends early, because the recorder paused: {result['Paused']}")
+    return [printable(line) for line in lines]
+
+
+def printable(text: str) -> str:
+    """Escape control characters, so that a record cannot control the terminal."""
+    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
+
+
+def _failed(changes: list[dict[str, str]]) -> str:
+    failed = (f"{c['Member']} at {c['Time'][11:-1]}" for c in changes if c["After"] == "failed")
+    return ", ".join(failed) or "nobody"
+
+
+def _output(effect: Effect | None) -> str:
+    if effect is None:
+        return "nothing"
+    kind, content, address = effect
+    try:
+        if kind == "sent":
+            content = "+".join(type(decode_message(part)).__name__ for part in content)
+    except WireError:
+        content = "a packet"
+    return f"{content} to {join_host_port(*address)}"

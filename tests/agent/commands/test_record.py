@@ -1,0 +1,117 @@
+"""``gossip record save`` on a real agent, and ``python -m simulations replay`` on its file."""
+
+from __future__ import annotations
+
+import json
+import zlib
+from base64 import b64encode
+
+import pytest
+import pytest_asyncio
+
+from agent.cli import main
+from gossip import Cluster, Config
+from gossip.recording.format import MAGIC
+from simulations.__main__ import main as simulations
+from simulations.local.wait import eventually
+
+KEY = b"sixteen byte key"
+SETTINGS = {
+    "encrypt": b64encode(KEY).decode(),
+    "gossip_lan": {"probe_interval": "200ms", "probe_timeout": "100ms"},
+}
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def incident(server, tmp_path_factory):
+    """The record of an agent that saw a member fail, and the changes that the agent serves."""
+
+    async def changes():
+        return (await server.call("GET", "/v1/agent/changes")).json()
+
+    async def failed():
+        last = [change for change in await changes() if change["Member"] == "web-3"][-1]
+        return last["After"] == "failed"
+
+    own = (await server.call("GET", "/v1/agent/members")).json()[0]
+    tags = {"role": "node", "dc": "dc1"}
+    async with Cluster(
+        Config.lan("web-3", bind="127.0.0.1", port=0, keys=(KEY,), tags=tags)
+    ) as web:
+        await web.fire("deploy", b"confidential")
+        await web.join([f"{own['Addr']}:{own['Port']}"])
+    await eventually(failed, within=120, what="the failure")
+    path = tmp_path_factory.mktemp("record") / "incident.rec"
+    assert main(["record", "save", str(path)]) == 0
+    return path, await changes()
+
+
+@pytest.fixture
+def replay(capsys):
+    def run(*arguments):
+        code = simulations(["replay", *map(str, arguments)])
+        return code, "".join(capsys.readouterr())
+
+    return run
+
+
+def test_the_record_replays_to_the_agents_changes(incident, replay):
+    path, served = incident
+    code, out = replay(path, "--json")
+    result, keys = json.loads(out), ("Member", "Before", "After", "Text", "Next")
+    assert (code, result["Difference"]) == (0, None)
+    assert [[change[key] for key in keys] for change in result["Earlier"] + result["Changes"]] == [
+        [change[key] for key in keys] for change in served
+    ]
+    assert path.stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.parametrize(
+    ("flags", "kept"),
+    [
+        ([], [b"web-3", b"127.0.0.1"]),
+        (["-payloads"], [b"confidential", b"web-3", b"127.0.0.1"]),
+        (["-anonymous"], []),
+    ],
+)
+@pytest.mark.usefixtures("incident")
+def test_flags_choose_what_the_file_reveals(gossip, replay, tmp_path, flags, kept):
+    assert gossip("record", "save", *flags, str(tmp_path / "a")).code == 0
+    content = zlib.decompress((tmp_path / "a").read_bytes()[len(MAGIC) + 1 :])
+    texts = KEY, b64encode(KEY), b"confidential", b"web-3", b"127.0.0.1"
+    assert [text for text in texts if text in content] == kept
+    assert "Exact" in replay(tmp_path / "a")[1]
+
+
+def test_explain_until_and_set(incident, replay):
+    path, served = incident
+    failure = next(change for change in served if change["After"] == "failed")
+    assert failure["Text"] in replay(path, "--explain", "web-3")[1]
+    assert "no change of a\\x1b" in replay(path, "--explain", "a\x1b")[1]
+    assert "web-3" not in replay(path, "--until", 0)[1]
+    assert "failed" not in replay(path, "--until", served[1]["Time"][11:-1])[1]
+    code, out = replay(path, "--set", "suspicion_mult=100")
+    assert code == 0
+    assert "first difference" in out
+    assert "Failed as recorded: web-3" in out
+
+
+def test_mistakes_are_reported(incident, gossip, replay, tmp_path):
+    both = gossip("record", "save", "-payloads", "-anonymous", str(tmp_path / "a"))
+    assert "cannot keep payloads" in both.err
+    assert "not a regular file" in gossip("record", "save", str(tmp_path)).err
+    assert replay(tmp_path / "a")[0] == 2
+    assert "not a record" in replay(__file__)[1]
+    assert "not between" in replay(incident[0], "--set", "suspicion_mult=0")[1]
+
+
+def test_a_step_that_never_ends_is_interrupted(incident, replay, monkeypatch):
+    def endless(*_):
+        while True:
+            pass
+
+    monkeypatch.setattr("simulations.replay.limits.STEP_TIMEOUT", 0.1)
+    monkeypatch.setattr("simulations.replay.player.Player.play", endless)
+    code, out = replay(incident[0])
+    assert code == 2
+    assert "one step took more than" in out

@@ -1,0 +1,324 @@
+"""Records of clusters in virtual time: exact replay, secrets, damage and failures."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import random
+import tempfile
+import zlib
+from base64 import b64encode
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from gossip import Cluster, Config
+from gossip.errors import GossipError, JoinError, LimitError, RecordError
+from gossip.recording import checkpoint, recorder
+from gossip.recording.cleaning import Cleaner
+from gossip.recording.export import export
+from gossip.recording.format import MAGIC, packer, read, write
+from gossip.serf.node import Node
+from gossip.swim.evidence import State
+from gossip.swim.exchange import Exchange
+from gossip.wire import serf
+from gossip.wire.address import parse_ip
+from gossip.wire.messages import Alive
+from simulations.fixture.base import Options
+from simulations.fixture.virtual import VirtualCluster
+from simulations.replay.replay import Replay
+from tests.support.virtual_time import in_virtual_time
+
+OLD, NEW = b"old key " * 4, b"new key " * 2
+PAYLOAD = b"confidential"
+LARGE = 16 << 20
+
+
+async def pool_of(nodes, **config):
+    pool = VirtualCluster(Options(nodes=nodes, config=config), asyncio.get_running_loop())
+    await pool.start()
+    return pool
+
+
+async def turmoil(pool, own):
+    """Use every input of the core, under faults."""
+    for cluster in (own, pool["node1"], pool["node2"]):
+        cluster.on_query("hidden-query", answer)
+    await own.join([pool.address("node1")])
+    await asyncio.sleep(2)
+    assert (await own.keys.install(NEW, relay_factor=2)).ok
+    assert (await pool["node1"].keys.use(NEW)).ok
+    await pool["node2"].keys.list(relay_factor=3)
+    await own.keys.list()
+    await own.keys.remove(OLD)
+    await own.set_tags({"hidden-tag": "hidden-value"})
+    own.set_reconnect_timeout(40)
+    with pytest.raises(LimitError):
+        await own.fire("hidden-event", PAYLOAD * 100)
+    with pytest.raises(JoinError):
+        await pool.add("hidden-keyless")
+    await pool.loss(0.2)
+    await pool.kill("node3")
+    for number, cluster in enumerate([own, pool["node1"]] * 4):
+        await cluster.fire("hidden-event", PAYLOAD * 9 + bytes([number]))
+        await cluster.fire("hidden-event", bytes([number]))
+        nodes = ["hidden-self", "node2"]
+        cluster.query("hidden-query", PAYLOAD, nodes=nodes, request_ack=True, relay_factor=2)
+        await asyncio.sleep(1)
+    await pool.partition(["node1", "node2"], ["node4"])
+    await pool.pause("node2", 8)
+    await asyncio.sleep(12)
+    await pool.heal()
+    await own.force_leave("node4", prune=True)
+    await pool.leave("node1")
+    await asyncio.sleep(50)
+    await own.leave()
+
+
+async def answer(query):
+    return query.payload + b" answered"
+
+
+@cache
+def story(**settings):
+    """Return a node's changes, and its ring as if it had begun at each of many checkpoints."""
+
+    async def run(folder):
+        config = {"keys": (OLD,), "label": "hidden-label", **settings}
+        pool = await pool_of(5, **config)
+        (folder / "snapshot").write_text(f"alive: node2 {pool.address('node2')}\n")
+        own = Cluster(
+            Config.lan("hidden-self", record_size=LARGE, **config),
+            admit=lambda members: "hidden-no" if [m.name for m in members] == ["node5"] else None,
+            snapshot=folder / "snapshot",
+            keyring_file=folder / "keyring",
+        )
+        tape, pack, steps, starts, seen = own._recorder, packer(), [], [], set()
+
+        def add(step):  # a checkpoint follows the first step of each kind, and every 25th
+            steps.append(pack(step))
+            kind = step[0], frozenset(effect[0] for effect in step[3]), tape._keys_saved
+            tape.ring.full = kind not in seen or len(steps) % 25 == 0
+            seen.add(kind)
+
+        tape.ring.add = add
+        tape.ring.begin = lambda state, **_: starts.append((pack(state), len(steps)))
+        async with own:
+            await turmoil(pool, own)
+            ips = [member.addr for member in own.members()]
+        await pool.close()
+        assert not tape.paused
+        return SimpleNamespace(node=own.node, steps=steps, starts=starts, ips=ips)
+
+    with tempfile.TemporaryDirectory() as folder:
+        return in_virtual_time(run(Path(folder)))
+
+
+def saved(run, start=0, count=None, *, payloads=False, anonymous=False):
+    state, first = run.starts[start]
+    chunks = [zlib.compress(state + b"".join(run.steps[first:][:count]), 0)]
+    return export(chunks, epoch=0.0, paused="", payloads=payloads, anonymous=anonymous)
+
+
+def replayed(data, **settings):
+    replay = Replay(data, settings)
+    replay.run()
+    return replay
+
+
+def content(data):
+    return zlib.decompress(data[len(MAGIC) + 1 :])
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"compress": True},
+        {"verify_incoming": False, "coalesce_period": 3.0, "quiescent_period": 1.0},
+    ],
+)
+def test_replay_reaches_the_same_changes_and_random_state(settings):
+    run = story(**settings)
+    assert {State.FAILED, State.LEFT, State.SUSPECT} < {c.after for c in run.node.journal.since()}
+    for start in range(0, len(run.starts), 15):
+        replay = replayed(saved(run, start))
+        assert replay.difference is None
+        assert replay.node.journal.since() == run.node.journal.since()
+        assert replay.node.membership.rng.getstate() == run.node.membership.rng.getstate()
+        assert replay.node.coordinates.all() == run.node.coordinates.all()
+
+
+@pytest.mark.parametrize("option", [{}, {"payloads": True}, {"anonymous": True}])
+def test_every_checkpoint_replays_exactly_and_has_no_secrets(option):
+    run = story(compress=True)
+    secrets = [OLD[:8], NEW[:8], b64encode(OLD)[:12], b64encode(NEW)[:12], b"Algo"]  # nor LZW
+    if "payloads" not in option:
+        secrets.append(PAYLOAD)
+    if "anonymous" in option:
+        secrets += [b"hidden", *(b"node%d" % n for n in range(1, 6))]
+        secrets += [form for ip in run.ips for form in (ip.encode(), b"\xa4" + parse_ip(ip))]
+        secrets += [b"\xc4\x04" + parse_ip(ip) for ip in run.ips]
+    for start in range(len(run.starts)):
+        data = saved(run, start, 50 if start else None, **option)
+        assert [secret for secret in secrets if secret in content(data)] == []
+        assert replayed(data).difference is None
+    assert (PAYLOAD in content(saved(run, **option))) == ("payloads" in option)
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        serf.UserEvent(1, "cut", PAYLOAD + b"!", coalesce=False).encode()[:-1],
+        serf.JoinIntent(1, "trailing").encode() + PAYLOAD,
+        serf.KeyRequest(PAYLOAD).encode(),
+        serf.QueryResponse(1, 1, "a", 0, b"\x08\x81\xa4Keys\x91\xac" + PAYLOAD).encode(),
+    ],
+)
+def test_unusual_messages_are_cleaned_too(message):
+    cleaned = Cleaner(payloads=True).field("Broadcast.message", b"\x08" + message)
+    assert PAYLOAD not in cleaned
+    assert len(cleaned) == 1 + len(message)
+
+
+@pytest.mark.parametrize("anonymous", [False, True])
+def test_a_name_conflict_replays(anonymous):
+    async def run():
+        pool = await pool_of(4, record_size=LARGE)
+        info = pool["node1"].node.membership.own.info
+        claim = Alive(9, "node1", info.addr, 9, info.meta, info.vsn).encode()
+        pool["node2"].node.membership.send_packet([claim], info.address)
+        await asyncio.sleep(10)
+        records = [await pool[name].record(anonymous=anonymous) for name in ("node1", "node3")]
+        await pool.close()
+        return records
+
+    accused, voter = map(replayed, in_virtual_time(run()))
+    assert (accused.difference, voter.difference) == (None, None)
+    assert accused.node.name_conflict._votes == 3
+
+
+def test_a_longer_suspicion_would_have_avoided_a_failure():
+    async def run():
+        pool = await pool_of(2, record_size=LARGE)
+        await pool.pause("node2", 9)
+        await asyncio.sleep(20)
+        records = [await pool[name].record() for name in pool.names]
+        await pool.close()
+        return records
+
+    watcher, paused = in_virtual_time(run())
+    replay = replayed(watcher, suspicion_mult=12)
+    assert State.FAILED in {change.after for change in replay.recorded}
+    assert State.FAILED not in {change.after for change in replay.changes}
+    assert replay.difference is not None
+    assert replayed(watcher, suspicion_mult=2, probe_timeout=0.2).node.stats["stalls"] == 0
+    unchanged = replayed(paused, suspicion_mult=4)
+    assert (unchanged.difference, unchanged.node.stats["stalls"]) == (None, 1)
+
+
+def test_the_ring_drops_its_older_half():
+    async def run():
+        pool = await pool_of(2, record_size=64 << 10)
+        await asyncio.sleep(900)
+        size = sum(map(len, pool["node1"]._recorder.ring.chunks()))
+        data = await pool["node1"].record()
+        await pool.close()
+        return size, replayed(data)
+
+    size, replay = in_virtual_time(run())
+    assert size < 100 << 10
+    assert replay.difference is None
+    assert 60 < replay.now - replay.start < 600
+
+
+@pytest.mark.parametrize("broken", ["step", "checkpoint"])
+def test_a_failure_pauses_the_recorder_and_not_the_node(broken, monkeypatch, caplog):
+    async def run():
+        pool = await pool_of(2, record_size=LARGE)
+        own = pool["node1"]
+        with monkeypatch.context() as patch:
+            if broken == "step":
+                patch.setattr(own._recorder.ring, "add", None)
+            else:
+                patch.setattr(checkpoint, "MAX_ROWS", 5)
+                own._recorder.ring.full = True
+            await own.fire("still-works")
+            await asyncio.sleep(5)
+        assert await pool.events("node2") == [("still-works", b"")]
+        early = await own.record()
+        await asyncio.sleep(recorder.RETRY_INTERVAL + 5)
+        late = await own.record()
+        await pool.close()
+        return replayed(early), replayed(late)
+
+    early, late = in_virtual_time(run())
+    assert (bool(early.paused), early.difference) == (True, None)
+    assert (late.paused, late.difference) == ("", None)
+    assert late.start > early.now
+    assert caplog.text.count("flight recorder paused") == 1
+
+
+def test_the_library_records_nothing_by_default():
+    async def run():
+        async with Cluster(Config.lan("a")) as cluster:
+            await cluster.record()
+
+    with pytest.raises(RecordError, match="record_size is 0"):
+        in_virtual_time(run())
+
+
+def test_every_method_that_takes_the_time_is_recorded():
+    def inputs(kind):
+        methods = inspect.getmembers(kind, inspect.isfunction)
+        timed = (name for name, method in methods if {"now", "_now"} & {*method.__annotations__})
+        return {name for name in timed if not name.startswith("_")}
+
+    assert inputs(Node) - {"enter", "join_pool", "broadcast"} == {*recorder.NODE_INPUTS}
+    assert inputs(Exchange) == {*recorder.EXCHANGE_INPUTS}
+
+
+@pytest.mark.parametrize(
+    ("damage", "message"),
+    [
+        (lambda _: b"", "not a record"),
+        (lambda data: data[:-1], "truncated"),
+        (lambda data: data[:-4] + bytes(4), "does not decompress"),
+        (lambda _: MAGIC + b"\x02", "has format 2"),
+        (lambda _: write([]), "damaged"),
+        (lambda _: write([bytes(2 << 20)]), "expands beyond"),
+        (lambda _: MAGIC + b"\x01" + zlib.compress(b"\xdd\xff\xff\xff\xff"), "too large"),
+        (lambda data: write([*read(data), ("__init__", 0, [1.0], [])]), "unknown input"),
+    ],
+)
+def test_damaged_files_are_refused(damage, message, monkeypatch):
+    monkeypatch.setattr("gossip.recording.format.MAX_CONTENT", 1 << 20)
+    with pytest.raises(RecordError, match=message):
+        replayed(damage(saved(story(compress=True), count=5)))
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        ([("pathlib.Path", [])], [[0]]),
+        ([("gossip.aio.Cluster", [])], [[0]]),
+        ([("gossip.serf.node.partial", [])], [[0]]),
+        ([("gossip.serf.node.Node", ["__class__"])], [[0, None]]),
+        ([], [["list", [checkpoint._METHOD, "text", "format"]]]),
+        ([], [["list", [checkpoint._CLASS, "builtins.type"]]]),
+    ],
+)
+def test_a_checkpoint_can_name_only_the_core(state):
+    with pytest.raises(RecordError, match="not part of this core"):
+        Replay(write([{"epoch": 0, "paused": ""}, state]))
+
+
+def test_altered_content_raises_only_our_errors():
+    plain, dice = content(saved(story(compress=True), 20, 10)), random.Random(1)
+    for _ in range(100):
+        altered = bytearray(plain)
+        altered[dice.randrange(len(plain))] = dice.randrange(256)
+        with suppress(GossipError):
+            replayed(MAGIC + b"\x01" + zlib.compress(altered, 0))

@@ -51,6 +51,7 @@ COMMANDS = {
     "monitor": "Follow the log of the agent",
     "query": "Send a Serf query to the members",
     "reachability": "Test whether every live member answers",
+    "record": "Save the recent gossip for an offline replay",
     "reload": "Make the agent read its configuration again",
     "rtt": "Estimate the round trip time between two nodes",
     "services": "List, register or deregister the services of the agent",

@@ -14,6 +14,7 @@ from simulations.commands import (
     fuzz,
     model,
     planted,
+    replay,
     scale,
     scenario,
     simulate,
@@ -22,7 +23,7 @@ from simulations.commands import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-COMMANDS = (agents, simulate, campaign, planted, fuzz, scale, scenario, model, cluster)
+COMMANDS = (agents, simulate, campaign, planted, fuzz, scale, scenario, model, cluster, replay)
 """Modules that add their subcommands, in the order of the help."""
 EXAMPLES = """examples:
   python -m simulations agents -n 3                          a demo cluster, until Ctrl-C
@@ -39,6 +40,7 @@ EXAMPLES = """examples:
   python -m simulations model --members 1000000              what to expect of a million members
   python -m simulations cluster --plan partition-and-heal    a plan on real agents, as processes
   python -m simulations compare                              one plan on real agents and in virtual time
+  python -m simulations replay incident.rec                  run a file of `gossip record save` again
 
 exit status: 0 when all went well, 1 when an invariant broke or a goal was missed,
 2 for bad usage, 130 when interrupted. COMMAND --help shows more of each.

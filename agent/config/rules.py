@@ -26,6 +26,7 @@ from agent.tls.settings import tls_problems, token_warnings
 from agent.version import PROTOCOL_MAX, PROTOCOL_MIN
 from agent.watches.plan import MAX_WATCHES, PlanError
 from agent.watches.serf_handlers import event_handler_plans
+from gossip.config import MAX_RECORD_SIZE
 from gossip.errors import ConfigError
 from gossip.serf.tags import encode_own_tags
 from gossip.wire.address import parse_seed
@@ -98,6 +99,8 @@ def _own_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
     for key in TOKENS:
         if not can_be_sent(getattr(config, key)):  # the message must not quote the token
             yield key, f"it has control characters, or more than the limit of {MAX_TOKEN} bytes"
+    if not 0 <= config.record_size <= MAX_RECORD_SIZE:
+        yield "record_size", f"{config.record_size} is not between 0 and {MAX_RECORD_SIZE}"
     for key in ("reconnect_timeout", "reconnect_timeout_wan"):
         if (timeout := getattr(config, key)) < MIN_RECONNECT_TIMEOUT:
             yield key, f"{format_duration(timeout)} is below the minimum of 8h0m0s"

@@ -314,6 +314,9 @@ class AgentConfig:
     reconnect_timeout_wan: float = setting(
         72 * 3600.0, "Time until a failed WAN member is reaped, at least 8h.", reloadable=True
     )
+    record_size: int = setting(
+        768 << 10, "Bytes of recent gossip kept per pool for `gossip record save`; 0 is off."
+    )
 
     encrypt: str = setting(
         "",

@@ -41,7 +41,7 @@ IMPURE = {
     "selectors", "signal", "socket", "ssl", "subprocess", "threading", "time", "uvloop",
 }  # fmt: skip
 ONLY_IN = {  # within gossip
-    "msgpack": {"gossip.wire.codec"},
+    "msgpack": {"gossip.wire.codec", "gossip.recording.format"},
     "cryptography": {"gossip.wire.keyring"},
     "re2": {"gossip.serf.incoming_queries"},
     "asyncio_dgram": {"gossip.datagrams"},

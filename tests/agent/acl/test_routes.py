@@ -61,6 +61,7 @@ CASES = [
     ),
     Case("GET internal/store", "open"),
     Case("GET operator/autopilot/health", "operator:read"),
+    Case("GET agent/record", "management"),
     Case("GET agent/host", "operator:read"),
     Case("PUT agent/force-leave/x", "operator:write"),
     Case("GET agent/members", "node:read", "lead"),

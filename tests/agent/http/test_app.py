@@ -308,7 +308,9 @@ async def test_options_lists_the_methods_and_does_nothing(one: TestAgent, path: 
     assert not one.agent.finished.done()
 
 
-@pytest.mark.parametrize("path", [path for path in READS if path != "/v1/agent/host"])
+@pytest.mark.parametrize(
+    "path", [path for path in READS if not path.endswith(("/host", "/record"))]
+)
 async def test_head_is_get_without_the_body(leader: TestAgent, path: str) -> None:
     got = await leader.get(path)
     while True:

@@ -144,6 +144,7 @@ METHODS = {
     "/v1/agent/members": "GET,HEAD",
     "/v1/agent/self": "GET,HEAD",
     "/v1/agent/host": "GET,HEAD",
+    "/v1/agent/record": "GET,HEAD",
     "/v1/agent/join/": "PUT,GET,POST",
     "/v1/agent/force-leave/": "PUT,GET,POST",
     "/v1/agent/leave": "PUT",

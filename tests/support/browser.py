@@ -16,19 +16,19 @@ FLAGS = [
     "--disable-sync",
     "--no-first-run",
     "--no-proxy-server",
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ]
 
 
 @asynccontextmanager
-async def chromium():
+async def chromium(host="127.0.0.1"):
     """Start the browser that CHROMIUM_BIN names, or else the one on the PATH."""
     found = map(shutil.which, ("chromium-headless-shell", "chromium", "chromium-browser"))
     path = os.environ.get("CHROMIUM_BIN") or next(filter(None, found), None)
     if path is None:
         missing("chromium is not on the PATH, and CHROMIUM_BIN is not set")
+    flags = [*FLAGS, f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {host}"]
     async with (
         async_playwright() as playwright,
-        await playwright.chromium.launch(executable_path=path, args=FLAGS) as browser,
+        await playwright.chromium.launch(executable_path=path, args=flags) as browser,
     ):
         yield browser

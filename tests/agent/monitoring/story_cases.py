@@ -1,24 +1,40 @@
 """The five stories on real agents. `test_explain.py` runs this file in its own network."""
 
-import pytest
+from contextlib import AsyncExitStack, suppress
 
+import pytest
+from playwright.async_api import expect
+
+from gossip.stories import tell
+from simulations.replay.replay import Replay
 from tests.support.agents import eventually
+from tests.support.browser import chromium
 from tests.support.playbook import PATIENCE, stage
 
 
 @pytest.mark.timeout(400)
-async def test_route_command_and_log_tell_the_same_stories(tmp_path):
-    async with stage(tmp_path) as play:
-        log = play.observer.process.log
-        async for story, change in play.stories():
+async def test_route_command_log_page_and_replay_tell_the_same_stories(tmp_path):
+    async with stage(tmp_path) as play, AsyncExitStack() as stack:
+        agent, page = play.observer, None
+        with suppress(pytest.skip.Exception):  # without a browser, check the rest
+            browser = await stack.enter_async_context(chromium(agent.http[0]))
+            page = await browser.new_page()
+            await page.goto(f"{agent.url}/ui/")
+
+        async for _, change in play.stories():
             name, text = change["Member"], change["Text"]
-            history = await play.observer.call("GET", f"/v1/agent/members/{name}/history")
-            assert change in history.json()
-            told = await play.command("explain", "-ask", name)
-            print(told)
-            assert f"{change['Time'][11:21]}  {text}\n" in told
-            await eventually(lambda text=text: f'why="{text}"' in log.read_text(), seconds=PATIENCE)
-            if story in {"paused", "deaf"}:
-                await play.recover()
-                print(await play.command("explain", "-ask", name))
-        print(log.read_text())
+            assert change in (await agent.call("GET", f"/v1/agent/members/{name}/history")).json()
+            assert f"{change['Time'][11:21]}  {text}\n" in await play.command("explain", name)
+            await eventually(lambda why=f'why="{text}"': why in agent.process.log.read_text())
+            if page:
+                await page.dispatch_event(f'#rows button[value="{name}"]', "click")
+                await expect(page.locator("#history")).to_contain_text(text, timeout=PATIENCE * 1e3)
+                await page.keyboard.press("Escape")
+
+        texts = [one["Text"] for one in (await agent.call("GET", "/v1/agent/changes")).json()]
+        await play.command("record", "save", str(tmp_path / "run.rec"))
+
+    replay = Replay((tmp_path / "run.rec").read_bytes(), {})
+    replay.run()
+    assert replay.difference is None
+    assert [tell(change).text for change in replay.earlier + replay.changes][: len(texts)] == texts

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+import time
 from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -37,6 +38,8 @@ REPEAT_INTERVAL = 60.0
 """Seconds until a comparison is repeated, if it is being watched or found a difference."""
 MAX_AGE = 150.0
 """Seconds after which a comparison is no longer shown."""
+SETTLE_ROUNDS = 10
+"""Gossip rounds that our newest change gets to reach the others before they are asked."""
 MAX_TIMEOUT = 10.0
 """Seconds to wait for answers at most."""
 
@@ -136,6 +139,10 @@ class Agreement:
 
     async def _run(self) -> None:
         await asyncio.sleep(max(self._asked_at + MIN_INTERVAL - _now(), 0))
+        cluster = self._cluster
+        for newest in cluster.changes(cluster.changes_version - 1):
+            settled_at = newest.at + SETTLE_ROUNDS * cluster.config.gossip_interval
+            await asyncio.sleep(max(settled_at - time.monotonic(), 0))
         try:
             self._last = await self._ask()
         except GossipError as error:

@@ -45,9 +45,11 @@ class _Finding(NamedTuple):
 
 
 def round_trip(cluster: Cluster, name: str) -> float | None:
-    """Return the estimated seconds to another member and back, if they are known."""
+    """Return the estimated seconds to another live member and back, if they are known."""
     own, other = cluster.coordinate, cluster.coordinate_of(name)
     if own is None or other is None or name == cluster.config.name:
+        return None
+    if cluster.node.journal.state(name) in {State.FAILED, State.LEFT}:
         return None
     return round(seconds, 6) if isfinite(seconds := distance(own, other)) else None
 

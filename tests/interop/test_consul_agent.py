@@ -92,6 +92,19 @@ async def test_an_event_of_consul_reaches_us_and_encodes_to_the_same_bytes(
         assert [list(event) for event in mine] == [list(event) for event in theirs]
 
 
+async def test_consul_logs_nothing_about_a_comparison_of_views(start_consul: Any) -> None:
+    async with joined(start_consul) as (server, ours), running("two", pool=LAN) as two:
+        await ours.agent.join(two.gossip)
+        assert (await ours.get("/v1/agent/agreement")).json["Asked"] == 2
+
+        async def received() -> bool:
+            stats = (await server.call("GET", "/v1/agent/self")).json()["Stats"]
+            return int(stats["serf_lan"]["query_time"]) >= ours.agent.cluster.node.query_clock.time
+
+        await eventually(received, within=10, what="the query at the server")
+        assert "internal query" not in server.process.log.read_text()
+
+
 async def test_an_event_of_ours_reaches_consul(start_consul: Any) -> None:
     async with joined(start_consul) as (server, ours):
         fired = (await ours.put("/v1/event/fire/deploy", bytes(range(200)))).json

@@ -44,7 +44,7 @@ def run(context: Context) -> int:
     elif is_live:
         context.following = True
         with (
-            Interrupts(signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT),
+            Interrupts(signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT),
             Terminal(colours=has_colours()) as terminal,
         ):
             _interact(model, source, terminal)

@@ -12,7 +12,7 @@ from agent.commands.support.reading import host_port
 if TYPE_CHECKING:
     from agent.commands.support.client import ApiError
 
-__all__ = ["Json", "Model", "tags_of"]
+__all__ = ["MAX_NEWS", "Json", "Model", "tags_of"]
 
 Json: TypeAlias = dict[str, Any]
 
@@ -67,7 +67,7 @@ class Model:
             case "change":
                 self._change(data["Change"], data["Member"])
             case "changes":
-                self.news.extendleft(data)
+                self._add_changes(data)
             case "event":
                 self.news.appendleft({"Time": now, "After": "event", "Member": data["Name"]})
             case "history" if data[0] == self.opened:
@@ -82,9 +82,12 @@ class Model:
             self.rows.pop(name, None)
         else:
             self.rows[name] = row
-        if all(known.get("Index") != change["Index"] for known in self.news):
-            self.news.appendleft(change)
+        self._add_changes([change])
         self.wants_history |= name == self.opened
+
+    def _add_changes(self, changes: list[Json]) -> None:
+        known = {entry.get("Index") for entry in self.news}
+        self.news.extendleft(change for change in changes if change["Index"] not in known)
 
     def listed(self) -> list[Json]:
         """Return the members that match the filter, troubled ones first."""

@@ -8,6 +8,7 @@ from contextlib import closing
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from agent.commands.support.client import MAX_BODY, ApiError, Client, segment
+from agent.commands.top.model import MAX_NEWS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator
@@ -38,7 +39,7 @@ class Source:
         with closing(self._stream()) as messages:
             yield next(messages)  # the overview
             yield next(messages)  # the members
-        yield "changes", self._client.get("/v1/agent/changes", self._query, TIMEOUT).objects()
+        yield self._changes()
 
     def follow(self, deliver: Callable[[Message], None]) -> None:
         """Deliver all messages after the snapshot. Never returns."""
@@ -48,6 +49,8 @@ class Source:
                 for message in self._stream():
                     pause = 1.0
                     deliver(message)
+                    if message[0] == "members":  # the stream could not resume
+                        deliver(self._changes())
             except ApiError as error:
                 deliver(("lost", (error, time.monotonic() + pause)))
             time.sleep(pause)
@@ -60,6 +63,10 @@ class Source:
             deliver(("history", (name, self._client.get(path, self._query, TIMEOUT).objects())))
         except ApiError:
             return
+
+    def _changes(self) -> Message:
+        query = self._query | {"since": str(int(self._id.partition(".")[0]) - MAX_NEWS)}
+        return "changes", self._client.get("/v1/agent/changes", query, TIMEOUT).objects()
 
     def _stream(self) -> Generator[Message]:
         query = self._query | {"of": "overview,members,events", "id": self._id}

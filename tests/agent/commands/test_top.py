@@ -1,0 +1,113 @@
+"""``gossip top``: its frames, and a real process on a pseudo-terminal."""
+
+import asyncio
+import os
+import signal
+import sys
+import termios
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+
+import pytest
+
+from agent.cli import main
+from agent.commands.support.client import Client
+from agent.commands.top.cells import fit, width_of
+from agent.commands.top.frames import screen
+from agent.commands.top.model import Model
+from agent.commands.top.source import Source
+from agent.commands.top.terminal import LEAVE
+from tests.support.agents import eventually
+from tests.support.invented import invented
+
+HOSTILE = ("\x1b]0;title\x07", "a\u202egnp.exe", "名" * 40, "two\nlines\x9b")
+
+
+def test_wide_and_combining_characters_are_measured_in_cells():
+    assert (fit("名前名前", 6), fit("e\u0301", 2)) == ("名前… ", "e\u0301 ")
+
+
+async def test_without_a_terminal_it_prints_one_plain_frame(capsys):
+    async with invented(*HOSTILE) as (agent, others):
+        others.fail(HOSTILE[0])
+        assert await asyncio.to_thread(main, ["top", f"-http-addr=127.0.0.1:{agent.port}"]) == 0
+    lines = capsys.readouterr().out.split("\n")
+    assert lines[1] == "✕ 1 of 5 members has failed"
+    assert all(line.isprintable() and width_of(line) <= 80 for line in lines)
+
+
+async def test_every_screen_fits_every_size():
+    model = Model()
+    async with invented(*HOSTILE, *(f"web-{n}" for n in range(300))) as (agent, others):
+        others.fail(*HOSTILE, by=HOSTILE)
+        source = Source(Client(f"127.0.0.1:{agent.port}"), wan=False)
+        for message in await asyncio.to_thread(list, source.snapshot(compare=False)):
+            model.receive(*message)
+    for key in ("enter", "G", "escape", "c", "escape", "G", "/", "?", "backspace"):
+        model.press(key)
+        for width, height in ((80, 24), (200, 60), (30, 8), (1, 1)):
+            lines = [line.text for line in screen(model, width, height)]
+            assert list(map(width_of, lines)) == [width] * height
+            assert "".join(lines).isprintable()
+    assert any("web-99 " in line.text for line in screen(model, 80, 24))
+    model.filter = "status:failed EXE"
+    assert [row["Name"] for row in model.listed()] == [HOSTILE[1]]
+
+
+@asynccontextmanager
+async def top(agent):
+    """Run the command. At the end of the block it must exit and have restored the terminal."""
+    ours, theirs = os.openpty()
+    os.set_blocking(ours, False)
+    modes, output = termios.tcgetattr(theirs), bytearray()
+
+    def has(text):
+        with suppress(BlockingIOError):
+            output.extend(os.read(ours, 65536))
+        return text.encode() in output
+
+    async def expect(text, keys=b""):
+        os.write(ours, keys)
+        await eventually(lambda: has(text), seconds=60)
+        del output[: output.index(text.encode())]
+
+    argv = (sys.executable, "-m", "agent", "top", f"-http-addr=127.0.0.1:{agent.port}")
+    env = os.environ | {"TERM": "xterm"}
+    process = await asyncio.create_subprocess_exec(*argv, stdin=theirs, stdout=theirs, env=env)
+    try:
+        await expect("q quit")
+        yield process, theirs, expect
+        await expect(LEAVE)
+        assert (await process.wait(), termios.tcgetattr(theirs)) == (0, modes)
+    finally:
+        if process.returncode is None:
+            process.kill()
+            await process.wait()
+        os.close(ours)
+        os.close(theirs)
+
+
+async def test_it_follows_keys_news_and_size_and_reconnects():
+    async with invented("a", "b") as (agent, others), top(agent) as (process, terminal, expect):
+        await expect("b is ALIVE", b"\x1b[B\n")
+        others.fail("b")
+        await expect("b is FAILED")
+        await expect("No member matches", b"\n/zz\n")
+        termios.tcsetwinsize(terminal, (30, 100))
+        process.send_signal(signal.SIGWINCH)
+        await expect("\x1b[30;1H")
+
+        limits = agent.http.gate.limits
+        agent.http.gate.limits = replace(limits, blocking=0)
+        agent.http.gate.cancel_blocked()
+        await expect("What you see is from then")
+        others.join("missed")
+        agent.http.gate.limits = limits
+        await expect("missed joined")
+        await expect(LEAVE, b"q")
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+async def test_a_signal_restores_the_terminal(number):
+    async with invented() as (agent, _), top(agent) as (process, _, _):
+        process.send_signal(number)

@@ -1,0 +1,42 @@
+"""An agent whose other members exist only in its member list, so that tests decide their fate."""
+
+import time
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+from gossip.swim.evidence import Probe
+from gossip.swim.journal import Case
+from gossip.swim.members import Record
+from tests.support.agents import running
+
+CALM = {"probe_interval": 600, "probe_timeout": 300, "query_timeout_mult": 500}
+"""Pool settings with which a busy machine causes no suspicion and no late answer."""
+
+
+class Invented:
+    """Changes an agent's member list. Invented members have the agent's own address."""
+
+    def __init__(self, agent):
+        self.node = agent.agent.cluster.node
+
+    def join(self, *names):
+        for name in names:
+            self.node.members.joined(*self._record(name))
+
+    def fail(self, *names, tcp=None, by=()):
+        for name in names:
+            self.node.journal.cases[name] = Case(by, tcp and Probe(1.0, tcp))
+            self.node.members.gone(*self._record(name))
+
+    def _record(self, name):
+        now = self.node.enter(time.monotonic())
+        return Record(replace(self.node.membership.own.info, name=name, meta=b""), now), now
+
+
+@asynccontextmanager
+async def invented(*names, **settings):
+    """Run the agent "one" with these invented members."""
+    async with running(pool=CALM, **settings) as agent:
+        others = Invented(agent)
+        others.join(*names)
+        yield agent, others

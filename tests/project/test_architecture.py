@@ -184,6 +184,9 @@ SHOWS_THE_TIME = {
     "agent.commands.tls": {"now"},
     "agent.tls.contexts": {"now"},
     "agent.commands.members": {"strftime"},  # timestamps of -watch
+    "agent.commands.top.frames": {"time"},  # the age of a change
+    "agent.commands.top.model": {"now"},  # when an event arrived or the connection was lost
+    "agent.agent": {"now"},  # the start time in the overview
     # When a server first led: the server that has led longer wins. The time is read once and
     # stored, so a wrong clock can change the winner, but both servers still agree.
     "agent.leadership.leader": {"time"},

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
         JoinError,
         LimitError,
         QueryError,
+        RecordError,
         WireError,
     )
     from gossip.events import (
@@ -81,6 +82,7 @@ __all__ = [
     "QueryError",
     "QueryReceived",
     "QueryReplies",
+    "RecordError",
     "RotationStep",
     "Subscription",
     "SyncCluster",
@@ -103,6 +105,7 @@ _HOMES = {
         "JoinError",
         "LimitError",
         "QueryError",
+        "RecordError",
         "WireError",
     },
     "gossip.keys": {"KeyManager", "KeyResult", "RotationStep"},

@@ -8,6 +8,7 @@ node's output goes to subscribers and waiting callers.
 from __future__ import annotations
 
 import asyncio
+import random
 import time
 from operator import index
 from pathlib import Path
@@ -38,7 +39,6 @@ from gossip.wire.address import join_host_port, normal_ip, parse_ip, parse_seed
 from gossip.wire.keyring import Keyring
 
 if TYPE_CHECKING:
-    import random
     from collections.abc import Mapping, Sequence
     from types import TracebackType
 
@@ -151,16 +151,18 @@ class Cluster(PoolView):
                 raise GossipError("the cluster was closed while it started")
             self._own_address = OwnAddress(machine, self.config.bind, self._driver.wake)
             advertise = self.config.advertise or self._own_address.find()
+            rng = self._rng or machine.dice()
             admit: Admit | None = self._admit
             save_keys = self._keyring_file.save if self._keyring_file else None
             if self._recorder is not None:
+                rng = random.Random(rng.getrandbits(128))  # a shared generator cannot be replayed
                 admit = admit and self._recorder.admitting(admit)
                 save_keys = save_keys and self._recorder.saving(save_keys)
             self._node = Node(
                 self.config,
                 parse_ip(advertise),
                 self.config.advertise_port or port,
-                rng=self._rng or machine.dice(),
+                rng=rng,
                 new_nonce=machine.nonce,
                 now=self._clock(),
                 keyring=keyring,
@@ -486,7 +488,7 @@ class Cluster(PoolView):
         async with self._exporting:
             return await asyncio.to_thread(
                 export,
-                self._recorder.ring.chunks(),
+                self._recorder.chunks(),
                 epoch=time.time() - self._clock(),
                 paused=self._recorder.paused,
                 payloads=payloads,

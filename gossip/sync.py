@@ -305,6 +305,10 @@ class SyncCluster:
         """Change our tags; see `gossip.Cluster.set_tags`."""
         self.call(lambda c: c.set_tags(tags))
 
+    def record(self, *, payloads: bool = False, anonymous: bool = False) -> bytes:
+        """Return the flight recorder's file; see `gossip.Cluster.record`."""
+        return self.call(lambda c: c.record(payloads=payloads, anonymous=anonymous))
+
     # State
 
     @property

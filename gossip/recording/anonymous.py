@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import fields, is_dataclass, replace
+from functools import cache
 from ipaddress import ip_address
 from string import ascii_letters, digits
 from typing import TYPE_CHECKING, Any
@@ -43,6 +44,7 @@ class Anonymizer:
     def __init__(self) -> None:
         self._texts: defaultdict[int, dict[str, int]] = defaultdict(dict)
         self._ips: dict[bytes, int] = {}
+        self._text = cache(self._new_text)
 
     def field(self, place: str, value: Any) -> Any:
         """Replace the text or bytes that a checkpoint holds in ``Class.field``."""
@@ -123,7 +125,7 @@ class Anonymizer:
             return _MAPPED + self._ip(ip[len(_MAPPED) :])
         return (_FIRST[len(ip)] + self._ips.setdefault(ip, len(self._ips))).to_bytes(len(ip))
 
-    def _text(self, text: str) -> str:
+    def _new_text(self, text: str) -> str:
         if text in _WORDS:
             return text
         if text.startswith(INTERNAL_PREFIX):

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 __all__ = ["capture", "ignore", "restore"]
 
-MAX_ROWS = 20_000
+MAX_ROWS = 16_000
 """Most rows in a checkpoint. Copying more would take long enough to count as a stall."""
 KEPT_CHANGES = 256
 """Changes of the journal in a checkpoint, besides the last one of each member."""
@@ -55,7 +55,7 @@ _REPLACED: dict[str, Callable[[Any], object]] = {
     "UserEvents._counted": lambda _: {},  # checksums would reveal short payloads
 }
 """What is stored instead of caches and finished output, on which no decision depends."""
-_ROW, _TUPLE, _ENUM, _CLASS, _SECRET, _BUFFER, _METHOD, _PARTIAL, _OUTSIDE = range(9)
+_ROW, _TUPLE, _NAMED, _ENUM, _CLASS, _SECRET, _BUFFER, _METHOD, _PARTIAL, _OUTSIDE = range(10)
 
 
 def capture(root: list[Any], clean: Callable[[str, Any], Any] | None = None) -> object:
@@ -144,9 +144,10 @@ class _Writer:
             self._shapes[key] = len(self._shapes), _fields(key[0], key[1:])
         shape, fields = self._shapes[key]
         row: list[object] = [shape]
+        plain = self._plain
         for name, place, replace in fields:
             value = replace(getattr(item, name)) if replace else getattr(item, name)
-            row.append(value if type(value) in self._plain else self._value(value, place))
+            row.append(value if type(value) in plain else self._value(value, place))
         return row
 
     def _container(self, item: Any, place: str) -> list[object]:
@@ -163,18 +164,20 @@ class _Writer:
 
     def _tagged(self, tag: object, values: Iterable[object], place: str) -> list[object]:
         plain, row = self._plain, [tag]
-        row += [value if type(value) in plain else self._value(value, place) for value in values]
+        for value in values:  # faster than a comprehension, as most are short
+            row.append(value if type(value) in plain else self._value(value, place))  # noqa: PERF401
         return row
 
     def _value(self, value: Any, place: str) -> object:
         if known := self._known.get(id(value)):
             return known
         kind = type(value)
-        if kind is tuple:
-            return self._tagged(_TUPLE, value, place)
+        if isinstance(value, tuple):
+            items = self._tagged(_TUPLE, value, place)
+            return items if kind is tuple else (_NAMED, _name(kind), items)
         if self._clean and kind in _SCALARS:
             return self._clean(place, value)
-        if kind in {Secret, bytearray}:
+        if kind is Secret or kind is bytearray:
             data = self._clean(place, bytes(value)) if self._clean else bytes(value)
             return _SECRET if kind is Secret else _BUFFER, data
         if callable(value):
@@ -228,7 +231,7 @@ class _Reader:
                 _fill(item, [self._value(value) for value in values])
         return self._items[0]
 
-    def _value(self, value: Any) -> Any:
+    def _value(self, value: Any) -> Any:  # noqa: C901 - one branch per tag
         if type(value) in _SCALARS:
             return value
         tag, *parts = value
@@ -237,6 +240,8 @@ class _Reader:
             return self._items[parts[0]]
         if tag == _TUPLE:
             return tuple(parts)
+        if tag == _NAMED and issubclass(kind := _allowed(parts[0]), tuple):
+            return kind(*parts[1])
         if tag == _ENUM and issubclass(kind := _allowed(parts[0]), Enum):
             return kind(parts[1])
         if tag == _CLASS:

@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from gossip.serf.node import Node
     from gossip.swim.exchange import Exchange
     from gossip.wire.address import Address
-    from gossip.wire.packet import PacketCodec
     from gossip.wire.stream import StreamReader
 
     _Arguments = Callable[..., tuple[Any, ...]]
@@ -41,6 +40,11 @@ logger = logging.getLogger(__name__)
 
 RETRY_INTERVAL = 300.0
 """Seconds between a failure and the next attempt to record."""
+QUIET_TIME = 0.15
+"""Seconds until the next timer that suit a checkpoint. A late timer would count as a stall."""
+BATCH = 64
+_FREQUENT = {"receive_packet", "handle_timeout"}
+"""Inputs that are encoded `BATCH` at a time, which is cheaper. Their arguments are immutable."""
 
 NODE_INPUTS: dict[str, _Arguments] = {
     **dict.fromkeys(("handle_timeout", "leave", "event_pause", "close_queries"), lambda now: (now,)),
@@ -85,6 +89,8 @@ class Recorder:
         self._node: Node | None = None
         self._effects: list[Effect] | None = None  # a list while an input runs
         self._exchanges: WeakValueDictionary[int, Exchange] = WeakValueDictionary()
+        self._calls: list[tuple[Any, ...]] = []
+        self._batch = BATCH
         self._last_number = 0
         self._keys_saved: Callable[[str | None, float], None] | None = None
 
@@ -111,13 +117,17 @@ class Recorder:
     def attach(self, node: Node, now: float) -> None:
         """Start recording a node that has had no input yet."""
         self._node, self._now = node, now
-        membership, codec = node.membership, node.membership.packet_codec
-        _tap(codec, "decode", partial(self._decode, codec))
-        _tap(membership, "send_packet", self._send)
+        membership = node.membership
+        self._tap_packets(membership)
         _tap(membership, "dial", self._dial)
         _tap(membership, "accept", self._accept)
         self._tap_inputs(node, 0, NODE_INPUTS)
         self._checkpoint()
+
+    def chunks(self) -> list[bytes]:
+        """Return everything that is recorded; see `Ring.chunks`."""
+        self._store()
+        return self.ring.chunks()
 
     # Steps
 
@@ -136,17 +146,34 @@ class Recorder:
                 return method(*args, **options)
             finally:
                 self._effects = None
-                try:
-                    values = arguments(*args, **options)
-                    self._now = values[0]
-                    if not self.paused:
-                        self.ring.add((name, number, values, effects))
-                    if self._now >= self._retry_at if self.paused else self.ring.full:
-                        self._checkpoint()
-                except Exception as error:  # noqa: BLE001 - must not reach the node
-                    self._pause(error)
+                self._calls.append((name, number, arguments, args, options, effects))
+                if number or name not in _FREQUENT or len(self._calls) >= self._batch:
+                    self._store()
 
         return tapped
+
+    def _store(self) -> None:
+        """Move the waiting calls into the ring, and take a checkpoint if one is due."""
+        calls, self._calls = self._calls, []
+        try:
+            for name, number, arguments, args, options, effects in calls:
+                values = arguments(*args, **options)
+                self._now = values[0]
+                if not self.paused:
+                    self.ring.add((name, number, values, effects))
+            if (self.paused or self.ring.full) and self._is_time():
+                self._checkpoint()
+        except Exception as error:  # noqa: BLE001 - must not reach the node
+            self._pause(error)
+        self._batch = 1 if self.paused or self.ring.full else BATCH
+
+    def _is_time(self) -> bool:
+        """Whether to take the next checkpoint now. It waits for a moment without timers."""
+        assert self._node is not None  # noqa: S101 - inputs follow attach()
+        quiet = (self._node.next_timeout() or 0.0) > self._now + QUIET_TIME
+        if self.paused:
+            return quiet and self._now >= self._retry_at
+        return quiet or self.ring.overdue
 
     def _checkpoint(self) -> None:
         try:
@@ -169,16 +196,27 @@ class Recorder:
         if self._effects is not None:
             self._effects.append(effect)
 
-    def _decode(
-        self, codec: PacketCodec, decode: Callable[[bytes], list[bytes]], data: bytes
-    ) -> list[bytes]:
-        try:
-            parts = decode(data)
-        except WireError as error:
-            self._note("refused", error.layer)
-            raise
-        self._note("packet", parts, codec.sealed, codec.dropped_parts)
-        return parts
+    def _tap_packets(self, membership: Any) -> None:
+        """Tap both directions. These run for every packet, so they avoid `_tap` and `_note`."""
+        codec = membership.packet_codec
+        decode, send = codec.decode, membership.send_packet
+
+        def tapped_decode(data: bytes) -> object:
+            try:
+                parts = decode(data)
+            except WireError as error:
+                self._note("refused", error.layer)
+                raise
+            if self._effects is not None:
+                self._effects.append(("packet", parts, codec.sealed, codec.dropped_parts))
+            return parts
+
+        def tapped_send(parts: Sequence[bytes], address: Address, *, crc: bool = False) -> None:
+            if self._effects is not None:
+                self._effects.append(("sent", parts, address))
+            send(parts, address, crc=crc)
+
+        codec.decode, membership.send_packet = tapped_decode, tapped_send
 
     def _read(self, reader: StreamReader, read: Callable[[], Message | None]) -> Message | None:
         try:
@@ -193,12 +231,6 @@ class Recorder:
             except Exception as error:  # noqa: BLE001 - must not reach the node
                 self._pause(error)
         return message
-
-    def _send(
-        self, send: Callable[..., None], parts: Sequence[bytes], to: Address, *, crc: bool = False
-    ) -> None:
-        self._note("sent", parts, to)
-        send(parts, to, crc=crc)
 
     def _dial(self, dial: Callable[[Exchange], None], exchange: Exchange) -> None:
         self._note("dial", type(exchange).__name__, exchange.address, self._follow(exchange))

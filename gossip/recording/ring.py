@@ -25,11 +25,12 @@ class Ring:
     """Holds about `size` bytes of steps, and two checkpoints.
 
     Attributes:
-        full: the newer half is full or missing, so `begin` is due.
+        full: the newer half is full, so `begin` is due.
+        overdue: another chunk was added since then.
     """
 
     def __init__(self, size: int) -> None:
-        self.full = True
+        self.full = self.overdue = False
         self._half = max(size, MIN_SIZE) // 2
         self._halves: deque[list[bytes]] = deque(maxlen=2)
         self._used = 0
@@ -42,19 +43,24 @@ class Ring:
         if after_gap:
             self._halves.clear()
             self._pending.clear()
+        elif self._pending:
+            self._flush()
         self._halves.append([first])
-        self._used, self.full = 0, False
+        self._used, self.full, self.overdue = 0, False, False
 
     def add(self, step: object) -> None:
         """Append a step."""
         self._pending += self._pack(step)
         if len(self._pending) >= CHUNK:
-            plain, self._pending = self._pending, bytearray()
-            self._pack = packer()  # its buffer grows to the largest step
-            chunk = _compressed(plain)
-            self._halves[-1].append(chunk)
-            self._used += max(len(chunk), len(plain) // MAX_RATIO)
-            self.full = self._used >= self._half
+            self._flush()
+
+    def _flush(self) -> None:
+        plain, self._pending = self._pending, bytearray()
+        self._pack = packer()  # its buffer grows to the largest step
+        chunk = _compressed(plain)
+        self._halves[-1].append(chunk)
+        self._used += max(len(chunk), len(plain) // MAX_RATIO)
+        self.overdue, self.full = self.full, self._used >= self._half
 
     def chunks(self) -> list[bytes]:
         """Return the older checkpoint and all steps, compressed; nothing before `begin`."""

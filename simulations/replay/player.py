@@ -80,7 +80,7 @@ class Player:
                 self._adopt(effect[3], waiting.popleft())
         self.node.take_notices()
 
-    def _call(self, name: str, values: list[Any], now: float) -> None:
+    def _call(self, name: str, values: list[Any], now: float) -> None:  # noqa: C901 - a table
         node = self.node
         match name, values:
             case "receive_packet", [address]:

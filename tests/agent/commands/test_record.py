@@ -40,7 +40,7 @@ async def incident(server, tmp_path_factory):
     ) as web:
         await web.fire("deploy", b"confidential")
         await web.join([f"{own['Addr']}:{own['Port']}"])
-    await eventually(failed, within=120, what="the failure")
+    await eventually(failed, within=60, what="the failure")
     path = tmp_path_factory.mktemp("record") / "incident.rec"
     assert main(["record", "save", str(path)]) == 0
     return path, await changes()

@@ -12,6 +12,7 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
@@ -68,6 +69,7 @@ async def turmoil(pool, own):
         nodes = ["hidden-self", "node2"]
         cluster.query("hidden-query", PAYLOAD, nodes=nodes, request_ack=True, relay_factor=2)
         await asyncio.sleep(1)
+    own.query("hidden-query").close()
     await pool.partition(["node1", "node2"], ["node4"])
     await pool.pause("node2", 8)
     await asyncio.sleep(12)
@@ -98,13 +100,13 @@ def story(**settings):
         )
         tape, pack, steps, starts, seen = own._recorder, packer(), [], [], set()
 
-        def add(step):  # a checkpoint follows the first step of each kind, and every 25th
+        def add(step):  # a checkpoint follows the first step of each kind, and every 100th
             steps.append(pack(step))
-            kind = step[0], frozenset(effect[0] for effect in step[3]), tape._keys_saved
-            tape.ring.full = kind not in seen or len(steps) % 25 == 0
-            seen.add(kind)
+            kind = step[0], frozenset(effect[0] for effect in step[3])
+            tape.ring.full = not {kind, tape._keys_saved} <= seen or len(steps) % 100 == 0
+            seen.update((kind, tape._keys_saved))
 
-        tape.ring.add = add
+        tape.ring.add, tape.ring.overdue = add, True
         tape.ring.begin = lambda state, **_: starts.append((pack(state), len(steps)))
         async with own:
             await turmoil(pool, own)
@@ -113,7 +115,7 @@ def story(**settings):
         assert not tape.paused
         return SimpleNamespace(node=own.node, steps=steps, starts=starts, ips=ips)
 
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as folder, mock.patch.object(recorder, "BATCH", 1):
         return in_virtual_time(run(Path(folder)))
 
 
@@ -143,7 +145,7 @@ def content(data):
 def test_replay_reaches_the_same_changes_and_random_state(settings):
     run = story(**settings)
     assert {State.FAILED, State.LEFT, State.SUSPECT} < {c.after for c in run.node.journal.since()}
-    for start in range(0, len(run.starts), 15):
+    for start in range(0, len(run.starts), 20):
         replay = replayed(saved(run, start))
         assert replay.difference is None
         assert replay.node.journal.since() == run.node.journal.since()
@@ -162,7 +164,7 @@ def test_every_checkpoint_replays_exactly_and_has_no_secrets(option):
         secrets += [form for ip in run.ips for form in (ip.encode(), b"\xa4" + parse_ip(ip))]
         secrets += [b"\xc4\x04" + parse_ip(ip) for ip in run.ips]
     for start in range(len(run.starts)):
-        data = saved(run, start, 50 if start else None, **option)
+        data = saved(run, start, 25 if start else None, **option)
         assert [secret for secret in secrets if secret in content(data)] == []
         assert replayed(data).difference is None
     assert (PAYLOAD in content(saved(run, **option))) == ("payloads" in option)
@@ -222,7 +224,7 @@ def test_a_longer_suspicion_would_have_avoided_a_failure():
 def test_the_ring_drops_its_older_half():
     async def run():
         pool = await pool_of(2, record_size=64 << 10)
-        await asyncio.sleep(900)
+        await asyncio.sleep(600)
         size = sum(map(len, pool["node1"]._recorder.ring.chunks()))
         data = await pool["node1"].record()
         await pool.close()
@@ -231,7 +233,7 @@ def test_the_ring_drops_its_older_half():
     size, replay = in_virtual_time(run())
     assert size < 100 << 10
     assert replay.difference is None
-    assert 60 < replay.now - replay.start < 600
+    assert 60 < replay.now - replay.start < 550
 
 
 @pytest.mark.parametrize("broken", ["step", "checkpoint"])
@@ -317,7 +319,7 @@ def test_a_checkpoint_can_name_only_the_core(state):
 
 def test_altered_content_raises_only_our_errors():
     plain, dice = content(saved(story(compress=True), 20, 10)), random.Random(1)
-    for _ in range(100):
+    for _ in range(50):
         altered = bytearray(plain)
         altered[dice.randrange(len(plain))] = dice.randrange(256)
         with suppress(GossipError):

@@ -177,6 +177,7 @@ WALL_CLOCK = {
 }  # fmt: skip
 """The functions that read the wall clock, by module or class."""
 SHOWS_THE_TIME = {
+    "agent.monitoring.history": {"time"},  # dates the journal
     # The validity of a certificate is a range of dates.
     "agent.tls.certificates": {"now"},
     "agent.clock": {"clock_gettime"},  # CLOCK_BOOTTIME, which is monotonic

@@ -41,7 +41,7 @@ IMPURE = {
     "selectors", "signal", "socket", "ssl", "subprocess", "threading", "time", "uvloop",
 }  # fmt: skip
 ONLY_IN = {  # within gossip
-    "msgpack": {"gossip.wire.codec"},
+    "msgpack": {"gossip.wire.codec", "gossip.recording.format"},
     "cryptography": {"gossip.wire.keyring"},
     "re2": {"gossip.serf.incoming_queries"},
     "asyncio_dgram": {"gossip.datagrams"},
@@ -177,6 +177,7 @@ WALL_CLOCK = {
 }  # fmt: skip
 """The functions that read the wall clock, by module or class."""
 SHOWS_THE_TIME = {
+    "agent.monitoring.history": {"time"},  # dates the journal
     # The validity of a certificate is a range of dates.
     "agent.tls.certificates": {"now"},
     "agent.clock": {"clock_gettime"},  # CLOCK_BOOTTIME, which is monotonic
@@ -184,6 +185,9 @@ SHOWS_THE_TIME = {
     "agent.commands.tls": {"now"},
     "agent.tls.contexts": {"now"},
     "agent.commands.members": {"strftime"},  # timestamps of -watch
+    "agent.commands.top.frames": {"time"},  # the age of a change
+    "agent.commands.top.model": {"now"},  # when an event arrived or the connection was lost
+    "agent.agent": {"now"},  # the start time in the overview
     # When a server first led: the server that has led longer wins. The time is read once and
     # stored, so a wrong clock can change the winner, but both servers still agree.
     "agent.leadership.leader": {"time"},

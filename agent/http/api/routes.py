@@ -20,6 +20,7 @@ from agent.http.api import (
     metrics,
     operator,
     overview,
+    record,
     serf_query,
     services,
     session,
@@ -27,6 +28,7 @@ from agent.http.api import (
     stream,
     tokens,
     txn,
+    ui,
 )
 from agent.http.endpoint import Call, Methods, Reply, Route
 
@@ -39,6 +41,7 @@ async def _root(_call: Call) -> Reply:
 
 ROUTES = (
     Route("/", Methods.READ, _root, OPEN),
+    *ui.routes(),
     *agent.routes(),
     *changes.routes(),
     *tokens.routes(),
@@ -48,6 +51,7 @@ ROUTES = (
     *local_health.routes(),
     *host.routes(),
     *metrics.routes(),
+    *record.routes(),
     *event.routes(),
     *stream.routes(),
     *overview.routes(),

@@ -29,6 +29,7 @@ CASES = [
         Case(f"GET {path}", "open")
         for path in (
             "/",
+            "/ui/",
             "status/leader",
             "status/peers",
             "catalog/datacenters",
@@ -66,6 +67,7 @@ CASES = [
     Case("GET agent/metrics", "agent:read"),
     Case("GET internal/store", "open"),
     Case("GET operator/autopilot/health", "operator:read"),
+    Case("GET agent/record", "management"),
     Case("GET agent/host", "operator:read"),
     Case("PUT agent/force-leave/x", "operator:write"),
     Case("GET agent/members", "node:read", "lead"),
@@ -153,7 +155,7 @@ CASES = [
 
 def parts(case):
     method, path = case.request.split()
-    return method, path if path == "/" else f"/v1/{path}"
+    return method, path if path.startswith("/") else f"/v1/{path}"
 
 
 def rules(policies):

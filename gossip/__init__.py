@@ -27,6 +27,7 @@ if TYPE_CHECKING:
         JoinError,
         LimitError,
         QueryError,
+        RecordError,
         WireError,
     )
     from gossip.events import (
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
         MemberLeft,
         MemberReaped,
         MemberStatus,
+        MemberSuspected,
         MemberUpdated,
         NameConflictLost,
         QueryAck,
@@ -49,9 +51,11 @@ if TYPE_CHECKING:
     from gossip.queries import QueryReplies
     from gossip.serf.coordinates import Coordinate, distance
     from gossip.subscriptions import Subscription
+    from gossip.swim.evidence import Change
     from gossip.sync import SyncCluster, SyncSubscription
 
 __all__ = [
+    "Change",
     "Cluster",
     "Config",
     "ConfigError",
@@ -70,6 +74,7 @@ __all__ = [
     "MemberLeft",
     "MemberReaped",
     "MemberStatus",
+    "MemberSuspected",
     "MemberUpdated",
     "NameConflictLost",
     "QueryAck",
@@ -77,6 +82,7 @@ __all__ = [
     "QueryError",
     "QueryReceived",
     "QueryReplies",
+    "RecordError",
     "RotationStep",
     "Subscription",
     "SyncCluster",
@@ -99,12 +105,14 @@ _HOMES = {
         "JoinError",
         "LimitError",
         "QueryError",
+        "RecordError",
         "WireError",
     },
     "gossip.keys": {"KeyManager", "KeyResult", "RotationStep"},
     "gossip.queries": {"QueryReplies"},
     "gossip.serf.coordinates": {"Coordinate", "distance"},
     "gossip.subscriptions": {"Subscription"},
+    "gossip.swim.evidence": {"Change"},
     "gossip.sync": {"SyncCluster", "SyncSubscription"},
 }
 """The module that defines each name. All other names are in ``gossip.events``."""

@@ -52,7 +52,12 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "use_streaming_backend",
         "xds",
     ),
-    "there is no web interface": ("ui", "ui_config", "ui_content_path", "ui_dir"),
+    "the built-in page is always at /ui/, unless http_config.block_endpoints lists it": (
+        "ui",
+        "ui_config",
+        "ui_content_path",
+        "ui_dir",
+    ),
     "there is no service mesh": (
         "config_entries",
         "connect",
@@ -95,13 +100,31 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "acl_disabled_ttl",
         "enable_acl_replication",
     ),
-    "no metrics are sent": (
+    "metrics are served over HTTP, not pushed": (
         "dogstatsd_addr",
         "dogstatsd_tags",
         "statsd_addr",
         "statsite_addr",
         "statsite_prefix",
-        "telemetry",
+        "telemetry.circonus_api_app",
+        "telemetry.circonus_api_token",
+        "telemetry.circonus_api_url",
+        "telemetry.circonus_broker_id",
+        "telemetry.circonus_broker_select_tag",
+        "telemetry.circonus_check_display_name",
+        "telemetry.circonus_check_force_metric_activation",
+        "telemetry.circonus_check_id",
+        "telemetry.circonus_check_instance_id",
+        "telemetry.circonus_check_search_tag",
+        "telemetry.circonus_check_tags",
+        "telemetry.circonus_submission_interval",
+        "telemetry.circonus_submission_url",
+        "telemetry.dogstatsd_addr",
+        "telemetry.dogstatsd_tags",
+        "telemetry.retry_failed_connection",
+        "telemetry.statsd_address",
+        "telemetry.statsite_address",
+        "telemetry.statsite_prefix",
     ),
     "the log goes to standard output and `log_file`": (
         "enable_syslog",
@@ -141,6 +164,9 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "locality",
         "max_query_time",
         "server_name",
+        "telemetry.disable_compat_1.9",
+        "telemetry.disable_per_tenancy_usage_metrics",
+        "telemetry.enable_host_metrics",
         "tls.defaults.tls_cipher_suites",
         "tls.defaults.use_auto_cert",
         "tls.internal_rpc.tls_cipher_suites",
@@ -297,9 +323,15 @@ def judge(values: Mapping[str, Any]) -> tuple[list[tuple[str, str]], list[str]]:
 
 def _without_effect(values: Mapping[str, Any]) -> Iterator[str]:
     for key, value in values.items():
-        settled = value is True if key in _DISABLED else _asks_for_nothing(value)
-        if key not in REFUSED and not settled:
+        if key not in REFUSED and not _is_already_so(key, value):
             yield key
+
+
+def _is_already_so(key: str, value: Any) -> bool:
+    """Whether a value describes what this agent does anyway."""
+    if key == "ui_config":
+        return value in ({}, {"enabled": True})
+    return value is True if key == "ui" or key in _DISABLED else _asks_for_nothing(value)
 
 
 def _asks_for_nothing(value: Any) -> bool:

@@ -26,6 +26,7 @@ from agent.tls.settings import tls_problems, token_warnings
 from agent.version import PROTOCOL_MAX, PROTOCOL_MIN
 from agent.watches.plan import MAX_WATCHES, PlanError
 from agent.watches.serf_handlers import event_handler_plans
+from gossip.config import MAX_RECORD_SIZE
 from gossip.errors import ConfigError
 from gossip.serf.tags import encode_own_tags
 from gossip.wire.address import parse_seed
@@ -98,6 +99,8 @@ def _own_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
     for key in TOKENS:
         if not can_be_sent(getattr(config, key)):  # the message must not quote the token
             yield key, f"it has control characters, or more than the limit of {MAX_TOKEN} bytes"
+    if not 0 <= config.record_size <= MAX_RECORD_SIZE:
+        yield "record_size", f"{config.record_size} is not between 0 and {MAX_RECORD_SIZE}"
     for key in ("reconnect_timeout", "reconnect_timeout_wan"):
         if (timeout := getattr(config, key)) < MIN_RECONNECT_TIMEOUT:
             yield key, f"{format_duration(timeout)} is below the minimum of 8h0m0s"
@@ -379,6 +382,7 @@ def find_warnings(config: AgentConfig, encrypted: bool) -> Iterator[str]:  # noq
             "set encrypt on every member (`gossip keygen` makes a key)"
         )
     yield from _family_warnings(config)
+    yield from _telemetry_warnings(config)
     announced = config.advertise_addr or config.lan_bind
     if config.server and config.bind_addr not in {announced, *_UNSPECIFIED} and config.serf_lan:
         yield (
@@ -406,6 +410,12 @@ def find_warnings(config: AgentConfig, encrypted: bool) -> Iterator[str]:  # noq
         if getattr(config.limits, key) > MAX_BODY:
             yield f"limits.{key} is lowered to {MAX_BODY} bytes, the largest request between agents"
     yield from _definition_warnings(config)
+
+
+def _telemetry_warnings(config: AgentConfig) -> Iterator[str]:
+    for rule in config.telemetry.prefix_filter:
+        if not rule.startswith(("+", "-")):
+            yield f"telemetry.prefix_filter: {rule!r} is ignored: begin it with + or -"
 
 
 def _definition_warnings(config: AgentConfig) -> Iterator[str]:

@@ -33,6 +33,7 @@ from agent.config.blocks import (
     HttpConfig,
     Limits,
     Ports,
+    TelemetrySettings,
     TlsSettings,
 )
 from agent.config.declaration import Kind, block, setting, settings_of
@@ -314,6 +315,9 @@ class AgentConfig:
     reconnect_timeout_wan: float = setting(
         72 * 3600.0, "Time until a failed WAN member is reaped, at least 8h.", reloadable=True
     )
+    record_size: int = setting(
+        768 << 10, "Bytes of recent gossip kept per pool for `gossip record save`; 0 is off."
+    )
 
     encrypt: str = setting(
         "",
@@ -393,6 +397,7 @@ class AgentConfig:
         "Discard etcd's history after a minute. Turn this off if other programs use the same etcd.",
     )
 
+    telemetry: TelemetrySettings = block(TelemetrySettings(), reloadable=True, heading="Metrics")
     tls: TlsSettings = block(TlsSettings(), reloadable=True, heading="TLS on the server port")
 
     acl_datacenter: str = setting(

@@ -9,11 +9,13 @@ push/pull are applied as intents, but not rebroadcast.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 from gossip.events import MemberStatus
 from gossip.serf.leave import Lifecycle
 from gossip.serf.repair import MemberRepair
+from gossip.swim.evidence import Way
 from gossip.wire.serf import JoinIntent, LeaveIntent
 
 if TYPE_CHECKING:
@@ -82,6 +84,8 @@ class Intents:
 
     def receive(self, intent: Intent, data: bytes, source: Address | None, now: float) -> None:
         """Apply a gossiped intent, and rebroadcast its encoding `data` if it is new."""
+        if source is not None:  # otherwise its exchange is the origin
+            self._node.membership.journal.learning(Way.INTENT, source)
         if self._accept(intent, now):
             self._node.broadcast(self._queue, data, source, now)
 
@@ -108,7 +112,7 @@ class Intents:
         if intent.ltime <= member.status_ltime:
             return False
         if isinstance(intent, JoinIntent):
-            node.members.apply_join(member, intent)
+            node.members.apply_join(member, intent, now)
             return True
         if intent.node == node.config.name and node.lifecycle is Lifecycle.ALIVE:
             node.stats["leave_intents_refuted"] += 1
@@ -134,6 +138,7 @@ class Intents:
         if node.members.get(name) is None:
             return False
         intent = LeaveIntent(node.member_clock.increment(), name, prune=prune)
+        node.membership.journal.learning(Way.INTENT)
         self.apply(intent, now)
         if node.membership.table.alive > 1:
             node.broadcast(self._queue, intent.encode(), None, now, on_sent=on_sent)
@@ -150,19 +155,19 @@ class Intents:
         if member.status is not MemberStatus.LEAVING:
             members.erase(member, now)
             return
-
-        def erase_unless_back(now: float) -> None:
-            # Serf erases unconditionally. We keep a member that refuted or still answers, because
-            # no later message would add it again.
-            record = self._node.membership.table.get(member.info.name)
-            if members.get(member.info.name) is member and (
-                member.status in {MemberStatus.LEAVING, MemberStatus.LEFT}
-                and (record is None or record.gone)
-            ):
-                members.erase(member, now)
-
         delay = config.broadcast_timeout + config.leave_propagate_delay
-        self._node.membership.timers.call_at(now + delay, erase_unless_back)
+        self._node.membership.timers.call_at(now + delay, partial(self._erase_unless_back, member))
+
+    def _erase_unless_back(self, member: SerfMember, now: float) -> None:
+        members = self._node.members
+        # Serf erases unconditionally. We keep a member that refuted or still answers, because
+        # no later message would add it again.
+        record = self._node.membership.table.get(member.info.name)
+        if members.get(member.info.name) is member and (
+            member.status in {MemberStatus.LEAVING, MemberStatus.LEFT}
+            and (record is None or record.gone)
+        ):
+            members.erase(member, now)
 
     def _is_missing(self, name: str) -> bool:
         """Whether we have a join intent for an unknown member."""

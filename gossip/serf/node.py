@@ -13,6 +13,7 @@ seconds; inside, local time is used (see `gossip.swim.clock`).
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from gossip.events import MemberStatus
@@ -33,7 +34,9 @@ from gossip.serf.ring import EventRing
 from gossip.serf.tags import encode_own_tags, is_our_kind
 from gossip.serf.upkeep import Upkeep
 from gossip.serf.user_events import UserEvents
+from gossip.serf.views import Views
 from gossip.swim.clock import LocalClock
+from gossip.swim.journal import JOURNAL_SIZE
 from gossip.swim.members import NodeInfo, Status
 from gossip.swim.membership import Membership, own_versions
 from gossip.wire.messages import MessageType
@@ -57,6 +60,20 @@ __all__ = ["Node"]
 USER = bytes((MessageType.USER,))
 
 
+class _Join:
+    """Announces a join once, after the first of its exchanges has succeeded."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._announced = False
+
+    def exchanged(self, exchange: Exchange, now: float) -> None:
+        staying = self._node.lifecycle is Lifecycle.ALIVE  # a join would supersede our leave intent
+        if exchange.error is None and staying and not self._announced:
+            self._announced = True
+            self._node.intents.announce_join(now)
+
+
 class Node:
     """One member of a Serf pool.
 
@@ -73,6 +90,7 @@ class Node:
             records changes in it. None disables this.
         save_keys: persists each keyring change, which takes effect on `KeyChange.saved`. None keeps
             keys in memory only.
+        journal_size: status changes kept. 0 turns the journal and the meter off.
 
     Raises:
         ConfigError: the tags do not fit.
@@ -91,6 +109,7 @@ class Node:
         admit: Admit | None = None,
         snapshot: Snapshot | None = None,
         save_keys: Callable[[KeyChange], None] | None = None,
+        journal_size: int = JOURNAL_SIZE,
     ) -> None:
         self.config = config
         self.lifecycle = Lifecycle.ALIVE
@@ -120,8 +139,10 @@ class Node:
             rng=rng,
             enter=self.enter,
             driver_time=self._local_clock.driver_time,
+            journal_size=journal_size,
         )
         self.stats = self.membership.stats
+        self.journal = self.membership.journal
         emit: Callable[[Event, float], None] = self._emit
         if config.coalesce_period:
             emit = Coalescer(
@@ -132,11 +153,11 @@ class Node:
             ).offer
         self._snapshot = snapshot
         if snapshot is not None:
-            emit = self._recording(emit, snapshot)
+            emit = partial(self._record_and_emit, snapshot, emit)
         self.notify = emit
         requests = Requests(self.membership.state_exchange.exchange_with_anyone)
         self.intents = Intents(self, requests)
-        self.members = MemberRegistry(config, self.intents.early, emit)
+        self.members = MemberRegistry(config, self.intents.early, emit, self.membership)
         self.coordinates: PoolCoordinates | None = None
         if config.coordinates:
             self.coordinates = PoolCoordinates(config.name, self.members, self.stats, rng)
@@ -145,8 +166,9 @@ class Node:
         self.queries = Queries(
             self,
             {
-                "ping": lambda _query, _now: None,  # needs only the ack, which is already sent
+                "ping": self._answer_ping,
                 "conflict": self.name_conflict.answer,
+                "view": Views(self).answer,
                 **KeyQueries(self, save_keys).handlers(),
             },
         )
@@ -200,19 +222,11 @@ class Node:
         self, addresses: Sequence[Address], now: float, *, ignore_old: bool
     ) -> list[Exchange]:
         """`join` at local time."""
-        announced = False
-
-        def joined(exchange: Exchange, now: float) -> None:
-            nonlocal announced
-            staying = self.lifecycle is Lifecycle.ALIVE  # a join would supersede our leave intent
-            if exchange.error is None and staying and not announced:
-                announced = True
-                self.intents.announce_join(now)
-
+        join = _Join(self)
         exchanges: list[Exchange] = []
         for address in addresses:
             exchange = self.membership.join(address, now, ignore_old=ignore_old)
-            exchange.on_done(joined)
+            exchange.on_done(join.exchanged)
             exchanges.append(exchange)
         return exchanges
 
@@ -299,6 +313,10 @@ class Node:
             ConfigError: they do not fit; nothing was changed.
         """
         self.membership.update_meta(encode_own_tags(tags), self.enter(now))
+
+    def set_reconnect_timeout(self, seconds: float, _now: float) -> None:
+        """Change how long failed members are kept."""
+        self.members.reconnect_timeout = seconds
 
     def move(self, addr: bytes, now: float) -> bool:
         """Change the advertised address. Return False if other members know the old one.
@@ -412,17 +430,16 @@ class Node:
         self.user_events.forget_before(snapshot.event_clock + 1)
         self.queries.min_time = snapshot.query_clock + 1
 
-    def _recording(
-        self, emit: Callable[[Event, float], None], snapshot: Snapshot
-    ) -> Callable[[Event, float], None]:
-        """Wrap `emit` to record events in the snapshot before coalescing or delivery."""
+    def _record_and_emit(
+        self, snapshot: Snapshot, emit: Callable[[Event, float], None], event: Event, now: float
+    ) -> None:
+        """Record an event in the snapshot before coalescing or delivery."""
+        if not snapshot.record(event):
+            self.stats["snapshot_members_refused"] += 1
+        emit(event, now)
 
-        def record_and_emit(event: Event, now: float) -> None:
-            if not snapshot.record(event):
-                self.stats["snapshot_members_refused"] += 1
-            emit(event, now)
-
-        return record_and_emit
+    def _answer_ping(self, _query: object, _now: float) -> None:
+        """Do nothing: a ping query needs only the ack, which is already sent."""
 
     def _left(self, _now: float) -> None:
         self.lifecycle = Lifecycle.LEFT

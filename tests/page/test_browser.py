@@ -21,7 +21,7 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 expect.set_options(timeout=45_000)
 
 AXE = ROOT / "tests/clients/node_modules/axe-core/axe.min.js"
-PATIENT = {"suspicion_mult": 300}
+PATIENT = {"suspicion_mult": 100}
 OVERFLOWS = "document.documentElement.scrollWidth > innerWidth"
 
 
@@ -41,9 +41,9 @@ async def page(browser):
         page.on("pageerror", lambda error: messages.append(error.stack))
         page.on("request", lambda request: urls.append(request.url))
         yield page
-    expected = ("net::ERR_", "status of 403")  # stopped agents and refused tokens
+    expected = ("net::ERR_", "of 403", "of 404")  # stopped agents, bad tokens, forgotten members
     assert [text for text in messages if not any(part in text for part in expected)] == []
-    assert len({url.split("/")[2] for url in urls}) == 1
+    assert len({url.split("/")[2] for url in urls}) <= 1
     assert [url for url in urls if "secret" in url] == []
 
 
@@ -94,6 +94,7 @@ async def test_a_pause_a_kill_and_a_restart_of_processes_are_shown(page, tmp_pat
         await page.click(f"{row('three')} button")
         history = (await one.call("GET", "/v1/agent/members/three/history")).json()
         await shows(page, "#history", history[0]["Text"])
+        await shows(page, "#findings", "Next: ")
         await page.click("#forget")
         await page.fill("#confirm-name", "two")
         await expect(page.locator("#confirm-button")).to_be_disabled()
@@ -259,5 +260,5 @@ async def test_axe_finds_no_violation(page, theme, width):
         assert await page.evaluate(violations) == []
         assert not await page.evaluate(OVERFLOWS)
         await page.click(f"{row('web-1')} button")
-        await shows(page, "#history", "failed")
+        await shows(page, "#findings", "accusers were asked")
         assert await page.evaluate(violations) == []

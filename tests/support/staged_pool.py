@@ -87,6 +87,8 @@ class StagedPool:
     async def answer(self, call):
         if call.rest == "agent/stream":
             return Reply(lines=self.lines())
+        if call.rest.endswith("/explain"):
+            return Reply({"Notes": ["The accusers were asked."] if call.has("ask") else []})
         answers = {
             "agent/overview": self.overview | {"Coordinates": self.coordinates},
             "agent/changes": self.changes,

@@ -55,7 +55,7 @@ export function discs(count, width, height) {
 /** The place and dot radius of one of `count` members in a disc. */
 export function within(disc, index, count) {
   const [angle, distance] = count <= RING_LIMIT
-    ? [(2 * Math.PI * index) / count, count > 1 ? 0.6 : 0]
+    ? [(2 * Math.PI * index) / count, count > 1 ? 0.55 : 0]
     : [GOLDEN_ANGLE * index, 0.88 * Math.sqrt((index + 0.5) / count)];
   return {
     x: disc.x + disc.r * distance * Math.sin(angle),

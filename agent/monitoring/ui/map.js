@@ -19,7 +19,7 @@ const partOf = (row) => state.overview.Parts.findIndex((names) => names.includes
 function groupsOf(rows) {
   const groupBy = (caption) => [...Map.groupBy(rows, caption)].sort(([a], [b]) => compare(a, b));
   if (state.overview.State === "partition") {
-    return groupBy((row) => (partOf(row) < 0 ? "unknown" : `part ${partOf(row) + 1}`));
+    return groupBy((row) => ["in reach", "out of reach"][partOf(row)] ?? "others");
   }
   const others = rows.length > FEW ? ownTags(rows[0]).map(([key]) => key) : [];
   for (const key of [...PREFERRED_TAGS, ...others]) {

@@ -14,24 +14,31 @@ const PATHS = {
 
 let loaded = ""; // the member and change whose history was last requested
 
-function entry(change, index) {
+function entry(change) {
   const time = html("time", { title: change.Time }, moment(change.Time));
-  const advice = index === 0 && change.Next && nextStep(change.Next); // older advice is obsolete
-  const lines = [[status(change.After), time], change.Text, advice].filter(Boolean);
-  return html("li", {}, lines.map((line) => html("p", {}, line)));
+  return html("li", {}, html("p", {}, status(change.After), time), html("p", {}, change.Text));
 }
 
-async function loadHistory(name, last) {
+function findings({ Notes, Next }) {
+  return [...Notes, Next && nextStep(Next)].filter(Boolean).map((line) => html("li", {}, line));
+}
+
+/** Load history and findings. Accusers are asked, as often only they have probed the member. */
+function loadStory(name, last) {
   const key = JSON.stringify([name, last, !state.outage]);
   if (key === loaded) return;
   loaded = key;
-  const known = last ? [entry(last, 0)] : [];
-  fill($("history"), known);
-  const entries = await get(`agent/members/${encodeURIComponent(name)}/history`).then(
-    (changes) => changes.map(entry),
-    (error) => [...known, html("li", {}, `The history is not available: ${error.message}`)],
-  );
-  if (key === loaded) fill($("history"), entries);
+  const load = async (element, path, known, build) => {
+    fill(element, known);
+    const items = await get(`agent/members/${encodeURIComponent(name)}/${path}`).then(
+      build,
+      (error) => [...known, html("li", { class: "muted" }, `Cannot load more: ${error.message}`)],
+    );
+    if (key === loaded) fill(element, items);
+  };
+  const explain = last?.Accusers.length ? "explain?ask" : "explain";
+  load($("history"), "history", last ? [entry(last)] : [], (changes) => changes.map(entry));
+  load($("findings"), explain, findings({ Notes: [], Next: last?.Next }), findings);
 }
 
 export function renderMember() {
@@ -51,6 +58,6 @@ export function renderMember() {
   } : { Status: "Not in the member list" }));
   fill($("member-tags"), Object.entries(row?.Tags ?? {}).map((pair) => tag(pair.join("="))));
   $("forget").hidden = row?.State !== "failed" && row?.State !== "left";
-  loadHistory(view.member, row?.Change);
+  loadStory(view.member, row?.Change);
   if (!$("member").open) $("member").showModal();
 }

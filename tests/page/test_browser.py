@@ -204,8 +204,8 @@ async def test_the_map_keeps_the_ratio_of_distances(page):
         await page.goto(pool.url)
         await shows(page, "#map", "1 not measured")
         a, b, c = await page.evaluate("""[0, 1, 2]
-            .map(n => document.querySelector(`#map [data-member="web-${n}"]`).getCTM())
-            .map(({e, f}) => [e, f])""")
+            .map(n => document.querySelector(`#map [data-member="web-${n}"] circle`))
+            .map(({cx, cy}) => [cx.baseVal.value, cy.baseVal.value])""")
         assert math.dist(a, b) / math.dist(b, c) == pytest.approx(3 / 5, rel=0.01)
 
 

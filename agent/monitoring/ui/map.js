@@ -79,11 +79,11 @@ function drawDot({ row, x, y, r }) {
   const isSelf = row.Name === state.overview.Node;
   return svg(
     "g",
-    { class: row.State, "data-member": row.Name, transform: `translate(${x} ${y})` },
+    { class: row.State, "data-member": row.Name }, // a transform per dot would slow scrolling
     svg("title", {}, `${row.Name}: ${row.State}`),
-    svg("circle", { r, class: inCrowd ? "crowd" : "" }),
-    isSelf && svg("circle", { r: r + 3, class: "ring" }),
-    row.State !== "alive" && r >= 6 && svg("text", { class: "glyph" }, MARKS[row.State]),
+    svg("circle", { cx: x, cy: y, r, class: inCrowd ? "crowd" : "" }),
+    isSelf && svg("circle", { cx: x, cy: y, r: r + 3, class: "ring" }),
+    row.State !== "alive" && r >= 6 && svg("text", { x, y, class: "glyph" }, MARKS[row.State]),
   );
 }
 

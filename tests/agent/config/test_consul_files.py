@@ -209,9 +209,7 @@ def test_every_flag_of_consul_is_known(tmp_path: Path) -> None:
             continue
         (warning,) = load(tmp_path, argv=argv).warnings()
         assert warning.startswith(f"settings that have no effect here: {key} (")
-    assert (
-        load(tmp_path, argv=(*DATA, "-dns-port=-1", "-grpc-port=-1", "-ui")).warnings() == []
-    )
+    assert load(tmp_path, argv=(*DATA, "-dns-port=-1", "-grpc-port=-1", "-ui")).warnings() == []
 
 
 def test_disabling_an_absent_feature_causes_no_warning(tmp_path: Path) -> None:

@@ -39,11 +39,12 @@ from gossip.wire.address import join_host_port, normal_ip, parse_ip, parse_seed
 from gossip.wire.keyring import Keyring
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
     from types import TracebackType
 
     from gossip.events import Admit
     from gossip.queries import QueryHandler
+    from gossip.serf.key_queries import KeyChange
     from gossip.swim.exchange import Exchange
 
 __all__ = ["Cluster", "Subscription"]
@@ -153,6 +154,7 @@ class Cluster(PoolView):
             advertise = self.config.advertise or self._own_address.find()
             rng = self._rng or machine.dice()
             admit: Admit | None = self._admit
+            save_keys: Callable[[KeyChange], None] | None
             save_keys = self._keyring_file.save if self._keyring_file else None
             if self._recorder is not None:
                 rng = random.Random(rng.getrandbits(128))  # a shared generator cannot be replayed

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.commands.support.arguments import subcommand
-from agent.commands.support.base import Command, CommandError
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
 from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError
 
@@ -53,6 +53,7 @@ COMMAND = Command(
         Flag("payloads", "Keep the payloads of events and queries."),
         Flag("anonymous", "Replace names, tags and addresses too."),
         Flag("wan", "Save the WAN pool of a server."),
+        *HTTP_FLAGS,
     ),
     examples=(
         ("gossip record save incident.rec", "Save the record."),

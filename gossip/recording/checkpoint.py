@@ -171,7 +171,7 @@ class _Writer:
     def _value(self, value: Any, place: str) -> object:
         if known := self._known.get(id(value)):
             return known
-        kind = type(value)
+        kind: type = type(value)
         if isinstance(value, tuple):
             items = self._tagged(_TUPLE, value, place)
             return items if kind is tuple else (_NAMED, _name(kind), items)
@@ -234,8 +234,7 @@ class _Reader:
     def _value(self, value: Any) -> Any:  # noqa: C901 - one branch per tag
         if type(value) in _SCALARS:
             return value
-        tag, *parts = value
-        parts = [self._value(part) for part in parts]
+        tag, parts = value[0], [self._value(part) for part in value[1:]]
         if tag == _ROW:
             return self._items[parts[0]]
         if tag == _TUPLE:
@@ -251,7 +250,7 @@ class _Reader:
         if tag == _METHOD:
             return _method(*parts)
         if tag == _PARTIAL:
-            return partial(*parts)
+            return partial(parts[0], *parts[1:])
         if tag == _OUTSIDE:
             return self._outside.get(parts[0], ignore)
         raise _forbidden(tag)

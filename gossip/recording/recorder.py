@@ -43,12 +43,10 @@ RETRY_INTERVAL = 300.0
 QUIET_TIME = 0.15
 """Seconds until the next timer that suit a checkpoint. A late timer would count as a stall."""
 BATCH = 64
-_FREQUENT = {"receive_packet", "handle_timeout"}
-"""Inputs that are encoded `BATCH` at a time, which is cheaper. Their arguments are immutable."""
+"""Packets and timeouts that are encoded together."""
 
-NODE_INPUTS: dict[str, _Arguments] = {
-    **dict.fromkeys(("handle_timeout", "leave", "event_pause", "close_queries"), lambda now: (now,)),
-    "receive_packet": lambda _data, addr, now: (now, addr),
+_OTHER_INPUTS: dict[str, _Arguments] = {
+    **dict.fromkeys(("leave", "event_pause", "close_queries"), lambda now: (now,)),
     "accept": lambda addr, now: (now, addr),
     "join": lambda addresses, now, ignore_old=True: (now, addresses, ignore_old),
     "force_leave": lambda name, now, prune=False, **_: (now, name, prune),
@@ -63,6 +61,7 @@ NODE_INPUTS: dict[str, _Arguments] = {
     "move": lambda addr, now: (now, addr),
 }  # fmt: skip
 """The inputs by method name. Each function turns a call's arguments into those of its step."""
+NODE_INPUTS = {"receive_packet", "handle_timeout", *_OTHER_INPUTS}
 EXCHANGE_INPUTS: dict[str, _Arguments] = {
     **dict.fromkeys(
         ("connected", "work", "receive_eof", "handle_timeout", "refuse"), lambda now: (now,)
@@ -89,7 +88,7 @@ class Recorder:
         self._node: Node | None = None
         self._effects: list[Effect] | None = None  # a list while an input runs
         self._exchanges: WeakValueDictionary[int, Exchange] = WeakValueDictionary()
-        self._calls: list[tuple[Any, ...]] = []
+        self._steps: list[tuple[Any, ...]] = []
         self._batch = BATCH
         self._last_number = 0
         self._keys_saved: Callable[[str | None, float], None] | None = None
@@ -121,7 +120,8 @@ class Recorder:
         self._tap_packets(membership)
         _tap(membership, "dial", self._dial)
         _tap(membership, "accept", self._accept)
-        self._tap_inputs(node, 0, NODE_INPUTS)
+        self._tap_frequent(node)
+        self._tap_inputs(node, 0, _OTHER_INPUTS)
         self._checkpoint()
 
     def chunks(self) -> list[bytes]:
@@ -146,21 +146,48 @@ class Recorder:
                 return method(*args, **options)
             finally:
                 self._effects = None
-                self._calls.append((name, number, arguments, args, options, effects))
-                if number or name not in _FREQUENT or len(self._calls) >= self._batch:
-                    self._store()
+                try:
+                    self._steps.append((name, number, arguments(*args, **options), effects))
+                except Exception as error:  # noqa: BLE001 - must not reach the node
+                    self._pause(error)
+                self._store()
 
         return tapped
 
+    def _tap_frequent(self, node: Any) -> None:
+        """Tap the two inputs of an idle node. Fixed signatures and batches make this cheaper."""
+        receive, time_out = node.receive_packet, node.handle_timeout
+
+        def receive_packet(data: bytes, addr: Address, now: float) -> None:
+            self._effects = []
+            self._steps.append(("receive_packet", 0, (now, addr), self._effects))
+            try:
+                receive(data, addr, now)
+            finally:
+                self._effects = None
+                if len(self._steps) >= self._batch:
+                    self._store()
+
+        def handle_timeout(now: float) -> None:
+            self._effects = []
+            self._steps.append(("handle_timeout", 0, (now,), self._effects))
+            try:
+                time_out(now)
+            finally:
+                self._effects = None
+                if len(self._steps) >= self._batch:
+                    self._store()
+
+        node.receive_packet, node.handle_timeout = receive_packet, handle_timeout
+
     def _store(self) -> None:
-        """Move the waiting calls into the ring, and take a checkpoint if one is due."""
-        calls, self._calls = self._calls, []
+        """Move the waiting steps into the ring, and take a checkpoint if one is due."""
+        steps, self._steps = self._steps, []
         try:
-            for name, number, arguments, args, options, effects in calls:
-                values = arguments(*args, **options)
-                self._now = values[0]
+            for step in steps:
+                self._now = step[2][0]
                 if not self.paused:
-                    self.ring.add((name, number, values, effects))
+                    self.ring.add(step)
             if (self.paused or self.ring.full) and self._is_time():
                 self._checkpoint()
         except Exception as error:  # noqa: BLE001 - must not reach the node

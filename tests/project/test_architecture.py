@@ -177,6 +177,7 @@ WALL_CLOCK = {
 }  # fmt: skip
 """The functions that read the wall clock, by module or class."""
 SHOWS_THE_TIME = {
+    "gossip.aio": {"time"},  # dates a flight record
     # The validity of a certificate is a range of dates.
     "agent.tls.certificates": {"now"},
     "agent.clock": {"clock_gettime"},  # CLOCK_BOOTTIME, which is monotonic
@@ -302,7 +303,7 @@ def test_r10_pure_modules_call_no_impure_builtins() -> None:
         ),
         ("gossip.aio", "from simulations.world.world import World", "not part of the protocol"),
         ("agent.forward.post", "def f():\n    import agent.http", "(floor 4) imports agent.http"),
-        ("gossip.wire.serf", "import msgpack", "which belongs in ['gossip.wire.codec']"),
+        ("gossip.wire.serf", "import msgpack", "which belongs in ['gossip.recording"),
         ("gossip.serf.incoming_queries", "import re2", "imports re2 before it is needed"),
         ("gossip.wire.keyring", "from cryptography import x", "before it is needed"),
         (

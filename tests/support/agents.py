@@ -47,7 +47,7 @@ class Answer:
 
     @property
     def text(self) -> str:
-        return self.body.decode()
+        return self.body.decode(errors="surrogateescape")
 
     @property
     def json(self) -> Any:

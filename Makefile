@@ -42,8 +42,10 @@ lint: $(READY)  ## Lint, formatting and types
 check: lint  ## Lint, types and the core's tests, in half a minute
 	$(VENV)/bin/pytest -q -n 2 tests/gossip/wire tests/gossip/swim tests/gossip/serf $(PYTEST)
 
+# Tests start hundreds of agents. With PYTHONDONTWRITEBYTECODE, each would compile the source again.
 test: lint  ## Lint, types and all tests
-	$(VENV)/bin/pytest -n 3 --dist worksteal $(PYTEST)
+	$(PYTHON) -m compileall -q gossip agent simulations
+	$(VENV)/bin/pytest -n 4 --dist worksteal $(PYTEST)
 
 lowest: $(READY)  ## Test with the lowest allowed versions of the dependencies
 	@$(PYTHON) .ci/lowest.py

@@ -165,7 +165,7 @@ class Overview:
         if not changes:
             return None
         case = self._cluster.suspects().get(changes[-1].member)
-        left = f"It has {ceil(case.remaining)} s left to object." if case else ""
+        left = f"It has at most {ceil(case.remaining)} s left to object." if case else ""
         return self._story(changes, "is in doubt" if len(changes) == 1 else "are in doubt", left)
 
     def _story(self, changes: list[Change], predicate: str, addition: str) -> _Finding:

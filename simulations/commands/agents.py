@@ -262,6 +262,7 @@ async def follow(clusters: Sequence[LocalCluster], screen: Screen) -> None:
         )
     screen.say(
         "following",
+        f"\nThe page: {first.agents[0].url}/ui/\n"
         "\nFollowing membership and events; Ctrl-C ends the cluster. Try, in another terminal:\n"
         f"  curl -X PUT -d v2 {first.agents[0].url}/v1/event/fire/deploy\n"
         f'  curl -X PUT -d \'{{"Name": "web"}}\' {first.agents[-1].url}/v1/agent/service/register\n'

@@ -97,7 +97,6 @@ function poll(own) {
   load("agent/overview?coordinates", own, ({ Coordinates }) => {
     state.coordinates = new Map(Object.entries(Coordinates));
   });
-  get("agent/agreement").catch(() => {}); // the result arrives with the next overview
 }
 
 async function load(path, own, use) {

@@ -14,10 +14,7 @@ async def medians(system, *arguments):
 
 
 async def test_every_quantity_of_our_servers_is_measured():
-    try:
-        find_etcd()
-    except FileNotFoundError as error:
-        missing(str(error))
+    require("etcd")
     found = await medians("agent")
 
     assert set(found) == {(g.name, q.key) for g in GROUPS.values() for q in g.quantities}

@@ -19,17 +19,14 @@ from simulations.local.ports import Ports
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 from simulations.peers.etcd import find_etcd
-from tests.support.peers import missing
+from tests.support.peers import require
 
 ROOT = Path(__file__).parents[3]
 
 
 @pytest.fixture
 def etcd():
-    try:
-        find_etcd()
-    except FileNotFoundError as error:
-        missing(str(error))
+    require("etcd")
 
 
 @asynccontextmanager

@@ -9,17 +9,14 @@ from simulations.consistency.history import ViolationError
 from simulations.consistency.run import Run
 from simulations.local.python import python_module
 from simulations.peers.etcd import find_etcd
-from tests.support.peers import missing
+from tests.support.peers import require
 
 pytestmark = pytest.mark.timeout(900)
 
 
 @pytest.fixture(autouse=True)
 def _needs_etcd():
-    try:
-        find_etcd()
-    except FileNotFoundError as error:
-        missing(str(error))
+    require("etcd")
 
 
 def consistency(folder, *arguments):

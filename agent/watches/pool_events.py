@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from agent.check_runners.output import MAX_OUTPUT, Tail
 from agent.logs.lines import Value
+from agent.monitoring import witnesses
 from agent.pools.merged_events import MEMBER_KINDS, MergedEvents
 from agent.process.programs import run_program
 from agent.watches.plan import QUERY, ScriptHandler
@@ -104,7 +105,7 @@ class PoolEvents:
             async for asked in queries:
                 if isinstance(asked, Gap):
                     log.warning("query handler is too slow missed=%d", asked.missed)
-                elif isinstance(asked, QueryReceived):
+                elif isinstance(asked, QueryReceived) and asked.name != witnesses.QUERY:
                     call = query(asked.name, asked.ltime, asked.payload)
                     if _wants(plan, call):
                         await places.acquire()

@@ -98,6 +98,13 @@ async def test_only_a_query_that_is_wanted_and_handled_has_an_answer(
     assert 'query not answered name=huge error="the program printed 20000 bytes' in caplog.text
 
 
+async def test_asking_a_witness_runs_no_handler(one: TestAgent) -> None:
+    async with handling(one, "query=echo yes") as watches:
+        one.agent.cluster.query("gossip:explain").close()
+        assert await answers(one, "load") == [b"yes\n"]
+        assert watches.stats()["handled"] == 1
+
+
 async def test_queries_are_answered_while_an_event_is_handled(
     one: TestAgent, tmp_path: Path
 ) -> None:

@@ -18,7 +18,7 @@ from agent.overload import BusyError
 from agent.version import REVISION
 from gossip.errors import GossipError
 from gossip.events import MemberStatus, QueryAnswer
-from gossip.serf.views import ANSWER, COUNTED, VIEW_QUERY, Views, ticket
+from gossip.serf.views import ANSWER, COUNTED, MARK, VIEW_QUERY, Views, ticket
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -172,7 +172,7 @@ class Agreement:
         self._asked_at = result.asked_at
         async with cluster.query(
             VIEW_QUERY,
-            salt + ticket(salt, result.silent[-1]),
+            MARK + salt + ticket(salt, result.silent[-1]),
             tags={"build": REVISION},
             timeout=min(cluster.node.query_manager.default_timeout(), MAX_TIMEOUT),
         ) as replies:
@@ -187,7 +187,7 @@ class Agreement:
         if answer.node not in result.silent or len(answer.payload) < ANSWER.size:
             return
         result.silent.remove(answer.node)
-        digest, *counts = ANSWER.unpack_from(answer.payload)
+        _, digest, *counts = ANSWER.unpack_from(answer.payload)
         if digest in {result.digest, self._digest()}:  # news may have overtaken the query
             result.agree.append(answer.node)
         else:

@@ -53,6 +53,8 @@ _REPLACED: dict[str, Callable[[Any], object]] = {
     "SerfMember.view": lambda _: None,
     "Snapshot._pending": lambda _: [],
     "UserEvents._counted": lambda _: {},  # checksums would reveal short payloads
+    "Views._digest": lambda _: b"",
+    "Views._version": lambda _: 0,
 }
 """What is stored instead of caches and finished output, on which no decision depends."""
 _ROW, _TUPLE, _NAMED, _ENUM, _CLASS, _SECRET, _BUFFER, _METHOD, _PARTIAL, _OUTSIDE = range(10)

@@ -11,6 +11,7 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Any
 
 from gossip.errors import GossipError, RecordError, WireError
+from gossip.serf.views import is_view_payload
 from gossip.wire import serf
 from gossip.wire.body import BodyReader
 from gossip.wire.codec import pack_large, unpack
@@ -47,9 +48,13 @@ def stream_message(data: bytes) -> Message:
 
 
 class Cleaner:
-    """Replaces the secrets of one record. With `payloads`, it replaces only keys."""
+    """Replaces the secrets of one record. With `payloads`, it replaces only keys.
 
-    def __init__(self, *, payloads: bool) -> None:
+    With `anonymous`, it also replaces comparisons of views, whose hashes can confirm a name.
+    """
+
+    def __init__(self, *, payloads: bool, anonymous: bool = False) -> None:
+        self._anonymous = anonymous
         self._keep_payloads = payloads
         self._numbers: defaultdict[int, dict[bytes, int]] = defaultdict(dict)
 
@@ -112,6 +117,8 @@ class Cleaner:
 
     def _payload(self, data: bytes) -> bytes:
         """Replace a payload. Keys are recognized by content, since answers name no query."""
+        if is_view_payload(data) and not self._anonymous:
+            return data
         has_keys = data[:1] in {b"\x07", b"\x08"} and b"Key" in data
         try:
             match message := serf.decode_serf(data) if has_keys or data[:1] == b"\x06" else None:

@@ -30,7 +30,7 @@ def export(
     if not chunks:
         raise RecordError(f"nothing was recorded: {paused}")
     values = chain.from_iterable(unpack_all(zlib.decompress(chunk)) for chunk in chunks)
-    cleaner = Cleaner(payloads=payloads)
+    cleaner = Cleaner(payloads=payloads, anonymous=anonymous)
     checkpoint = capture(restore(next(values), {}), cleaner.field)
     steps = map(cleaner.step, values)
     if anonymous:

@@ -14,7 +14,7 @@ import logging
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
-from weakref import WeakValueDictionary
+from weakref import WeakValueDictionary, ref
 
 from gossip.errors import RecordError, WireError
 from gossip.recording.checkpoint import capture
@@ -133,7 +133,8 @@ class Recorder:
 
     def _tap_inputs(self, owner: object, number: int, inputs: dict[str, _Arguments]) -> None:
         for name, arguments in inputs.items():
-            setattr(owner, name, self._input(name, number, getattr(owner, name), arguments))
+            method = getattr(type(owner), name)
+            setattr(owner, name, self._input(name, number, _weakly(method, owner), arguments))
 
     def _input(
         self, name: str, number: int, method: Callable[..., Any], arguments: _Arguments
@@ -245,9 +246,9 @@ class Recorder:
 
         codec.decode, membership.send_packet = tapped_decode, tapped_send
 
-    def _read(self, reader: StreamReader, read: Callable[[], Message | None]) -> Message | None:
+    def _read(self, reader: StreamReader) -> Message | None:
         try:
-            message = read()
+            message = type(reader).read(reader)
         except WireError as error:
             self._note("refused", error.layer)
             raise
@@ -276,8 +277,15 @@ class Recorder:
         self._last_number += 1
         self._exchanges[self._last_number] = exchange
         self._tap_inputs(exchange, self._last_number, EXCHANGE_INPUTS)
-        _tap(exchange.reader, "read", partial(self._read, exchange.reader))
+        reader: Any = exchange.reader
+        reader.read = _weakly(self._read, reader)
         return self._last_number
+
+
+def _weakly(function: Callable[..., Any], owner: object) -> Callable[..., Any]:
+    """Bind a function without a cycle, which would keep a closed connection's buffers alive."""
+    reference = ref(owner)
+    return lambda *args, **options: function(reference(), *args, **options)
 
 
 def _tap(owner: object, name: str, through: Callable[..., Any]) -> None:

@@ -1,7 +1,7 @@
 """The ``_serf_view`` query, with which members compare their views. Serf has no such query.
 
-    request  salt (8 bytes), limit (8 bytes)
-    answer   digest (8 bytes), numbers of alive, leaving, left and failed members (4 bytes each)
+    request  MARK, salt (8 bytes), limit (8 bytes)
+    answer   MARK, digest (8 bytes), counts of alive, leaving, left, failed members (4 bytes each)
 
 A member answers if its `ticket` is at most the limit. This selects an exact sample of a large pool,
 whose names would not fit into a query.
@@ -22,11 +22,18 @@ if TYPE_CHECKING:
     from gossip.serf.node import Node
     from gossip.wire.serf import Query
 
-__all__ = ["ANSWER", "COUNTED", "VIEW_QUERY", "Views", "ticket"]
+__all__ = ["ANSWER", "COUNTED", "MARK", "VIEW_QUERY", "Views", "is_view_payload", "ticket"]
 
 VIEW_QUERY = "_serf_view"
-ANSWER = Struct(">8s4I")
+MARK = b"\xc1vw\x01"
+"""Tells the flight recorder that a payload is the core's own, and needed for a replay."""
+ANSWER = Struct(">4s8s4I")
 COUNTED = (MemberStatus.ALIVE, MemberStatus.LEAVING, MemberStatus.LEFT, MemberStatus.FAILED)
+
+
+def is_view_payload(data: bytes) -> bool:
+    """Whether a payload is this query's request or answer."""
+    return data.startswith(MARK) and len(data) in {len(MARK) + 16, ANSWER.size}
 
 
 def ticket(salt: bytes, name: str) -> bytes:
@@ -57,7 +64,7 @@ class Views:
 
     def answer(self, query: Query, now: float) -> None:
         """Answer the query if this member is in its sample."""
-        node = self._node
-        if ticket(query.payload[:8], node.config.name) <= query.payload[8:16]:
+        node, request = self._node, query.payload.removeprefix(MARK)
+        if ticket(request[:8], node.config.name) <= request[8:16]:
             counts = (node.members.counts[status] for status in COUNTED)
-            node.queries.answer(query, ANSWER.pack(self.digest(), *counts), now)
+            node.queries.answer(query, ANSWER.pack(MARK, self.digest(), *counts), now)

@@ -143,6 +143,7 @@ class Exchange:
         self.done = True
         for callback in self._on_done:
             callback(self, now)
+        self._on_done.clear()  # a callback may refer to this exchange and keep its buffers alive
 
 
 class PushPullExchange(Exchange):

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import inspect
 import random
 import tempfile
+import weakref
 import zlib
 from base64 import b64encode
 from contextlib import suppress
@@ -23,6 +25,7 @@ from gossip.recording.cleaning import Cleaner
 from gossip.recording.export import export
 from gossip.recording.format import MAGIC, packer, read, write
 from gossip.serf.node import Node
+from gossip.serf.views import MARK, VIEW_QUERY
 from gossip.swim.evidence import State
 from gossip.swim.exchange import Exchange
 from gossip.wire import serf
@@ -324,3 +327,32 @@ def test_altered_content_raises_only_our_errors():
         altered[dice.randrange(len(plain))] = dice.randrange(256)
         with suppress(GossipError):
             replayed(MAGIC + b"\x01" + zlib.compress(altered, 0))
+
+
+def test_comparisons_of_views_replay_exactly_and_are_left_out_of_anonymous_records():
+    async def run():
+        pool = await pool_of(3, record_size=LARGE)
+        for name in ("node1", "node2"):
+            async with pool[name].query(VIEW_QUERY, MARK + b"\xff" * 16) as replies:
+                assert len([reply async for reply in replies]) == 3
+        files = [await pool["node1"].record(anonymous=choice) for choice in (False, True)]
+        await pool.close()
+        return files
+
+    plain, anonymous = in_virtual_time(run())
+    assert replayed(plain).difference is None
+    assert MARK not in content(anonymous)
+
+
+async def test_a_closed_connection_is_freed_without_a_garbage_collection():
+    config = Config.lan("a", bind="127.0.0.1", port=0, record_size=LARGE)
+    async with Cluster(config) as cluster:
+        gc.disable()
+        try:
+            exchange = cluster.node.accept(("127.0.0.1", 1), cluster._clock())
+            exchange.fail("reset", cluster._clock())
+            reader = weakref.ref(exchange.reader)
+            del exchange
+            assert reader() is None
+        finally:
+            gc.enable()

@@ -3,8 +3,7 @@
 import pytest
 
 from simulations.bench.servers import GROUPS, compare, parse
-from simulations.peers.etcd import find_etcd
-from tests.support.peers import missing, require
+from tests.support.peers import require
 
 
 async def medians(system, *arguments):

@@ -18,7 +18,6 @@ from simulations.local.http_requests import request
 from simulations.local.ports import Ports
 from simulations.local.process import Process
 from simulations.local.wait import eventually
-from simulations.peers.etcd import find_etcd
 from tests.support.peers import require
 
 ROOT = Path(__file__).parents[3]

@@ -8,7 +8,6 @@ import pytest
 from simulations.consistency.history import ViolationError
 from simulations.consistency.run import Run
 from simulations.local.python import python_module
-from simulations.peers.etcd import find_etcd
 from tests.support.peers import require
 
 pytestmark = pytest.mark.timeout(900)

@@ -105,7 +105,7 @@ class PoolEvents:
             async for asked in queries:
                 if isinstance(asked, Gap):
                     log.warning("query handler is too slow missed=%d", asked.missed)
-                elif isinstance(asked, QueryReceived) and asked.name != witnesses.QUERY:
+                elif asked.name != witnesses.QUERY:
                     call = query(asked.name, asked.ltime, asked.payload)
                     if _wants(plan, call):
                         await places.acquire()

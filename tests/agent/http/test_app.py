@@ -40,8 +40,14 @@ SECURITY = {
 }
 TEXT = "text/plain; charset=utf-8"
 SCRIPT = json.dumps({"Name": "x", "Args": ["true"], "Interval": "1h"}).encode()
-ENDLESS = {"/v1/agent/monitor"}  # has tests of its own
+ENDLESS = {  # these have tests of their own
+    "/v1/agent/monitor",
+    "/v1/agent/stream",
+    "/v1/agent/members/stream",
+    "/v1/event/stream",
+}
 ANSWER_WITH_STATUS = {  # tested separately; unknown names give 404
+    "/v1/agent/members/",
     "/v1/agent/service/",
     "/v1/agent/health/service/id/",
     "/v1/agent/health/service/name/",
@@ -52,7 +58,7 @@ READS = [
     else route.path
     for route in ROUTES
     if route.methods is Methods.READ and route.path not in ENDLESS | ANSWER_WITH_STATUS
-]
+] + ["/v1/agent/members/lead/history"]
 WRITES = [route.path for route in ROUTES if route.writes]
 
 

@@ -525,6 +525,7 @@ class Cluster(PoolView):
 
     def _publish(self, node: Node) -> None:
         """Deliver the node's output to subscribers, handlers and waiting callers."""
+        has_changes = node.journal.number != self._published
         for event in node.take_events():
             if change := getattr(event, "change", None):
                 self._publish_suspicions(change.number)
@@ -532,7 +533,9 @@ class Cluster(PoolView):
                 subscription.publish(event)
             if isinstance(event, QueryReceived):
                 self._handlers.receive(event)
-        self._publish_suspicions(node.journal.number)
+        if has_changes:
+            self._publish_suspicions(node.journal.number)
+            self._journal_changes.check()
         if notices := node.take_notices():
             self._notices.write(notices)
         self._check_changes()

@@ -142,9 +142,12 @@ class Driver:
         counters = node.membership.meter.counters
         gossiped = counters.get("gossip_packets")
         try:
-            for data, address in self._inbox.take(BATCH):
+            received = self._inbox.take(BATCH)
+            for data, address in received:
                 node.receive_packet(data, address, now)
-            node.handle_timeout(self._clock())
+            # Most packets make no timer due, and every input takes room in the flight recorder.
+            if not received or (node.next_timeout() or 0.0) <= self._clock():
+                node.handle_timeout(self._clock())
             if packets := node.take_packets():
                 self._datagrams.send(packets)
                 for data, _ in packets:

@@ -266,7 +266,6 @@ class PoolView:
     def _check_changes(self) -> None:
         self._members_changes.check()
         self._coordinates_changes.check()
-        self._journal_changes.check()
         if not self.node.membership.awareness.score:
             self._unwell_since = None
         elif self._unwell_since is None:

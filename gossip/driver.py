@@ -142,12 +142,7 @@ class Driver:
         counters = node.membership.meter.counters
         gossiped = counters.get("gossip_packets")
         try:
-            received = self._inbox.take(BATCH)
-            for data, address in received:
-                node.receive_packet(data, address, now)
-            # Most packets make no timer due, and every input takes room in the flight recorder.
-            if not received or (node.next_timeout() or 0.0) <= self._clock():
-                node.handle_timeout(self._clock())
+            self._feed(node, now)
             if packets := node.take_packets():
                 self._datagrams.send(packets)
                 for data, _ in packets:
@@ -163,6 +158,14 @@ class Driver:
             self.wake()
         elif not self._closed:
             self._set_timer(node)
+
+    def _feed(self, node: Node, now: float) -> None:
+        received = self._inbox.take(BATCH)
+        for data, address in received:
+            node.receive_packet(data, address, now)
+        # Most packets make no timer due, and every input takes room in the flight recorder.
+        if not received or (node.next_timeout() or 0.0) <= self._clock():
+            node.handle_timeout(self._clock())
 
     def _set_timer(self, node: Node) -> None:
         due = node.next_timeout()

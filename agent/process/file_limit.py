@@ -35,6 +35,8 @@ LOW = 1024
 """A limit below this is logged as a warning."""
 REPORT_INTERVAL = 60.0
 """Seconds between warnings that file descriptors have run out."""
+CALM_INTERVAL = 10.0
+"""Seconds between checks with `ENOUGH` descriptors. Wake-ups dominate an idle agent's CPU time."""
 
 
 def raise_file_limit() -> None:
@@ -78,7 +80,7 @@ class FileWatch:
     """Counts the seconds without a free file descriptor, and warns once a minute.
 
     An instance is the loop's exception handler, because asyncio reports failed accepts there.
-    uvloop closes such connections silently, so `run` also tries to open a file once a second.
+    uvloop closes such connections silently, so `run` also tries to open a file regularly.
     """
 
     def __init__(self) -> None:
@@ -98,9 +100,9 @@ class FileWatch:
             quiet_loop(loop, context)
 
     async def run(self) -> None:
-        """Check once a second until cancelled."""
+        """Check until cancelled: once a second if the limit is low or has ever been reached."""
         while True:
-            await asyncio.sleep(1)
+            await asyncio.sleep(1 if self.seconds or _file_limit() < ENOUGH else CALM_INTERVAL)
             self.check(time.monotonic())
 
     def check(self, now: float) -> None:

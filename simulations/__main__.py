@@ -44,7 +44,7 @@ EXAMPLES = """examples:
   python -m simulations cluster --plan partition-and-heal    a plan on real agents, as processes
   python -m simulations compare                              one plan on real agents and in virtual time
   python -m simulations consistency --duration 5m            three servers on etcd under faults
-  python -m simulations replay incident.rec                  run a file of `gossip record save` again
+  python -m simulations replay incident.rec                  run a file of 'gossip record save' again
 
 exit status: 0 when all went well, 1 when an invariant broke or a goal was missed,
 2 for bad usage, 130 when interrupted. COMMAND --help shows more of each.

@@ -32,6 +32,8 @@ def add_to(commands: Subparsers) -> None:
   python -m simulations consistency --seed 7 --duration 1h
   python -m simulations consistency --stale                  test the checker: this must fail
 
+A run takes about 20 seconds longer than its --duration.
+
 exit status: 1 after a violation. The history and the logs are then kept.
 """,
     )  # fmt: skip

@@ -34,12 +34,14 @@ def add_to(commands: Subparsers) -> None:
   python -m simulations replay incident.rec --explain web-3
   python -m simulations replay incident.rec --set suspicion_mult=8 --until 12:03:30
 
+A record of the default size takes a few seconds.
+
 exit status: 1 when the replay differs although no setting was changed, 2 when the file is refused.
 """,
         parents=[json_option()],
     )  # fmt: skip
     add = command.add_argument
-    add("file", type=Path, help="written by `gossip record save`")
+    add("file", type=Path, help="written by 'gossip record save'")
     add("--until", type=_moment, default=inf, help="HH:MM:SS in UTC, or seconds from the start")
     add("--explain", metavar="NODE", help="show only this member, with the reason for each change")
     add(

@@ -103,7 +103,7 @@ async def test_it_follows_keys_news_and_size_and_reconnects():
         await expect("What you see is from then")
         others.join("missed")
         agent.http.gate.limits = limits
-        await expect("missed joined")
+        await expect("missed appeared")
         await expect(LEAVE, b"q")
 
 

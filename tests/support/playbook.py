@@ -6,7 +6,8 @@ Use it in a file that `run_in_own_network("router", ...)` runs::
         async for story, change in play.stories():
             ...  # `play.observer` has just reported `change`
 
-An overloaded test machine can distort the evidence, so a story is repeated until it reads right.
+A story is repeated until it reads right: an accuser is blamed only after three mistakes, and an
+overloaded test machine can distort the evidence.
 """
 
 import asyncio
@@ -114,10 +115,12 @@ class Playbook:
     async def overloaded(self, victim):
         """Drop its input until it accuses somebody, as a full receive queue does.
 
-        Starving it of CPU would not do: an agent that notices its stalls accuses nobody.
+        Starving it of CPU would not do: an agent that notices its stalls accuses nobody. If it
+        fails before the observer hears an accusation of another member, this round is over too.
         """
         replace_rules([Rule(target=Among(frozenset([victim.gossip[0]])))])
-        return await self._change(Before="suspect", After="alive", Accusers=[victim.name])
+        refuted = {"Before": "suspect", "After": "alive", "Accusers": [victim.name]}
+        return await self._change(refuted, Member=victim.name, After="failed")
 
     async def returned(self, victim):
         await victim.leave(PATIENCE)
@@ -138,9 +141,12 @@ class Playbook:
         assert process.returncode == 0
         return out.decode()
 
-    async def _change(self, **fields):
+    async def _change(self, *alternatives, **fields):
+        def matches(change):
+            return any(change | one == change for one in (*alternatives, fields))
+
         async def found():
             answer = await self.observer.call("GET", f"/v1/agent/changes?since={self._index}")
-            return next((one for one in answer.json() if one | fields == one), None)
+            return next(filter(matches, answer.json()), None)
 
         return await eventually(found, within=PATIENCE, what=f"a change with {fields}", every=0.05)

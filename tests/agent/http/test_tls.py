@@ -185,7 +185,8 @@ async def test_silent_clients_are_cut_during_the_handshake_and_after(
 
 
 async def test_connections_with_tls_are_counted(certificates: Certificates) -> None:
-    limits, tls = GateLimits(per_client=2), certificates.server()
+    # With the default grace period, slow handshakes would get the first connection evicted.
+    limits, tls = GateLimits(per_client=2, silence=60), certificates.server()
     async with running("one", forward_limits=limits, tls=tls, **SERVER) as one:
         context, port = client_context(certificates), one.server_port
         held = [await asyncio.open_connection("127.0.0.1", port, ssl=context) for _ in range(2)]

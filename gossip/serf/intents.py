@@ -16,6 +16,7 @@ from gossip.events import MemberStatus
 from gossip.serf.leave import Lifecycle
 from gossip.serf.repair import MemberRepair
 from gossip.swim.evidence import Way
+from gossip.wire.messages import UserMessage
 from gossip.wire.serf import JoinIntent, LeaveIntent
 
 if TYPE_CHECKING:
@@ -141,6 +142,9 @@ class Intents:
         node.membership.journal.learning(Way.INTENT)
         self.apply(intent, now)
         if node.membership.table.alive > 1:
+            if prune and node.membership.table.alive <= node.config.gossip_nodes:
+                # Recently failed members could get every copy, and no push/pull repeats a prune.
+                node.membership.send_to_all(UserMessage(intent.encode()).encode())
             node.broadcast(self._queue, intent.encode(), None, now, on_sent=on_sent)
         elif on_sent is not None:
             on_sent(now)

@@ -254,3 +254,16 @@ def test_r23_the_state_stays_small_while_members_come_and_go() -> None:
 
     assert max(sizes[60:]) <= max(sizes[20:60]) * 1.1
     assert len(hosts[0].node.intents.early) <= 30
+
+
+def test_a_prune_reaches_the_only_live_peer_among_recently_failed_members() -> None:
+    for seed in range(30):
+        pool = Pool(seed=seed)
+        hosts = pool.joined(4)
+        for victim in hosts[2:]:
+            pool.kill(victim)
+        pool.run(25)
+        hosts[0].node.force_leave(victim.name, pool.now, prune=True)
+        pool.drain(hosts[0])
+        pool.run(3)
+        assert seen_as(pool, victim.name, None), seed

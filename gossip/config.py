@@ -90,6 +90,11 @@ class Config:
     """Scales the time a suspect has to refute; raising it delays detection, lowers false alarms."""
     suspicion_max_timeout_mult: int = 6
     """Upper bound of the suspicion timeout as a multiple of the lower, while nobody confirms."""
+    restart_grace: float = 0.0
+    """How long a process may be away, with its port closed, before it is declared dead. Raising it
+    hides slower restarts and delays the news of every crash by as much; from the shortest suspicion
+    on, the suspicion alone decides. 0 selects half of `suspicion_mult` probe intervals, and at
+    least 2 s (LAN 2 s, WAN 15 s)."""
     awareness_max: int = 8
     """Health scores run from 0 to this - 1 and stretch the probe interval by up to this factor."""
     dead_node_reclaim_time: float = 0.0
@@ -285,6 +290,7 @@ _RANGES: dict[str, tuple[float, float]] = {
     "indirect_checks": (0, 64),
     "suspicion_mult": (1, 100),
     "suspicion_max_timeout_mult": (1, 100),
+    "restart_grace": (0, _YEAR),
     "awareness_max": (1, 100),
     "dead_node_reclaim_time": (0, _YEAR),
     "gossip_interval": (0.01, 3600),

@@ -12,6 +12,7 @@ import random
 import time
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
+from gossip.dialing import connect
 from gossip.sockets import bound_socket, is_routed, own_ip
 from gossip.worker import Worker
 
@@ -43,8 +44,8 @@ class Machine:
     async def connect(
         self, ip: str, port: int
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Open a TCP connection; raises OSError."""
-        return await asyncio.open_connection(ip, port)
+        """Open a TCP connection; see `gossip.dialing.connect`."""
+        return await connect(ip, port)
 
     def worker(self, name: str) -> Worker:
         """Start a thread for blocking work."""

@@ -36,6 +36,7 @@ class Settings(TypedDict, total=False):
     tcp_ping: bool
     suspicion_mult: int
     suspicion_max_timeout_mult: int
+    restart_grace: float
     awareness_max: int
     dead_node_reclaim_time: float
     gossip_interval: float

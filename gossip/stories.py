@@ -1,7 +1,6 @@
 """Turns a change into sentences. Page, command, log and replay all take their text from here.
 
-The text depends on the change alone. It never cites the health score, which also rises on healthy
-members when a machine dies. Names are network text: escape the result for its destination.
+The text depends on the change alone. Names are network text: escape the result for its destination.
 """
 
 from __future__ import annotations
@@ -28,6 +27,7 @@ TCP = {
     Tcp.UNTRIED: "TCP was not tried",
     Tcp.UNREACHABLE: "TCP did not connect",
     Tcp.REFUSED: "TCP was refused",
+    Tcp.FILTERED: "TCP was rejected by a firewall",
     Tcp.SILENT: "TCP connected but stayed silent",
     Tcp.CLOSED: "TCP connected but the ping was rejected",
 }
@@ -67,6 +67,11 @@ class _Cause(Enum):
         "its port accepted TCP but rejected the ping",
         "Check which program has the gossip port of {name}, and its keys and label.",
         "",
+    )
+    FILTERED = (
+        "a firewall rejected connections to it (ICMP), so its process may still run",
+        "Let UDP and TCP reach the gossip port of {name}.",
+        "Find the firewall rule that rejected traffic to {name}.",
     )
     GONE = (
         "its machine was down, paused or cut off (no answer over UDP or TCP)",
@@ -154,8 +159,9 @@ def listing(names: Sequence[str]) -> str:
 def _cause(change: Change) -> _Cause:
     probe = change.probe
     tcp = probe.tcp if probe else Tcp.UNTRIED
-    if tcp in {Tcp.REFUSED, Tcp.CLOSED}:
-        return _Cause.ENDED if tcp is Tcp.REFUSED else _Cause.REJECTED
+    plain = {Tcp.REFUSED: _Cause.ENDED, Tcp.FILTERED: _Cause.FILTERED, Tcp.CLOSED: _Cause.REJECTED}
+    if tcp in plain:
+        return plain[tcp]
     if probe and probe.relays and not probe.nacks and len(change.accusers) <= 1:
         return _Cause.HERE
     if change.heard:
@@ -175,6 +181,8 @@ def _suspected(change: Change) -> str:
 
 
 def _verdict(change: Change) -> str:
+    if change.way is Way.PROBE:
+        return f"{change.declared_by} found its port closed for longer than a restart may take."
     if change.before is not State.SUSPECT:
         return f"{change.declared_by or 'Another member'} declared it failed."
     if not change.accusers:

@@ -10,6 +10,7 @@ import logging
 import socket
 from typing import TYPE_CHECKING
 
+from gossip.dialing import FilteredError, PortClosedError
 from gossip.sockets import ACCEPTS, BACKLOG, stop_listening
 from gossip.tasks import Tasks
 
@@ -99,12 +100,8 @@ class Streams:
         try:
             async with asyncio.timeout(max(exchange.deadline - self._clock(), 0)):
                 reader, writer = await self._machine.connect(self._zones.with_zone(ip), port)
-        except ConnectionRefusedError:
-            exchange.refuse(self._clock())
-            self._wake()
-            return
         except OSError as error:  # includes TimeoutError
-            exchange.fail(str(error) or "timed out", self._clock())
+            _report(error, exchange, self._clock())
             self._wake()
             return
         self._zones.member_address(writer.get_extra_info("peername"))  # records the peer's zone
@@ -158,3 +155,16 @@ class Streams:
                 writer.close()
             else:
                 writer.transport.abort()
+
+
+def _report(error: OSError, exchange: Exchange, now: float) -> None:
+    """End an exchange that could not connect."""
+    match error:
+        case PortClosedError():
+            exchange.refuse_by_reset(now)
+        case FilteredError():
+            exchange.refuse_by_icmp(now)
+        case ConnectionRefusedError():
+            exchange.refuse(now)
+        case _:
+            exchange.fail(str(error) or "timed out", now)

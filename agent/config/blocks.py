@@ -90,6 +90,13 @@ class GossipTuning:
     suspicion_mult: int = setting(
         4, "Scales the time a suspect has to refute. Lower detects sooner and errs more often."
     )
+    restart_grace: float = setting(
+        0.0,
+        "How long a process may be away, with its port closed, before it is declared failed. Higher"
+        " hides slower restarts and delays the news of every crash by as much. Unset or 0, it is"
+        " half of `suspicion_mult` probe intervals, and at least 2s.",
+        default_text="LAN 2s, WAN 15s",
+    )
     retransmit_mult: int = setting(
         4, "Scales how often a broadcast is sent. Higher survives more loss and costs packets."
     )

@@ -29,7 +29,7 @@ Shows: TypeAlias = "Callable[[str], bool] | None"
 """Tells whether a token may see the named member. None allows all."""
 
 SCORE_DELAY = 10.0
-"""Seconds before a health score is shown. Healthy members have one briefly after a failure."""
+"""Seconds before a health score is shown. Packet loss gives healthy members a brief one."""
 PARTITION_WINDOW = 60.0
 """Failures within this many seconds may have one cause."""
 PARTITION_SHARE = 0.1

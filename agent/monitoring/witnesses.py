@@ -26,7 +26,7 @@ TIMEOUT = 3.0
 """Seconds to wait for silent witnesses."""
 _QUESTION = struct.Struct("!I")
 _ANSWER = struct.Struct("!BIQ")
-_TCP = (None, Tcp.UNTRIED, Tcp.UNREACHABLE, Tcp.REFUSED, Tcp.SILENT, Tcp.CLOSED)
+_TCP = (None, Tcp.UNTRIED, Tcp.UNREACHABLE, Tcp.REFUSED, Tcp.SILENT, Tcp.CLOSED, Tcp.FILTERED)
 """By number in an answer."""
 
 

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 __all__ = ["Effect", "Step", "packer", "read", "unpack_all", "write"]
 
 MAGIC = b"gossip record\n"
-VERSION = 1
+VERSION = 2
 MAX_FILE = 64 << 20
 MAX_CONTENT = 192 << 20
 """Most bytes in a file after decompression."""

@@ -1,7 +1,10 @@
-"""Lifeguard's local health multiplier.
+"""Lifeguard's local health, and the back-off that gives the targets of probes more time.
 
-A node that misses expected nacks or has to refute suspicions is probably slow itself. It then
-probes more slowly, to avoid suspecting healthy members.
+A node that misses expected nacks or has to refute suspicions is probably slow itself. Its score and
+its back-off rise together. Nacks that come just after a probe's deadline, as they do with the default
+timing, raise only the back-off. The node is healthy, but the silence may be a cut, and accusing at
+full speed would bury the other side before the cut ends. memberlist has one number for both, so its
+healthy members look ill after a machine dies.
 """
 
 from __future__ import annotations
@@ -10,16 +13,32 @@ __all__ = ["Awareness"]
 
 
 class Awareness:
-    """A score from 0 (healthy) to ``maximum - 1`` that scales the probe interval."""
+    """Two levels from 0 to ``maximum - 1``.
+
+    Attributes:
+        score: the evidence against this node's own health.
+        backoff: the extra probe intervals that a probe waits for its answer.
+    """
 
     def __init__(self, maximum: int) -> None:
-        self._maximum = maximum
+        self._highest = maximum - 1
         self.score = 0
+        self.backoff = 0
 
     def apply(self, delta: int) -> None:
-        """Move the score, within its bounds."""
-        self.score = min(max(self.score + delta, 0), self._maximum - 1)
+        """Move both levels, within their bounds."""
+        if delta > 0 or self.backoff:  # the score never exceeds the back-off
+            self.score = min(max(self.score + delta, 0), self._highest)
+            self.backoff = min(max(self.backoff + delta, 0), self._highest)
+
+    def back_off(self, missing: int) -> None:
+        """Slow down by the nacks that were missing at the deadline of a silent probe."""
+        self.backoff = min(self.backoff + missing, self._highest)
+
+    def doubt(self, missing: int) -> None:
+        """Raise the score by the nacks of that probe that never came."""
+        self.score = min(self.score + missing, self.backoff)
 
     def scale(self, interval: float) -> float:
-        """Scale an interval by the health score."""
-        return interval * (self.score + 1)
+        """Scale an interval by the back-off."""
+        return interval * (self.backoff + 1)

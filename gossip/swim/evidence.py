@@ -40,11 +40,12 @@ class Path(StrEnum):
 
 
 class Tcp(StrEnum):
-    """How a fallback ping failed. `SILENT` and `CLOSED` had a connection."""
+    """How a fallback ping failed. `SILENT` and `CLOSED` had a connection; `FILTERED` got ICMP."""
 
     UNTRIED = auto()
     UNREACHABLE = auto()
     REFUSED = auto()
+    FILTERED = auto()
     SILENT = auto()
     CLOSED = auto()
 

@@ -36,7 +36,9 @@ class Exchange:
         address: the peer.
         done: nothing more will be read; the driver sends what is left and closes.
         error: why it failed, or None.
-        refused: the peer's host refused the connection.
+        refused: the connection was refused, for any reason.
+        port_closed: it was refused by a reset, so nothing listens there.
+        filtered: it was refused by an ICMP message, which says nothing about the process.
         displaced: the connection was evicted while silent. The driver aborts it.
     """
 
@@ -46,7 +48,7 @@ class Exchange:
         self.address = address
         self.done = False
         self.error: str | None = None
-        self.refused = False
+        self.refused = self.port_closed = self.filtered = False
         self.displaced = False
         self._membership = membership
         self.reader = StreamReader(membership.stream_codec, dialer=self.dialer)
@@ -99,9 +101,19 @@ class Exchange:
         self._fail(error, self._membership.enter(now))
 
     def refuse(self, now: float) -> None:
-        """Fail because the peer's host refused the connection."""
+        """Fail because the connection was refused, by a closed port or a firewall."""
         self.refused = True
         self.fail("connection refused", now)
+
+    def refuse_by_reset(self, now: float) -> None:
+        """`refuse`, for a driver that knows that the port is closed."""
+        self.port_closed = True
+        self.refuse(now)
+
+    def refuse_by_icmp(self, now: float) -> None:
+        """`refuse`, for a driver that knows that a firewall answered."""
+        self.filtered = True
+        self.refuse(now)
 
     def data_to_send(self) -> bytes:
         """Return and clear the bytes to send."""
@@ -200,6 +212,8 @@ class PingExchange(Exchange):
     @property
     def failure(self) -> Tcp:
         """How far an unanswered ping got."""
+        if self.filtered:
+            return Tcp.FILTERED
         if not self._connected:
             return Tcp.REFUSED if self.refused else Tcp.UNREACHABLE
         return Tcp.SILENT if self.error in {None, TIMED_OUT} else Tcp.CLOSED
@@ -263,6 +277,7 @@ class InboundExchange(Exchange):
                 if message.node and message.node != membership.config.name:
                     self._fail(f"ping for {message.node!r}", now)
                     return
+                membership.examiner.drop(message.source_node)
                 self._send(Ack(message.seq_no).encode())
             case UserMessage():
                 sealed = self.reader.sealed

@@ -17,6 +17,7 @@ from gossip.errors import WireError
 from gossip.swim.awareness import Awareness
 from gossip.swim.dissemination import Dissemination
 from gossip.swim.evidence import Way
+from gossip.swim.examination import Examiner
 from gossip.swim.inbound import Inbound
 from gossip.swim.journal import JOURNAL_SIZE, Journal
 from gossip.swim.members import MemberTable, NodeInfo, Record, Status, supersedes
@@ -25,6 +26,7 @@ from gossip.swim.outbox import Outbox
 from gossip.swim.probe import Prober
 from gossip.swim.push_pull import StateExchange
 from gossip.swim.reminders import Reminders
+from gossip.swim.responder import Responder
 from gossip.swim.suspicion import Suspicions
 from gossip.swim.timers import Timers
 from gossip.swim.validation import reject_accusation_reason, reject_reason
@@ -56,7 +58,7 @@ if TYPE_CHECKING:
 __all__ = ["Membership", "own_versions"]
 
 FAREWELL_FANOUT = 64
-"""Most members that a leaving node notifies directly."""
+"""Most members that are notified directly of a leave or an early verdict."""
 _USER = bytes((MessageType.USER,))
 
 
@@ -111,7 +113,9 @@ class Membership(Outbox):
             config, self.timers, rng, send=self._send_gossip, room=self._room
         )
         self.prober = Prober(self)
-        self._suspicions = Suspicions(
+        self.responder = Responder(self)
+        self.examiner = Examiner(self)
+        self.suspicions = Suspicions(
             config, self.timers, warn=self._warn, declare_dead=self._declare_dead
         )
         self.state_exchange = StateExchange(self)
@@ -148,6 +152,8 @@ class Membership(Outbox):
         self._measure("msgs_received", parts)
         if self.journal.cases:
             self.journal.heard(source)
+        if self.examiner.running:
+            self.examiner.heard(source)
         for part in parts:
             if self.dissemination.heard(part, source, now):
                 self.stats["messages_heard_again"] += 1
@@ -173,7 +179,7 @@ class Membership(Outbox):
         self.awareness.apply(1)
         self.prober.abandon()
         # Listen for one probe interval before declaring any member dead.
-        self._suspicions.postpone(now + self.config.probe_interval, now)
+        self.suspicions.postpone(now + self.config.probe_interval, now)
         if late > self.config.probe_interval:
             # Fetch a peer's state to refute accusations made during the stall.
             self.state_exchange.settle(now)
@@ -281,7 +287,7 @@ class Membership(Outbox):
 
     def suspect_deadline(self, name: str) -> float:
         """Return when a suspect will be declared dead, in the driver's time."""
-        return self.driver_time(self._suspicions[name].deadline)
+        return self.driver_time(self.suspicions[name].deadline)
 
     def is_reachable(self, record: Record) -> bool:
         """Whether the record is another member that is alive."""
@@ -292,7 +298,7 @@ class Membership(Outbox):
     def _handle(self, message: Message, raw: bytes, source: Address, now: float) -> None:
         match message:
             case Ping():
-                self.prober.handle_ping(message, source, now)
+                self.responder.handle_ping(message, source, now)
             case Ack():
                 self.prober.handle_ack(message, source, now)
             case UserMessage():
@@ -307,7 +313,7 @@ class Membership(Outbox):
             case Dead():
                 self.handle_dead(message, source, now)
             case IndirectPing():
-                self.prober.handle_indirect_ping(message, source, now)
+                self.responder.handle_indirect_ping(message, source, now)
             case Nack():
                 self.prober.handle_nack(message, source)
             case _:
@@ -355,9 +361,12 @@ class Membership(Outbox):
             if suspect.incarnation < self.own.incarnation:  # the sender missed our refutation
                 self._answer(suspect, source)
             return
-        if suspect.node in self._suspicions:
+        if suspect.incarnation > record.incarnation:  # it has refuted something meanwhile
+            self.examiner.drop(suspect.node)
+        self.examiner.handle_suspect(suspect)
+        if suspect.node in self.suspicions:
             self.journal.suspected(suspect.node, suspect.sender, now)
-            if self._suspicions.confirm(suspect.node, suspect.sender, now):
+            if self.suspicions.confirm(suspect.node, suspect.sender, now):
                 self._broadcast(suspect.node, suspect.encode(), source, now)
             return
         if not supersedes(Status.SUSPECT, suspect.incarnation, record.status, record.incarnation):
@@ -369,7 +378,7 @@ class Membership(Outbox):
             return
         record.incarnation = suspect.incarnation
         self.table.set_status(record, Status.SUSPECT, now)
-        self._suspicions.begin(suspect.node, suspect.sender, len(self.table), now)
+        self.suspicions.begin(suspect.node, suspect.sender, len(self.table), now)
         self.stats["suspected"] += 1
         self.meter.count("msg_suspect")
         self.journal.suspected(suspect.node, suspect.sender, now)
@@ -387,7 +396,8 @@ class Membership(Outbox):
             self._refute(dead.incarnation, now)
             self.journal.defended(dead.sender, now)
             return
-        self._suspicions.end(dead.node)
+        self.suspicions.end(dead.node)
+        self.examiner.drop(dead.node)
         self.meter.count("msg_dead")
         if record.status is Status.SUSPECT:
             self.meter.count("suspicion_left" if status is Status.LEFT else "suspicion_failed")
@@ -400,6 +410,7 @@ class Membership(Outbox):
             self._broadcast(dead.node, dead.encode(), source, now)
             if status is Status.DEAD:
                 self._reminders.add(record, now)
+                self.examiner.note_death(now)
         self.delegate.notify_leave(record, now)
 
     # State transitions
@@ -436,7 +447,8 @@ class Membership(Outbox):
     def _accept_alive(
         self, record: Record, info: NodeInfo, incarnation: int, source: Address | None, now: float
     ) -> None:
-        self._suspicions.end(info.name)
+        self.suspicions.end(info.name)
+        self.examiner.drop(info.name)
         if record.status is Status.DEAD and record.incarnation:  # new records have 0
             self.state_exchange.returned(record, now)
         was_gone, old_meta = record.gone, record.info.meta
@@ -508,6 +520,6 @@ class Membership(Outbox):
         record = self.table.get(name)
         assert record is not None  # noqa: S101 - suspects are not reaped
         self.stats["declared_dead"] += 1
-        if name in self._suspicions and self._suspicions[name].unconfirmed:
+        if name in self.suspicions and self.suspicions[name].unconfirmed:
             self.meter.count("degraded_timeout")
         self.handle_dead(Dead(record.incarnation, name, self.config.name), None, now)

@@ -16,7 +16,7 @@ from math import floor, log, log10
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from gossip.config import Config
     from gossip.swim.timers import Timer, Timers
@@ -45,9 +45,9 @@ class Suspicion:
         "_longest",
         "_not_before",
         "_shortest",
-        "_started_at",
         "_wanted",
         "deadline",
+        "started_at",
         "warned",
     )
 
@@ -57,7 +57,7 @@ class Suspicion:
         self._wanted = wanted
         self._shortest = shortest
         self._longest = longest
-        self._started_at = now
+        self.started_at = now
         self._not_before = now
         self._confirmed = {accuser}
         self.warned = False
@@ -77,7 +77,7 @@ class Suspicion:
         share = log(confirmations + 2) / log(self._wanted + 1)
         timeout = self._longest - share * (self._longest - self._shortest)
         timeout = max(floor(timeout * 1000) / 1000, self._shortest)
-        self.deadline = max(self._started_at + timeout, self._not_before)
+        self.deadline = max(self.started_at + timeout, self._not_before)
         return True
 
     def postpone(self, until: float) -> None:
@@ -127,6 +127,10 @@ class Suspicions:
 
     def __len__(self) -> int:
         return len(self._held)
+
+    def begun_before(self, at: float) -> Iterator[str]:
+        """Yield the members that have been suspect since before `at`."""
+        return (name for name, (suspicion, _) in self._held.items() if suspicion.started_at < at)
 
     def begin(self, name: str, accuser: str, members: int, now: float) -> None:
         """Start the timeout for a new suspect. `members` is the size of the table."""

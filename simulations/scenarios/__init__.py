@@ -1,6 +1,8 @@
 """The scenarios, one per module."""
 
 from simulations.scenarios import (
+    adversaries,
+    crashes,
     detection,
     joins,
     lifeguard,
@@ -16,6 +18,9 @@ __all__ = ["SCENARIOS"]
 
 SCENARIOS = {
     module.SCENARIO.name: module.SCENARIO
-    for module in (spread, joins, detection, lifeguard, load, partition, storm, rolling, wan)
-}
+    for module in (
+        spread, joins, detection, crashes, adversaries, lifeguard, load, partition, storm, rolling,
+        wan,
+    )
+}  # fmt: skip
 """By name, in the order of reports."""

@@ -10,6 +10,7 @@ import socket
 from contextvars import copy_context
 from typing import TYPE_CHECKING, Any
 
+from gossip.dialing import PortClosedError
 from gossip.wire.address import join_host_port
 from simulations.virtual.transports import Stream, VirtualServer
 
@@ -121,7 +122,7 @@ class Wires:
             if accepted.done():
                 return
             if refused:
-                accepted.set_exception(ConnectionRefusedError(f"{address[0]}:{address[1]} refused"))
+                accepted.set_exception(PortClosedError(f"{address[0]}:{address[1]} refused"))
             else:
                 near.begin(protocol)
                 accepted.set_result(None)

@@ -1,7 +1,7 @@
 r"""Simulated TCP connections, with fragmentation, resets and retransmission.
 
     dial --first segment--> accepted --segments both ways--> finished | reset | timed out
-         \--nobody listens--> refused
+         \--nobody listens, or a firewall rejects--> refused
 
 As with TCP, a cut does not break a connection: segments are sent again until they pass or the
 exchange's deadline ends it.
@@ -10,6 +10,8 @@ exchange's deadline ends it.
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
+
+from simulations.world.network import Rejection
 
 if TYPE_CHECKING:
     from gossip.swim.exchange import Exchange
@@ -49,7 +51,13 @@ class Connection:
     def start(self) -> None:
         """Send the first segment."""
         self._book_deadline(self.near)
-        self._carry(self.near, self.far, self._arrive_syn)
+        world, hosts = self._world, (self.near.host, self.far.host)
+        if world.network.firewall and (rejection := world.network.firewall(*hosts)):
+            self.far.closed = True
+            at = world.now + 2 * world.network.segment_delay(*hosts)
+            world.at(at, self._reach, self.near, self._arrive_refusal, (rejection,))
+        else:
+            self._carry(self.near, self.far, self._arrive_syn)
 
     # Both ends
 
@@ -119,7 +127,7 @@ class Connection:
         if not host.running:
             self.far.closed = True
             if host.powered:
-                self._carry(self.far, self.near, self._arrive_refusal)
+                self._carry(self.far, self.near, self._arrive_refusal, Rejection.RESET)
             return
         host.connections[self] = None
         self._carry(self.far, self.near, self._arrive_connected)
@@ -137,11 +145,12 @@ class Connection:
         world.opened(exchange)
         self._book_deadline(self.far)
 
-    def _arrive_refusal(self) -> None:
+    def _arrive_refusal(self, how: Rejection) -> None:
         exchange = self.near.exchange
         if not self.near.closed and self.near.host.running and exchange is not None:
             self._world.covered["streams_refused"] += 1
-            exchange.refuse(self._world.time_of(self.near.host))
+            refuse = exchange.refuse_by_icmp if how is Rejection.ICMP else exchange.refuse_by_reset
+            refuse(self._world.time_of(self.near.host))
             self._close(self.near)
 
     def _arrive_connected(self) -> None:

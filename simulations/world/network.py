@@ -7,6 +7,7 @@ therefore does not affect the draws for other packets.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from enum import StrEnum, auto
 from math import log
 from typing import TYPE_CHECKING
 
@@ -17,12 +18,19 @@ if TYPE_CHECKING:
 
     from simulations.world.host import Host
 
-__all__ = ["Network", "Weather"]
+__all__ = ["Network", "Rejection", "Weather"]
 
 RETRANSMIT_TIMEOUT = 0.2
 """TCP's initial retransmission timeout in seconds. It doubles with each further loss."""
 CHUNK_SIZES = (512, 1460, 4096, 16384)
 """How many bytes one read may give; a stream arrives in pieces of these sizes."""
+
+
+class Rejection(StrEnum):
+    """A firewall's answer to a connection. A reset looks exactly like a closed port."""
+
+    RESET = auto()
+    ICMP = auto()
 
 
 @dataclass(slots=True)
@@ -52,6 +60,8 @@ class Network:
         """Streams arrive in pieces; False hands over all that was written at once."""
         self.distance: Callable[[Host, Host], float] | None = None
         """Returns the extra one-way seconds between two hosts, for multi-site networks."""
+        self.firewall: Callable[[Host, Host], Rejection | None] | None = None
+        """Returns how a new connection from one host to another is rejected, if it is."""
         self._rng = rng
         self._covered = covered
         self._cuts: dict[str, Callable[[Host, Host], bool]] = {}

@@ -1,4 +1,4 @@
-"""Checkers for the safety invariants S1 to S20 in tests/RULES.md.
+"""Checkers for the safety invariants S1 to S21 in tests/RULES.md.
 
 For S16 (the HTTP index), they check the registry version from which the index derives. S19 is
 tested with the snapshot files. The world itself reports S20 (no input crashes a node).
@@ -30,6 +30,7 @@ from simulations.campaign.checkers.telling import (
     IndexMonotonic,
     LeaveIsFinal,
 )
+from simulations.campaign.checkers.verdicts import NoVerdictOnTheLiving
 
 if TYPE_CHECKING:
     from simulations.world.watch import Checker
@@ -40,5 +41,6 @@ CHECKERS: tuple[type[Checker], ...] = (
     IncarnationMonotonic, OnlyOwnerIncrements, NoResurrection, LegalTransitions,
     OneMetaPerIncarnation, SelfAlive, UniqueName, LTimes, Events, NoForeignMember, BoundedState,
     BoundedAmplification, NoPlaintextLeak, IndexMonotonic, EventsMatchTable, LeaveIsFinal,
+    NoVerdictOnTheLiving,
 )  # fmt: skip
 """Every safety checker; S20 is the world's own."""

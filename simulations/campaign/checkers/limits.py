@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from gossip.serf.intents import MAX_RECENT_INTENTS
 from gossip.serf.ring import MAX_BUFFERED_EVENTS
 from gossip.swim.broadcast import MAX_TOLD
-from gossip.swim.probe import MAX_RELAYED_PINGS
+from gossip.swim.responder import MAX_RELAYED_PINGS
 from simulations.world.watch import Checker
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ class BoundedState(Checker):
             "other broadcasts": (max(map(len, queues[1:])), news),
             "intents": (len(node.intents.early), MAX_RECENT_INTENTS),
             "events": (node.ring._count, MAX_BUFFERED_EVENTS),  # noqa: SLF001
-            "relayed pings": (len(membership.prober._relayed), MAX_RELAYED_PINGS),  # noqa: SLF001
+            "relayed pings": (len(membership.responder._relayed), MAX_RELAYED_PINGS),  # noqa: SLF001
             "streams": (len(membership.inbound), config.max_streams),
             "timers": (len(membership.timers), 3 * len(membership.table) + 2048),
         }

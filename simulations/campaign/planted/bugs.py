@@ -11,10 +11,12 @@ from gossip.serf.ring import EventRing
 from gossip.serf.snapshot import Snapshot
 from gossip.swim import membership as membership_module
 from gossip.swim.broadcast import TransmitQueue
+from gossip.swim.exchange import Exchange
 from gossip.swim.members import Status
 from gossip.swim.membership import Membership
 from gossip.swim.probe import Prober
 from gossip.swim.push_pull import StateExchange
+from gossip.swim.responder import Responder
 from gossip.swim.suspicion import Suspicions
 from gossip.wire.packet import LayerSettings
 from simulations.campaign.planted.experiments import (
@@ -34,6 +36,7 @@ from simulations.campaign.planted.experiments import (
     SLOWLY,
     STRANGERS,
     TROUBLE,
+    rejecting_firewall,
     two_pools,
 )  # fmt: skip
 from simulations.campaign.planted.hunt import Planted
@@ -148,7 +151,7 @@ PLANTED: tuple[Planted, ...] = (
     ),
     Planted(
         "a ping is answered by a ping (R-56)", "S14",
-        replacing(Prober, handle_ping=ping_back), CALM,
+        replacing(Responder, handle_ping=ping_back), CALM,
     ),
     Planted(
         "strangers get long answers (S14)", "S14",
@@ -172,6 +175,10 @@ PLANTED: tuple[Planted, ...] = (
     Planted(
         "an unexpected nack raises (R-28)", "S20",
         replacing(Prober, handle_nack=crashes), TROUBLE,
+    ),
+    Planted(
+        "a firewall is taken for a closed port (S21)", "S21",
+        replacing(Exchange, refuse_by_icmp=Exchange.refuse_by_reset), CALM, rejecting_firewall,
     ),
     Planted(
         "suspects are never declared dead", "L1",

@@ -7,6 +7,7 @@ from random import Random
 from simulations.campaign.checkers import CHECKERS
 from simulations.campaign.faults import Faults
 from simulations.campaign.plan import Plan, Step
+from simulations.world.network import Rejection
 from simulations.world.watch import Watch
 from simulations.world.world import World
 
@@ -27,6 +28,7 @@ __all__ = [
     "SLOWLY",
     "STRANGERS",
     "TROUBLE",
+    "rejecting_firewall",
     "two_pools",
 ]  # fmt: skip
 
@@ -133,4 +135,18 @@ def two_pools(seed: int) -> list[str]:
     world.run(10)
     world.join(world.hosts["red-0"], world.hosts["blue-1"])
     world.run(20)
+    return [str(found) for found in watch.violations]
+
+
+def rejecting_firewall(seed: int) -> list[str]:
+    """A firewall rejects all traffic of one running member with ICMP."""
+    watch = Watch(CHECKERS)
+    world = World(seed, watch=watch)
+    first, *others = (world.add(f"node-{number}") for number in range(5))
+    for host in others:
+        world.join(host, first)
+    world.run(10)
+    world.network.partition("firewall", [[first.name]])
+    world.network.firewall = lambda *ends: Rejection.ICMP if first in ends else None
+    world.run(8)
     return [str(found) for found in watch.violations]

@@ -16,7 +16,7 @@ from gossip.swim import membership as membership_module
 from gossip.swim.dissemination import Dissemination
 from gossip.swim.members import NodeInfo, Status, supersedes
 from gossip.swim.membership import Membership
-from gossip.swim.probe import Prober
+from gossip.swim.responder import Responder
 from gossip.wire.messages import Ping
 from gossip.wire.packet import LayerSettings
 
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
     from gossip.serf.members import SerfMember
     from gossip.swim.members import Record
+    from gossip.swim.probe import Prober
     from gossip.swim.suspicion import Suspicions
     from gossip.wire.messages import Alive, Dead, Suspect
 
@@ -60,7 +61,7 @@ def believing(
 _handle_suspect = Membership.handle_suspect
 _handle_dead = Membership.handle_dead
 _handle_alive = Membership.handle_alive
-_handle_ping = Prober.handle_ping
+_handle_ping = Responder.handle_ping
 _witness = LamportClock.witness
 _set = MemberRegistry._set  # noqa: SLF001 - the pieces to be replaced are mostly private
 _offer = EventRing.offer
@@ -165,7 +166,7 @@ def always_new(self: EventRing, event: Any, clock: int) -> Verdict:
     return Verdict.NEW if verdict is Verdict.DUPLICATE else verdict
 
 
-def ping_back(self: Prober, ping: Ping, source: Any, now: float) -> None:
+def ping_back(self: Responder, ping: Ping, source: Any, now: float) -> None:
     _handle_ping(self, ping, source, now)
     own = self._membership.own.info
     answer = Ping(ping.seq_no, ping.source_node, own.addr, own.port, own.name)

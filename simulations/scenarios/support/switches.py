@@ -7,12 +7,13 @@ switches for them, because production should always use them.
 from __future__ import annotations
 
 from contextlib import ExitStack, contextmanager
-from enum import Enum
+from enum import Enum, StrEnum
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
 from gossip.swim import probe as probe_module
+from gossip.swim.awareness import Awareness
 from gossip.swim.clock import LocalClock
 from gossip.swim.members import Status
 from gossip.swim.membership import Membership
@@ -21,7 +22,7 @@ from gossip.swim.suspicion import Suspicions
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
-__all__ = ["ALL", "PAPER", "Component", "only"]
+__all__ = ["ALL", "PAPER", "Component", "Detector", "detector", "only"]
 
 
 class Component(Enum):
@@ -63,6 +64,25 @@ def only(components: Collection[Component]) -> Iterator[dict[str, Any]]:
         if Component.STALL_GUARD not in components:
             stack.enter_context(patch.object(LocalClock, "enter", _as_it_comes))
         yield settings
+
+
+class Detector(StrEnum):
+    """A variant of failure detection."""
+
+    BASELINE = "baseline"
+    """No examinations: the suspicion decides every death."""
+    CURRENT = "current"
+    NO_BACKOFF = "without back-off"
+    """Only the health score slows probes."""
+
+
+@contextmanager
+def detector(variant: Detector) -> Iterator[dict[str, Any]]:
+    """Use this variant within the block. Yield the settings for new nodes."""
+    with ExitStack() as stack:
+        if variant is Detector.NO_BACKOFF:
+            stack.enter_context(patch.multiple(Awareness, back_off=_nothing, doubt=Awareness.apply))
+        yield {"restart_grace": 3600.0} if variant is Detector.BASELINE else {}
 
 
 def _no_news(*_arguments: object) -> bool:

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from gossip.serf.incoming_queries import MAX_IDS_PER_TIME
 from gossip.serf.ring import MAX_BUFFERED_EVENTS
-from gossip.swim.probe import MAX_RELAYED_PINGS
+from gossip.swim.responder import MAX_RELAYED_PINGS
 from gossip.wire.messages import (
     Ack,
     Alive,
@@ -147,7 +147,7 @@ def check_bounds(rig: NodeRig) -> None:
     node, membership = rig.node, rig.m
     assert len(node.intents.early) <= 16384
     assert node.ring._count <= MAX_BUFFERED_EVENTS
-    assert len(membership.prober._relayed) <= MAX_RELAYED_PINGS
+    assert len(membership.responder._relayed) <= MAX_RELAYED_PINGS
     assert all(len(queue) <= 4096 for queue in membership.dissemination.queues)
     assert len(membership._notices) <= 64
     assert all(slot is None or len(slot[1]) <= MAX_IDS_PER_TIME for slot in node.queries._seen)
@@ -267,6 +267,6 @@ def test_s13_all_state_expires_without_input() -> None:
     rig.advance(400)
 
     assert len(rig.node.intents.early) == 0
-    assert len(rig.m.prober._relayed) == 0
+    assert len(rig.m.responder._relayed) == 0
     assert len(rig.m.dissemination) == 0
     assert len(rig.m.timers) < 10

@@ -132,7 +132,7 @@ def test_s17_emitted_events_match_the_table(steps: list[Any]) -> None:
         assert there == {r.info.name for r in rig.m.table if not r.gone}
         assert rig.m.table.alive == sum(r.status is Status.ALIVE for r in rig.m.table)
         suspects = {r.info.name for r in rig.m.table if r.status is Status.SUSPECT}
-        assert set(rig.m._suspicions._held) == suspects
+        assert set(rig.m.suspicions._held) == suspects
 
 
 @given(first=steps, second=steps)

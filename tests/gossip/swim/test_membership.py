@@ -88,7 +88,7 @@ def test_an_accepted_alive_ends_the_suspicion() -> None:
 
     rig.hear(alive("ann", 6))
 
-    assert "ann" not in rig.m._suspicions
+    assert "ann" not in rig.m.suspicions
 
 
 # Other members: suspect

@@ -9,7 +9,7 @@ import pytest
 
 from gossip.swim.exchange import PingExchange
 from gossip.swim.members import Status
-from gossip.swim.probe import MAX_RELAYED_PINGS
+from gossip.swim.responder import MAX_RELAYED_PINGS
 from gossip.wire.messages import Ack, IndirectPing, Nack, Ping, Suspect
 from tests.support.rigs import PORT, STRANGER, VSN, SwimRig, address_of, alive, ip_of, read_stream
 
@@ -576,7 +576,7 @@ def test_nack_is_sent_only_on_request() -> None:
     rig.advance(5)
 
     assert rig.sent() == []
-    assert rig.m.prober._relayed == {}
+    assert rig.m.responder._relayed == {}
 
 
 def test_without_source_fields_answers_go_where_the_request_came_from() -> None:
@@ -615,10 +615,10 @@ def test_s13_pings_for_others_are_bounded() -> None:
     for number in range(MAX_RELAYED_PINGS + 10):
         rig.hear(request(seq_no=number))
 
-    assert len(rig.m.prober._relayed) == MAX_RELAYED_PINGS
+    assert len(rig.m.responder._relayed) == MAX_RELAYED_PINGS
     assert rig.stats["relayed_pings_dropped"] == 10
     rig.advance(0.5)
-    assert len(rig.m.prober._relayed) == 0
+    assert len(rig.m.responder._relayed) == 0
 
 
 def next_packet_with_ping(rig: SwimRig) -> list[Any]:

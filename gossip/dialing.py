@@ -1,0 +1,65 @@
+"""Opens TCP connections, and tells a closed port from a firewall that rejects.
+
+Both refuse the connection. A closed port answers with a reset and a firewall usually with an ICMP
+message, which Linux puts in the socket's error queue. Elsewhere the cause stays unknown.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import sys
+
+__all__ = ["FilteredError", "PortClosedError", "connect"]
+
+_RECVERR = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (socket.IPPROTO_IPV6, 25)}
+"""Linux's IP_RECVERR and IPV6_RECVERR, which Python names only from 3.14."""
+
+
+class PortClosedError(ConnectionRefusedError):
+    """The connection was refused by a reset."""
+
+
+class FilteredError(ConnectionRefusedError):
+    """The connection was refused by an ICMP message."""
+
+
+async def connect(ip: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Connect to an IP address, which may have a zone. Raises OSError."""
+    family, kind, protocol, _, address = socket.getaddrinfo(
+        ip.encode(), port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST
+    )[0]
+    sock = socket.socket(family, kind, protocol)
+    try:
+        sock.setblocking(False)  # noqa: FBT003 - the socket module's signature
+        queueing = _queue_errors(sock, enabled=True)
+        try:
+            await asyncio.get_running_loop().sock_connect(sock, address)
+        except ConnectionRefusedError as error:
+            raise (_refusal(sock)(*error.args) if queueing else error) from None
+        _queue_errors(sock, enabled=False)  # or a passing ICMP error would break the connection
+        return await asyncio.open_connection(sock=sock)
+    except BaseException:
+        sock.close()
+        raise
+
+
+def _queue_errors(sock: socket.socket, *, enabled: bool) -> bool:
+    """Switch the error queue, and return whether the system has one."""
+    if sys.platform != "linux":
+        return False
+    try:
+        sock.setsockopt(*_RECVERR[sock.family], enabled)
+    except OSError:
+        return False
+    return True
+
+
+def _refusal(sock: socket.socket) -> type[ConnectionRefusedError]:
+    try:
+        sock.recvmsg(1, 0, socket.MSG_ERRQUEUE)
+    except BlockingIOError:
+        return PortClosedError
+    except OSError:
+        return ConnectionRefusedError
+    return FilteredError

@@ -1,0 +1,219 @@
+"""Declares a member dead early if its machine keeps reporting that nothing listens on its port.
+
+    TCP ping reset --> looking --grace over, pool agrees--> convinced --last look reset--> dead
+                          |                                     |
+                          +-- sign of life, stall, no agreement +--> dropped
+
+A *look* is a UDP ping and a TCP ping. Only a reset counts as evidence: a paused process accepts
+connections, and silence may be a short outage. The ordinary suspicion runs alongside and decides
+whenever an examination is dropped. memberlist has no examinations, but needs no new message to act
+as a witness or to accept the verdict.
+
+Durations in this module are multiples of the probe timeout.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from math import inf
+from typing import TYPE_CHECKING
+
+from gossip.swim.evidence import Tcp, Way
+from gossip.swim.suspicion import suspicion_bounds
+from gossip.swim.witnesses import Witnesses
+from gossip.wire.messages import Dead
+
+if TYPE_CHECKING:
+    from gossip.config import Config
+    from gossip.swim.exchange import Exchange, PingExchange
+    from gossip.swim.members import Record
+    from gossip.swim.membership import Membership
+    from gossip.swim.timers import Timer
+    from gossip.wire.address import Address
+    from gossip.wire.messages import Suspect
+
+__all__ = ["LAST_LOOK", "Examiner", "examines", "restart_grace"]
+
+MAX_EXAMINATIONS = 2
+"""Examinations at a time. More closed ports than this are not a single death."""
+MIN_DEFAULT_GRACE = 2.0
+"""Seconds. Faster probes do not make a process restart faster."""
+LOOK_INTERVAL = 0.5
+LAST_LOOK = 0.2
+"""Wait before the last look. When a cut ends, others may refute just before the member does."""
+PATIENCE = 2.0
+"""Longest wait for the next reset, and for agreement once the grace is over."""
+REFUTATION_WAIT = 0.4
+"""Younger suspicions of other members are ignored, because packet loss causes many brief ones."""
+QUIET_AFTER_DEATH = 4.0
+"""Time without verdicts after another member's death."""
+LOSS_MEMORY = 600.0
+"""Time after a lost ping during which a missing ack does not show that a member is away."""
+
+
+def restart_grace(config: Config) -> float:
+    """Return the seconds for which a process may be away."""
+    default = max(MIN_DEFAULT_GRACE, config.suspicion_mult * config.probe_interval / 2)
+    return config.restart_grace or default
+
+
+def examines(config: Config, members: int) -> bool:
+    """Whether examinations are possible, and sooner than a suspicion, in a pool of this size."""
+    _, shortest, _ = suspicion_bounds(config, members)
+    return config.tcp_ping and config.indirect_checks > 0 and restart_grace(config) < shortest
+
+
+class _Examination:
+    """The evidence about one member. Its pings reuse the sequence number of the failed probe."""
+
+    def __init__(
+        self, record: Record, seq_no: int, witnesses: Witnesses, due_at: float, now: float
+    ) -> None:
+        self.record = record
+        self.name = record.info.name
+        self.seq_no = seq_no
+        self.witnesses = witnesses
+        self.due_at = due_at
+        self.reset_at = now
+        self.looks: list[PingExchange] = []
+        self.convinced = False
+        self.last_look: PingExchange | None = None
+        self.timer: Timer | None = None
+
+
+class Examiner:
+    """Runs the examinations of one `Membership`. `running` holds them by member name."""
+
+    def __init__(self, membership: Membership) -> None:
+        self.running: dict[str, _Examination] = {}
+        self._membership = membership
+        self._config = membership.config
+        self._death_at = self._lost_ping_at = -inf
+
+    def begin(self, record: Record, seq_no: int, now: float) -> None:
+        """Examine a member whose machine has just reset the TCP ping of a probe."""
+        membership, name = self._membership, record.info.name
+        if not examines(self._config, len(membership.table)) or record.gone or name in self.running:
+            return
+        if len(self.running) >= MAX_EXAMINATIONS:
+            membership.stats["examinations_skipped"] += 1
+            return
+        membership.stats["examinations"] += 1
+        due_at = now + restart_grace(self._config)
+        if now > self._lost_ping_at + self._seconds(LOSS_MEMORY):
+            due_at -= self._config.probe_timeout  # it has been away since the probe's UDP ping
+        witnesses = Witnesses(membership, record, seq_no)
+        exam = self.running[name] = _Examination(record, seq_no, witnesses, due_at, now)
+        witnesses.ask(now)
+        self._schedule(exam, LOOK_INTERVAL, now)
+
+    def drop(self, name: str) -> None:
+        """End the examination of a member, if there is one, without a verdict."""
+        if exam := self.running.pop(name, None):
+            self._membership.timers.cancel(exam.timer)
+
+    def drop_all(self) -> None:
+        """End all examinations without a verdict."""
+        for name in list(self.running):
+            self.drop(name)
+
+    # Evidence
+
+    def heard(self, source: Address) -> None:
+        """Take any valid packet as a sign of its sender's life."""
+        for exam in list(self.running.values()):
+            if exam.record.info.address == source:
+                self.drop(exam.name)
+
+    def handle_ack(self, seq_no: int) -> bool:
+        """Process an ack and return whether an examination asked for it."""
+        for exam in self.running.values():
+            if exam.seq_no == seq_no:
+                self.drop(exam.name)
+                return True
+            if exam.witnesses.handle_ack(seq_no):
+                return True
+        return False
+
+    def handle_nack(self, seq_no: int, source: Address) -> bool:
+        """Process a nack and return whether an examination asked for it."""
+        for exam in self.running.values():
+            if exam.seq_no == seq_no:
+                exam.witnesses.handle_nack(source)
+                return True
+        return False
+
+    def handle_suspect(self, suspect: Suspect) -> None:
+        """Count another member's accusation as agreement."""
+        if exam := self.running.get(suspect.node):
+            accuser = self._membership.table.get(suspect.sender)
+            if accuser is not None and self._membership.is_reachable(accuser):
+                exam.witnesses.agrees(accuser)
+
+    def note_lost_ping(self, now: float) -> None:
+        """Note that a running member did not answer our direct ping."""
+        self._lost_ping_at = now
+
+    def note_death(self, now: float) -> None:
+        """Note that some member was declared dead."""
+        self._death_at = now
+
+    # Looking and deciding
+
+    def _look(self, exam: _Examination, now: float) -> None:
+        prober, patience = self._membership.prober, self._seconds(PATIENCE)
+        if now > min(exam.reset_at, exam.due_at) + patience or _contradicted(exam):
+            self.drop(exam.name)
+            return
+        prober.send_ping(exam.record, exam.seq_no, now)
+        look = prober.dial_ping(exam.record.info, exam.seq_no, now + patience)
+        look.on_done(partial(self._on_look_done, exam))
+        exam.looks = [*(earlier for earlier in exam.looks if not earlier.done), look]
+        exam.witnesses.ask(now)
+        was_convinced, exam.convinced = exam.convinced, self._is_conclusive(exam, now)
+        exam.last_look = look if was_convinced and exam.convinced else None
+        newly_convinced = exam.convinced and not was_convinced
+        self._schedule(exam, LAST_LOOK if newly_convinced else LOOK_INTERVAL, now)
+
+    def _on_look_done(self, exam: _Examination, look: Exchange, now: float) -> None:
+        if self.running.get(exam.name) is not exam:
+            return
+        if _contradicted(exam):
+            self.drop(exam.name)
+        elif look.port_closed:
+            exam.reset_at = now
+            if look is exam.last_look and self._is_conclusive(exam, now):
+                self._declare_dead(exam, now)
+
+    def _is_conclusive(self, exam: _Examination, now: float) -> bool:
+        suspects = self._membership.suspicions.begun_before(now - self._seconds(REFUTATION_WAIT))
+        return (
+            now >= exam.due_at
+            and now >= self._death_at + self._seconds(QUIET_AFTER_DEATH)
+            and all(name == exam.name for name in suspects)
+            and exam.witnesses.unanimous(now)
+        )
+
+    def _declare_dead(self, exam: _Examination, now: float) -> None:
+        membership = self._membership
+        membership.stats["declared_dead"] += 1
+        membership.stats["declared_dead_early"] += 1
+        dead = Dead(exam.record.incarnation, exam.name, self._config.name)
+        membership.journal.learning(Way.PROBE)
+        membership.handle_dead(dead, None, now)
+        # A member that gossip misses would wait out a suspicion that nobody confirms any more.
+        membership.send_to_all(dead.encode())
+
+    def _schedule(self, exam: _Examination, wait: float, now: float) -> None:
+        at = now + self._seconds(wait)
+        if now < exam.due_at:
+            at = min(at, exam.due_at)
+        exam.timer = self._membership.timers.call_at(at, partial(self._look, exam))
+
+    def _seconds(self, timeouts: float) -> float:
+        return timeouts * self._config.probe_timeout
+
+
+def _contradicted(exam: _Examination) -> bool:
+    """Whether a look connected, or was refused by something other than a closed port."""
+    return any(not look.port_closed and look.failure is not Tcp.UNREACHABLE for look in exam.looks)

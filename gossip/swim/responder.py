@@ -1,0 +1,93 @@
+"""Serves the probes of other members: answers pings and relays indirect pings."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from gossip.wire.address import format_address, is_usable
+from gossip.wire.messages import Ack, IndirectPing, Nack, Ping
+
+if TYPE_CHECKING:
+    from gossip.swim.membership import Membership
+    from gossip.swim.timers import Timer
+    from gossip.wire.address import Address
+
+__all__ = ["MAX_RELAYED_PINGS", "Responder"]
+
+MAX_RELAYED_PINGS = 1024
+"""Pings in flight on behalf of others; further requests are dropped and counted."""
+
+
+class _RelayedPing:
+    """A ping sent because another member asked for it."""
+
+    __slots__ = ("requester", "seq_no", "timer", "wants_nack")
+
+    def __init__(self, requester: Address, seq_no: int, timer: Timer, *, wants_nack: bool) -> None:
+        self.requester = requester
+        self.seq_no = seq_no
+        self.timer = timer
+        self.wants_nack = wants_nack
+
+
+class Responder:
+    """Answers on behalf of one `Membership`."""
+
+    def __init__(self, membership: Membership) -> None:
+        self._membership = membership
+        self._config = membership.config
+        self._relayed: dict[int, _RelayedPing] = {}
+
+    def handle_ping(self, ping: Ping, source: Address, now: float) -> None:
+        """Answer a ping that is meant for us."""
+        membership = self._membership
+        if ping.node and ping.node != self._config.name:
+            membership.stats["pings_for_another_name"] += 1
+            return
+        if membership.examiner.running:
+            membership.examiner.drop(ping.source_node)  # NAT may hide its address
+        reply_to = _reply_address(ping.source_addr, ping.source_port, source)
+        ack = Ack(ping.seq_no, membership.delegate.ack_payload()).encode()
+        # Piggyback only for real members, or an impostor could use up the transmissions.
+        piggyback = source == reply_to and membership.dissemination.pending
+        member = membership.member_at(ping.source_node, source) if piggyback else None
+        membership.send(ack, reply_to, now, member)
+
+    def handle_indirect_ping(self, request: IndirectPing, source: Address, now: float) -> None:
+        """Ping a third node for a member that cannot reach it."""
+        membership = self._membership
+        port = request.port or membership.own.info.port
+        if not is_usable(request.target, port):
+            membership.stats["addresses_refused"] += 1
+            return
+        if len(self._relayed) >= MAX_RELAYED_PINGS:
+            membership.stats["relayed_pings_dropped"] += 1
+            return
+        requester = _reply_address(request.source_addr, request.source_port, source)
+        seq_no = membership.prober.next_seq_no()
+        expire = partial(self._expire_relayed, seq_no)
+        timer = membership.timers.call_at(now + self._config.probe_timeout, expire)
+        self._relayed[seq_no] = _RelayedPing(
+            requester, request.seq_no, timer, wants_nack=request.nack
+        )
+        ping = membership.prober.ping(seq_no, request.node)
+        membership.send(ping, format_address(request.target, port), now)
+
+    def handle_ack(self, seq_no: int, now: float) -> bool:
+        """Forward the ack of a relayed ping. Return False if it is not one."""
+        relayed = self._relayed.pop(seq_no, None)
+        if relayed is not None:
+            self._membership.timers.cancel(relayed.timer)
+            self._membership.send(Ack(relayed.seq_no).encode(), relayed.requester, now)
+        return relayed is not None
+
+    def _expire_relayed(self, seq_no: int, now: float) -> None:
+        relayed = self._relayed.pop(seq_no)
+        if relayed.wants_nack:
+            self._membership.send(Nack(relayed.seq_no).encode(), relayed.requester, now)
+
+
+def _reply_address(addr: bytes, port: int, source: Address) -> Address:
+    """Return the reply address from the message if usable, otherwise the packet's source."""
+    return format_address(addr, port) if is_usable(addr, port) else source

@@ -1,0 +1,83 @@
+"""What the rest of the pool says during an examination (`gossip.swim.examination`).
+
+*Witnesses* are asked to ping the examined member. A nack shows that the witness hears us and cannot
+reach the member either. A wider circle of members is pinged directly, in a *roll call*. Silence from
+any of them means that the trouble is larger than one process.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from gossip.swim.members import Status
+
+if TYPE_CHECKING:
+    from gossip.swim.members import Record
+    from gossip.swim.membership import Membership
+    from gossip.wire.address import Address
+
+__all__ = ["NACK_WAIT", "Witnesses"]
+
+MAX_WITNESSES = 9
+BATCH = 3
+"""New witnesses asked per probe timeout."""
+QUORUM = 3
+"""Members that must agree. In a smaller pool, all must."""
+MAX_CALLED = 64
+"""Most members in the roll call."""
+NACK_WAIT = 1.2
+"""Probe timeouts after which a nack is overdue. A relay itself waits for one."""
+
+
+class Witnesses:
+    """Questions the pool about `examined`. Witnesses answer with the sequence number `seq_no`."""
+
+    def __init__(self, membership: Membership, examined: Record, seq_no: int) -> None:
+        self._membership = membership
+        self._examined = examined
+        self._seq_no = seq_no
+        others = membership.table.choose(
+            MAX_CALLED, lambda record: record is not examined and membership.is_reachable(record)
+        )
+        self._quorum = min(QUORUM, len(others))
+        self._unasked = [r for r in others if r.info.protocol_max >= 4][:MAX_WITNESSES]
+        self._absent = {membership.prober.next_seq_no(): member for member in others}
+        self._awaited: dict[Record, tuple[float, float]] = {}  # first and next request
+        self._agreeing: set[Record] = set()
+        self._next_batch_at = 0.0
+
+    def ask(self, now: float) -> None:
+        """Ask the next witnesses, and repeat the requests that are overdue."""
+        membership, timeout = self._membership, self._membership.config.probe_timeout
+        if now >= self._next_batch_at:
+            self._next_batch_at = now + timeout
+            self._awaited |= dict.fromkeys(self._unasked[:BATCH], (now, now))
+            del self._unasked[:BATCH]
+        for witness, (first_at, next_at) in self._awaited.items():
+            if now >= next_at:
+                self._awaited[witness] = first_at, now + timeout * NACK_WAIT
+                membership.prober.ask(witness, self._examined.info, self._seq_no, now)
+        for seq_no, member in self._absent.items():
+            membership.send_to(member, [membership.prober.ping(seq_no, member.info.name)])
+
+    def handle_ack(self, seq_no: int) -> bool:
+        """Return whether an ack answers the roll call."""
+        return self._absent.pop(seq_no, None) is not None
+
+    def handle_nack(self, source: Address) -> None:
+        """Note that a witness got no answer either."""
+        for witness in [w for w in self._awaited if w.info.address == source]:
+            del self._awaited[witness]
+            self.agrees(witness)
+
+    def agrees(self, member: Record) -> None:
+        """Count a member towards the quorum."""
+        if len(self._agreeing) < self._quorum:
+            self._agreeing.add(member)
+
+    def unanimous(self, now: float) -> bool:
+        """Whether a quorum agrees and no answer is overdue. Members that left owe none."""
+        overdue = now - self._membership.config.probe_timeout * NACK_WAIT
+        silent = [witness for witness, (at, _) in self._awaited.items() if at <= overdue]
+        silent += self._absent.values()
+        return len(self._agreeing) >= self._quorum and all(r.status is Status.LEFT for r in silent)

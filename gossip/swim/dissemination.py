@@ -52,6 +52,8 @@ EAGER_WHEN_SHORT = 3
 """Eager copies per broadcast when tokens are between `RESERVE` and `PLENTY`."""
 FLOOD = 8
 """Rate multiplier above which the backlog counts as a flood."""
+SMALL_RING = 4
+"""Most targets that keep a fixed order. The default four copies then reach each of them."""
 BURST_TICKS = 10
 """Capacity of the token bucket, in ticks' worth of packets."""
 
@@ -102,8 +104,8 @@ class GossipRing:
                 ring.pop()
                 continue
             back = self._rng.randrange(len(ring) // 2 + 1)
-            if len(ring) == 2:
-                back = 0  # alternate, or an unreachable member might get every copy
+            if len(ring) <= SMALL_RING:
+                back = 0  # take turns, or unreachable members might get every copy
             ring[index], ring[index - back] = ring[index - back], record
             self._cursor = index + 1
             return record
@@ -151,7 +153,9 @@ class Dissemination:
         self.resize(nodes=1, members=1)
 
     def __len__(self) -> int:
-        return sum(map(len, self.queues))
+        return (
+            self.membership.length + self.intents.length + self.queries.length + self.events.length
+        )
 
     @property
     def pending(self) -> bool:
@@ -216,7 +220,7 @@ class Dissemination:
         return min((count for count in counts if count is not None), default=None)
 
     def _rate(self) -> float:
-        backlog = sum(queue.pending_bytes() for queue in self.queues) / self._room
+        backlog = sum(queue.pending_bytes() for queue in self.queues if queue.length) / self._room
         wanted = backlog / DRAIN_TIME
         return min(max(self._base_rate, wanted), self._base_rate * MAX_SPEEDUP)
 

@@ -61,6 +61,7 @@ COVERAGE = {
     "poison_sent": "a node sent false news",
     "suspected": "a node was suspected",
     "declared_dead": "a node was declared dead",
+    "early_verdicts": "a killed process was declared dead early",
     "refuted": "a node refuted a suspicion",
     "stalls": "a node noticed that it had been stopped",
     "probes_failed": "a probe failed",

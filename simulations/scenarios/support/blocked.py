@@ -53,7 +53,8 @@ class BlockedWorld(SharedWorld):
 
     def wait_of(self, host: Host) -> float:
         """How long a node's messages are still held up, seconds."""
-        return max(self._blocked_until.get(host.name, 0.0) - self.now, 0.0)
+        until = self._blocked_until.get(host.name, 0.0)
+        return until - self.now if until > self.now else 0.0
 
     def give(self, host: Host, action: Callable[..., object], *args: Any) -> None:
         """Delay a blocked host's stream input too."""

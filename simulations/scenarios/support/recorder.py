@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.events import MemberFailed, MemberLeft, UserEvent
 from gossip.swim.members import Status
+from gossip.wire.address import Address
+from simulations.world.chains import NOTHING, Depths
 from simulations.world.watch import Watch
 
 if TYPE_CHECKING:
@@ -74,6 +76,10 @@ class Recorder(Watch):
         was = before is not None and before.status is Status.SUSPECT
         if after is not None and after.status is Status.SUSPECT and not was:
             self.suspected.append(Suspected(self.world.now, change.observer.name, change.subject))
+
+    def packet_sent(self, host: Host, data: bytes, address: Address) -> Depths:  # noqa: ARG002
+        """Skip tracking chains, which decodes every packet and serves only a checker."""
+        return NOTHING
 
     def stream_sent(self, host: Host, data: bytes) -> None:  # noqa: ARG002
         """A node wrote to a stream."""

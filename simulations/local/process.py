@@ -54,7 +54,8 @@ class Process:
             name: identifies the child in error messages.
             command: program and arguments.
             log: the file that output is appended to.
-            environment: variables added to the parent's.
+            environment: variables added to the parent's. PYTHONDONTWRITEBYTECODE is not inherited,
+                because compiling the source again doubles an agent's start time.
             watch: called with the monotonic time and each chunk of output. Output then passes
                 through a pipe instead of going straight to the log.
             commanded: open a pipe to standard input for `send`.
@@ -63,7 +64,7 @@ class Process:
         self.name = name
         self.command = [str(part) for part in command]
         self.log = log
-        self._environment = {**os.environ, **environment} if environment else None
+        self._environment = {"PYTHONDONTWRITEBYTECODE": "", **(environment or {})}
         self._watch = watch
         self._commanded = commanded
         self._enter = enter
@@ -121,7 +122,7 @@ class Process:
                 stdin=asyncio.subprocess.PIPE if self._commanded else asyncio.subprocess.DEVNULL,
                 stdout=target,
                 stderr=target,
-                env=self._environment,
+                env=os.environ | self._environment,
                 start_new_session=True,
                 preexec_fn=lambda: _prepare_child(parent, self._enter),
             )

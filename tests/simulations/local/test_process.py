@@ -42,6 +42,15 @@ def python(code: str, log: Path, **settings: object) -> Process:
     return Process("child", [sys.executable, "-c", code], log=log, **settings)  # type: ignore[arg-type]
 
 
+@pytest.mark.parametrize("environment", [{}, {"PYTHONDONTWRITEBYTECODE": "1"}])
+async def test_a_child_keeps_its_bytecode_unless_told_otherwise(tmp_path, monkeypatch, environment):
+    monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")
+    code = "import sys; sys.exit(sys.dont_write_bytecode)"
+
+    async with python(code, tmp_path / "log", environment=environment) as child:
+        assert await child.wait(30) == bool(environment)
+
+
 async def test_exception_kills_the_child_and_its_descendants(tmp_path: Path) -> None:
     log = tmp_path / "log"
     child = python(WITH_CHILD, log)

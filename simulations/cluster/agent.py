@@ -44,12 +44,14 @@ class LocalAgent:
         arguments: Sequence[str] = (),
         watch: Callable[[float, bytes], None] | None = None,
         enter: Callable[[], None] | None = None,
+        namespace: int | None = None,
+        fork: bool = False,
     ) -> None:
         """Describe the agent without starting it.
 
         `command` starts an agent, and `arguments` follow the generated flags. If `http_socket` is
         given, requests use that Unix socket, which `arguments` must configure. Only servers have a
-        `wan_port`. See `Process` for `watch` and `enter`.
+        `wan_port`. See `Process` for `watch`, `enter`, `namespace` and `fork`.
         """
         self.name = name
         self.http = (host, http_port)
@@ -73,6 +75,8 @@ class LocalAgent:
             log=folder / "log",
             watch=watch,
             enter=enter,
+            namespace=namespace,
+            fork=fork,
         )
 
     @property

@@ -57,6 +57,7 @@ class LocalCluster:
         folder: Path | None = None,
         command: Sequence[str] = DEFAULT_COMMAND,
         start_within: float = 20.0,
+        fork: bool = True,
     ) -> None:
         """Describe the cluster without starting it.
 
@@ -76,6 +77,7 @@ class LocalCluster:
             folder: where to keep data and logs. None uses a temporary folder.
             command: the command that starts an agent.
             start_within: the timeout in seconds for starting, and again for joining.
+            fork: fork the agents from one parent. If false, each is a program of its own.
         """
         self.agents: list[LocalAgent] = []
         self.folder = folder or Path()
@@ -94,6 +96,7 @@ class LocalCluster:
         self._arguments = tuple(arguments)
         self._command = tuple(command)
         self._start_within = start_within
+        self._fork = fork
         self._ports = Ports()
 
     async def __aenter__(self) -> Self:
@@ -158,6 +161,7 @@ class LocalCluster:
             folder=self.folder / f"{self._prefix}{number}",
             host=self._host,
             arguments=(f"-datacenter={self.datacenter}", *role, *self._arguments, *arguments),
+            fork=self._fork,
         )
         self.agents.append(agent)
         return agent

@@ -102,7 +102,7 @@ class Machine:
         if not 0 < number <= MAX_MACHINES:
             raise OSError(f"machine {number}: there are addresses for {MAX_MACHINES}")
         self.address = f"10.77.{(number - 1) // 250}.{(number - 1) % 250 + 1}"
-        self._namespace = _new_namespace()
+        self.namespace = _new_namespace()
         outside = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
         try:
             _ip(
@@ -127,11 +127,11 @@ class Machine:
 
     def enter(self) -> None:
         """Move the calling thread, or a child before exec, into this namespace."""
-        _call("setns", self._namespace, _NEW_NETWORK)
+        _call("setns", self.namespace, _NEW_NETWORK)
 
     def close(self) -> None:
         """Release the namespace. It disappears when its last process exits."""
-        os.close(self._namespace)
+        os.close(self.namespace)
 
 
 def _new_namespace() -> int:

@@ -33,7 +33,7 @@ GOSSIP_PORT = 7946
 DISK = 4 << 20
 """A node's disk size in bytes, for plans with a disk_full step."""
 START_WITHIN = 60.0
-"""The startup timeout in seconds. Fifty agents starting together on two cores take 20 s."""
+"""The startup timeout in seconds. Fifty agents that cannot be forked take 20 s on two cores."""
 LEAVE_WITHIN = 30.0
 """Seconds allowed for a leaving agent to exit."""
 _TUNING: Final = {
@@ -210,13 +210,18 @@ class Pool:
         folder = self._folder / name
         place: dict[str, Any] = {"gossip_port": self._ports.take()}
         if machine is not None:
-            place = {"gossip_port": GOSSIP_PORT, "host": machine.address, "enter": machine.enter}
+            place = {
+                "gossip_port": GOSSIP_PORT,
+                "host": machine.address,
+                "namespace": machine.namespace,
+            }
         return LocalAgent(
             name,
             DEFAULT_COMMAND,
             http_socket=folder / "http",
             folder=folder,
             arguments=[f"-config-file={folder / 'agent.json'}"],
+            fork=True,
             **place,
         )
 

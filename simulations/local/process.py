@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ctypes
 import os
 import signal
-import sys
 import time
 from typing import TYPE_CHECKING, Self
+
+from simulations.local.child import prepare_child
+from simulations.local.forking import Fork, fork_agent
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -22,9 +23,6 @@ if TYPE_CHECKING:
     from types import TracebackType
 
 __all__ = ["Output", "Process"]
-
-_PR_SET_PDEATHSIG = 1
-_libc = ctypes.CDLL(None) if sys.platform == "linux" else None
 
 Output = bytes
 """A chunk of a child's output. It may end in the middle of a line."""
@@ -47,6 +45,8 @@ class Process:
         watch: Callable[[float, Output], None] | None = None,
         commanded: bool = False,
         enter: Callable[[], None] | None = None,
+        namespace: int | None = None,
+        fork: bool = False,
     ) -> None:
         """Describe the child without starting it.
 
@@ -59,7 +59,10 @@ class Process:
             watch: called with the monotonic time and each chunk of output. Output then passes
                 through a pipe instead of going straight to the log.
             commanded: open a pipe to standard input for `send`.
-            enter: called in the child before exec, for example to enter a namespace.
+            enter: called in the child before exec.
+            namespace: the descriptor of a namespace for the child to enter.
+            fork: if the command is our agent, try `simulations.local.forking` first. Ignored with
+                `watch`, `commanded` or `enter`.
         """
         self.name = name
         self.command = [str(part) for part in command]
@@ -68,7 +71,9 @@ class Process:
         self._watch = watch
         self._commanded = commanded
         self._enter = enter
-        self._child: asyncio.subprocess.Process | None = None
+        self._namespace = namespace
+        self._fork = fork and not (watch or commanded or enter)
+        self._child: asyncio.subprocess.Process | Fork | None = None
         self._pipe: int | None = None
         self._log_file = -1
         self._group_ended = False
@@ -108,7 +113,6 @@ class Process:
             raise RuntimeError(f"{self.name} runs already as process {self.pid}")
         self._close_output()
         self.log.parent.mkdir(parents=True, exist_ok=True)
-        parent = os.getpid()
         log = os.open(self.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
         target = log
         if self._watch is not None:
@@ -117,21 +121,35 @@ class Process:
             asyncio.get_running_loop().add_reader(self._pipe, self._read_output)
             self._log_file = log
         try:
-            self._child = await asyncio.create_subprocess_exec(
-                *self.command,
-                stdin=asyncio.subprocess.PIPE if self._commanded else asyncio.subprocess.DEVNULL,
-                stdout=target,
-                stderr=target,
-                env=os.environ | self._environment,
-                start_new_session=True,
-                preexec_fn=lambda: _prepare_child(parent, self._enter),
-            )
+            self._child = await self._spawn(target)
         except OSError:
             self._close_output()
             raise
         finally:
             os.close(target)
         self._group_ended = False
+
+    async def _spawn(self, output: int) -> asyncio.subprocess.Process | Fork:
+        parent, environment = os.getpid(), os.environ | self._environment
+        if self._fork and (
+            child := await fork_agent(self.command, environment, output, self._namespace)
+        ):
+            return child
+
+        def prepare() -> None:
+            prepare_child(parent, self._namespace)
+            if self._enter is not None:
+                self._enter()
+
+        return await asyncio.create_subprocess_exec(
+            *self.command,
+            stdin=asyncio.subprocess.PIPE if self._commanded else asyncio.subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            env=environment,
+            start_new_session=True,
+            preexec_fn=prepare,
+        )
 
     def send(self, line: str) -> None:
         """Write a line to the child's standard input. The line is lost if the child has exited."""
@@ -229,13 +247,3 @@ class Process:
             os.close(self._pipe)
             os.close(self._log_file)
             self._pipe = None
-
-
-def _prepare_child(parent: int, enter: Callable[[], None] | None) -> None:
-    """Ask the kernel to kill the child when the parent dies. Runs between fork and exec."""
-    if _libc is not None:
-        _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
-    if os.getppid() != parent:  # the parent died before prctl
-        os._exit(1)
-    if enter is not None:
-        enter()

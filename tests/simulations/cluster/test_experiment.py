@@ -60,8 +60,9 @@ async def started(scratch: Path, plan: Plan) -> asyncio.subprocess.Process:
     )  # fmt: skip
 
 
-def children_of(pid: int) -> list[int]:
-    return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+def descendants_of(pid: int) -> list[int]:
+    children = map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split())
+    return [one for child in children for one in (child, *descendants_of(child))]
 
 
 def namespace_of(pid: int) -> int:
@@ -159,7 +160,7 @@ async def test_an_interrupted_or_killed_run_leaves_no_process_namespace_or_folde
     assert process.stderr is not None
     while b"delay" not in await asyncio.wait_for(process.stderr.readline(), 40):
         pass
-    children = children_of(process.pid)
+    children = descendants_of(process.pid)
     inodes = {namespace_of(pid) for pid in [process.pid, *children]} - {namespace_of(os.getpid())}
     assert len(inodes) == 4, "three machines and their router"
     assert len(list((scratch / "tmp").iterdir())) == 1

@@ -94,6 +94,8 @@ def _size(body: bytes | asyncio.Task[bytes]) -> int:
 def _make(reply: Reply, *, pretty: bool) -> bytes | asyncio.Task[bytes]:
     """Return the JSON of a reply or, for a long list, a task that renders it."""
     data = reply.data() if callable(reply.data) else reply.data
+    if isinstance(data, bytes):
+        return data
     if not isinstance(data, Rows):
         return to_json(data, pretty=pretty)
     if len(data.items) < LONG and not data.large:

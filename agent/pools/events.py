@@ -21,7 +21,7 @@ from __future__ import annotations
 import re
 import uuid
 from collections import deque
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
@@ -85,6 +85,8 @@ class UserEvent:
     tag_filter: str = ""
     version: int = VERSION
     ltime: int = 0
+    json: bytes = field(default=b"", init=False, compare=False, repr=False)
+    """The event's JSON, cached by the HTTP API when the event is first listed."""
 
 
 def new_event(
@@ -275,7 +277,7 @@ class EventBuffer:
 
     def recent(self, name: str = "") -> list[UserEvent]:
         """The events called exactly `name`, or all of them."""
-        return [event for event in self._ring if not name or event.name == name]
+        return [event for event in self._ring if event.name == name] if name else list(self._ring)
 
     def index(self, name: str = "") -> int:
         """The index of `recent(name)`."""

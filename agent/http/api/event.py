@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import base64
 from operator import attrgetter
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from agent.http.access import in_path, lists, writes
+from agent.http.answers import to_json
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking, parse_truth
 from agent.pools.events import SIZE_LIMIT, UserEvent, check_event
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
 
 __all__ = ["render_event", "routes"]
 
@@ -90,10 +94,22 @@ async def recent(call: Call) -> Reply:
     )
     ends = (events[0].id, events[-1].id, len(events)) if events else None
     return Reply(
-        lambda: [render_event(event) for event in call.visible(events)],
+        lambda: _list_json(call.visible(events), pretty=call.pretty),
         {"X-Consul-Index": str(index)},
         version=(call.get("name"), ends),
     )
+
+
+def _list_json(events: Sequence[UserEvent], *, pretty: bool) -> bytes:
+    """Encode a list from cached parts, because watchers fetch all of it after each new event."""
+    if pretty:
+        return to_json([render_event(event) for event in events], pretty=True)
+    return b"[%b]" % b",".join([event.json or _cache_json(event) for event in events])
+
+
+def _cache_json(event: UserEvent) -> bytes:
+    object.__setattr__(event, "json", to_json(render_event(event), pretty=False))  # it is frozen
+    return event.json
 
 
 def render_event(event: UserEvent) -> dict[str, Any]:

@@ -8,9 +8,11 @@ import time
 import uuid
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, Any
+from unittest.mock import Mock
 
 import pytest
 
+from agent.http.api import event as event_api
 from agent.http.gate import GateLimits
 from agent.pools.events import EVENT_PREFIX, UserEvent, encode_event
 from gossip.events import UserEvent as SerfEvent
@@ -495,3 +497,16 @@ async def test_names_of_any_bytes_can_be_listed(one: TestAgent) -> None:
         await one.agent.cluster.fire(name)
     names = [event["Name"] for event in (await listed(one, 2)).json]
     assert names == ["\ufffd", "a\0\n"]
+
+
+async def test_each_event_is_rendered_once_for_all_lists(monkeypatch):
+    monkeypatch.setattr(event_api, "render_event", render := Mock(wraps=event_api.render_event))
+    ident = str(uuid.uuid4())  # a peer may reuse an ID
+    async with running("a") as a:
+        for name in ("one", "two", "invalid \udcff"):
+            a.agent.events.append(UserEvent(ident, name))
+            answer = await a.get("/v1/event/list")
+
+        assert render.call_count == 3
+        assert [event["Name"] for event in answer.json] == ["one", "two", "invalid \ufffd"]
+        assert (await a.get("/v1/event/list?pretty")).json == answer.json

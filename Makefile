@@ -3,8 +3,12 @@
 # the agent's dependencies, about 40 MB; other targets add the tools for tests, plots and types.
 
 VENV   ?= .venv
-PYTHON  = $(VENV)/bin/python
-PIP     = $(PYTHON) -m pip install --disable-pip-version-check -c constraints.txt
+# The first of these that can create the environment is used. A distribution's Python is built with
+# optimisation, and starts an agent in 0.7 of the time that pyenv's default build takes.
+PYTHON  = /usr/bin/python3.11 python3.11 python3
+# `make run RUNS= PYTHON=...` uses that interpreter as it is, without an environment.
+PY      = $(if $(RUNS),$(VENV)/bin/python,$(PYTHON))
+PIP     = $(PY) -m pip install --disable-pip-version-check -c constraints.txt
 RUNS    = $(VENV)/.runs
 READY   = $(VENV)/.ready
 DATACENTERS ?= 1
@@ -27,12 +31,15 @@ help:  ## This list
 	@echo "  make run N=3 EXIT=1         three agents, then stop; status 0 only if the join and the event succeeded"
 	@echo "  make run HTTP_PORT=9500     another port for the first agent's HTTP"
 	@echo "  make run KEEP=/tmp/demo     another folder for data and logs than .run"
+	@echo "  make run PYTHON=python3.12  the interpreter for a new $(VENV); make clean removes the old one"
 	@echo "  make test PYTEST='-k cluster -x'"
 	@echo "  make simulate SIMULATE='--nodes 30 --plan partition-and-heal'"
 	@echo "  make bench BENCH='-n 30 -figures event,burst -format json'"
 
+run simulate: export PYTHONDONTWRITEBYTECODE =
+
 run: $(RUNS)  ## Start N agents on this machine, join them and follow them (EXIT=1: stop when shown; SERVERS=3; DATACENTERS=2)
-	@$(PYTHON) -m simulations agents $(if $(N),-n $(N)) --datacenters $(DATACENTERS) --http-port $(HTTP_PORT) --servers $(SERVERS) --keep "$(KEEP)" $(if $(EXIT),--exit)
+	@$(PY) -m simulations agents $(if $(N),-n $(N)) --datacenters $(DATACENTERS) --http-port $(HTTP_PORT) --servers $(SERVERS) --keep "$(KEEP)" $(if $(EXIT),--exit)
 
 lint: $(READY)  ## Lint, formatting and types
 	$(VENV)/bin/ruff check .
@@ -44,28 +51,30 @@ check: lint  ## Lint, types and the core's tests, in half a minute
 
 # Tests start hundreds of agents. With PYTHONDONTWRITEBYTECODE, each would compile the source again.
 test: lint  ## Lint, types and all tests
-	$(PYTHON) -m compileall -q gossip agent simulations
+	$(PY) -m compileall -q gossip agent simulations
 	$(VENV)/bin/pytest -n 4 --dist worksteal $(PYTEST)
 
 lowest: $(READY)  ## Test with the lowest allowed versions of the dependencies
-	@$(PYTHON) .ci/lowest.py
+	@$(PY) .ci/lowest.py
 
 bench: $(READY)  ## Measure our agents beside genuine Serf (BENCH= gives the arguments)
-	@$(PYTHON) -m simulations.bench.peers $(BENCH)
+	@$(PY) -m simulations.bench.peers $(BENCH)
 
 simulate: $(READY)  ## A large pool, slow members and real processes under faults: reports/simulate/report.md
-	@$(PYTHON) -m simulations simulate $(SIMULATE)
+	@$(PY) -m simulations simulate $(SIMULATE)
 
 clean:  ## Remove the environment, caches and reports
 	rm -rf $(VENV) .venv-lowest .run reports tests/clients/node_modules .mypy_cache .pytest_cache .ruff_cache .hypothesis *.egg-info
 
-$(RUNS): pyproject.toml constraints.txt
-	@set -e; for candidate in python3.11 python3; do \
-	  if $$candidate -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then \
-	    found=$$candidate; break; fi; done; \
-	[ -n "$$found" ] || { echo "make: needs Python 3.11 or newer as python3.11 or python3" >&2; exit 1; }; \
-	echo "creating $(VENV) with $$found, once" >&2; \
-	$$found -m venv $(VENV)
+# Debian ships ensurepip separately, in python3-venv.
+$(VENV)/bin/pip:
+	@for candidate in $(PYTHON); do \
+	  if $$candidate -c 'import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then \
+	    echo "creating $(VENV) with $$candidate, once" >&2; \
+	    exec $$candidate -m venv $(VENV); fi; done; \
+	echo "make: needs Python 3.11 or newer with venv and ensurepip; tried $(PYTHON)" >&2; exit 1
+
+$(RUNS): pyproject.toml constraints.txt | $(VENV)/bin/pip
 	@$(PIP) -e .
 	@touch $(RUNS)
 

@@ -189,8 +189,10 @@ class Agent:
 
     # Lifecycle
 
-    async def start(self) -> None:
+    async def start(self, before_bind: Callable[[], None] = lambda: None) -> None:
         """Start the pools and rejoin the members known from the last run.
+
+        `before_bind` is called once the stored state is loaded, to free the gossip ports.
 
         Raises:
             OSError: a gossip address cannot be bound.
@@ -200,6 +202,7 @@ class Agent:
         if self.leading is not None:
             await self.leading.open()
         await self.local.start()
+        before_bind()
         for pool in self._pools:
             await pool.start()
         if self.wan and not self.config.ports.serf_wan:  # the port is known only after binding

@@ -11,6 +11,7 @@ from agent.commands.support.base import FORMAT, Command, CommandError, check_fla
 from agent.config.parse import AGENT_FLAGS, SECRET_FLAGS, parse
 from agent.config.schema import AgentConfigError
 from agent.flags import UsageError, parse_flags
+from agent.process.early_ports import listen_early
 from agent.process.loading import load
 from agent.secrets.in_flags import SecretFlags
 from gossip.errors import GossipError
@@ -47,9 +48,10 @@ def _run(context: Context) -> int:
         with suppress(OSError):  # the file may have been moved
             if problem := exposure_of(Path(name), "file"):
                 context.note(problem)
-    # Import late, so that configuration errors are reported without loading the agent.
-    runner = load("agent.process.run")
-    return int(runner.run(config, reload=lambda: parse(argv, secrets)))
+    with listen_early(config) as ports:
+        # Import late, so that configuration errors are reported without loading the agent.
+        runner = load("agent.process.run")
+        return int(runner.run(config, reload=lambda: parse(argv, secrets), before_bind=ports.close))
 
 
 def _format_flags(context: Context) -> list[str]:

@@ -55,10 +55,15 @@ THREADS_END_WITHIN = 1.0
 """Total seconds to wait for idle threads to exit."""
 
 
-def run(config: AgentConfig, *, reload: Callable[[], AgentConfig] | None = None) -> int:
+def run(
+    config: AgentConfig,
+    *,
+    reload: Callable[[], AgentConfig] | None = None,
+    before_bind: Callable[[], None] = lambda: None,
+) -> int:
     """Run an agent until it stops, and return the exit code.
 
-    `reload`, if given, reads the configuration again on SIGHUP.
+    `reload`, if given, reads the configuration again on SIGHUP. See `Agent.start` for `before_bind`.
 
     Raises:
         GossipError: the agent could not start.
@@ -75,7 +80,7 @@ def run(config: AgentConfig, *, reload: Callable[[], AgentConfig] | None = None)
             node_id = ensure_node_id(config)
             with asyncio.Runner(loop_factory=_loop_factory()) as runner:
                 runner.get_loop().set_default_executor(_Threads(thread_name_prefix="asyncio"))
-                code = runner.run(_run(config, node_id, handler, reload))
+                code = runner.run(_run(config, node_id, handler, reload, before_bind))
     finally:
         handler.open()
     _exit_if_threads_hang(code)
@@ -87,8 +92,9 @@ async def _run(
     node_id: str,
     handler: LogHandler,
     reload: Callable[[], AgentConfig] | None,
+    before_bind: Callable[[], None],
 ) -> int:
-    return await _Process(config, node_id, handler, reload).run()
+    return await _Process(config, node_id, handler, reload).run(before_bind)
 
 
 class _Process:
@@ -116,7 +122,7 @@ class _Process:
         self._hangup = asyncio.Event()
         self._tasks = Tasks(log)
 
-    async def run(self) -> int:
+    async def run(self, before_bind: Callable[[], None]) -> int:
         loop = asyncio.get_running_loop()
         files = FileWatch()
         loop.set_exception_handler(files)
@@ -126,7 +132,7 @@ class _Process:
             loop.add_signal_handler(number, self._signals.put_nowait, number)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})  # see `agent.commands.agent`
         try:
-            await self._start()
+            await self._start(before_bind)
             self._tasks.spawn(self._follow_hangups())
             self._tasks.spawn(files.run())
             code = await self._wait()
@@ -144,9 +150,9 @@ class _Process:
         log.info("stopped exit=%d", code)
         return code
 
-    async def _start(self) -> None:
+    async def _start(self, before_bind: Callable[[], None]) -> None:
         try:
-            await self._agent.start()
+            await self._agent.start(before_bind)
         except OSError as error:
             ports = self._at_start.ports
             pools = {"-serf-lan-port": ports.serf_lan, "-serf-wan-port": ports.serf_wan}

@@ -5,27 +5,15 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+from importlib import import_module
 from typing import TYPE_CHECKING
-
-from simulations.commands import (
-    agents,
-    campaign,
-    cluster,
-    consistency,
-    fuzz,
-    model,
-    planted,
-    replay,
-    scale,
-    scenario,
-    simulate,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
 COMMANDS = (
-    agents, simulate, campaign, planted, fuzz, scale, scenario, model, cluster, consistency, replay,
+    "agents", "simulate", "campaign", "planted", "fuzz", "scale", "scenario", "model", "cluster",
+    "consistency", "replay",
 )  # fmt: skip
 """Modules that add their subcommands, in the order of the help."""
 EXAMPLES = """examples:
@@ -53,7 +41,7 @@ INTERRUPTED = 130
 """Exit status after Ctrl-C, as shells give it."""
 
 
-def command_line() -> argparse.ArgumentParser:
+def command_line(modules: Sequence[str] = COMMANDS) -> argparse.ArgumentParser:
     """Build the parser. Calling ``options.do(options)`` runs the chosen subcommand."""
     parser = argparse.ArgumentParser(
         prog="python -m simulations", epilog=EXAMPLES,
@@ -61,14 +49,17 @@ def command_line() -> argparse.ArgumentParser:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )  # fmt: skip
     subparsers = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
-    for command in COMMANDS:
-        command.add_to(subparsers)
+    for name in modules:
+        import_module(f"simulations.commands.{name}").add_to(subparsers)
     return parser
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command and return its exit status. Exit with status 2 on bad usage."""
-    options = command_line().parse_args(arguments)
+    arguments = sys.argv[1:] if arguments is None else arguments
+    # Importing the other commands would triple the start time.
+    named = [name for name in arguments[:1] if name in COMMANDS]
+    options = command_line(named or COMMANDS).parse_args(arguments)
     try:
         status: int = options.do(options)
         sys.stdout.flush()

@@ -11,8 +11,6 @@ from tempfile import TemporaryFile
 from typing import TYPE_CHECKING, TypeAlias
 
 from simulations.campaign.plan import ACTIONS
-from simulations.reports import plots
-from simulations.reports.document import plain
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -110,6 +108,8 @@ def say(text: str = "") -> None:
 
 def say_json(value: object) -> None:
     """Print a JSON document to standard output."""
+    from simulations.reports.document import plain  # noqa: PLC0415 - it loads the whole simulator
+
     text = json.dumps(plain(value), indent=2, sort_keys=True, allow_nan=False)
     sys.stdout.write(text + "\n")
 
@@ -128,6 +128,8 @@ def writable(folder: Path) -> bool:
     except OSError as error:
         sys.stderr.write(f"no report can be written to {folder}: {error.strerror}\n")
         return False
+    from simulations.reports import plots  # noqa: PLC0415 - it loads the whole simulator
+
     if not plots.available():
         sys.stderr.write("matplotlib is not installed (the extra sim), so there will be no plots\n")
     return True

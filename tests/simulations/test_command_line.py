@@ -140,3 +140,12 @@ def test_report_write_failure_is_reported_without_a_traceback(
 
     assert main(["scenario", "load", "--tiny", "--jobs", "1", "--out", str(tmp_path)]) == 1
     assert "error: [Errno 28] No space left on device" in capsys.readouterr().err
+
+
+def test_the_demo_loads_neither_the_simulator_nor_aiohttp():
+    command = [sys.executable, "-Ximporttime", "-m", "simulations", "agents", "--help"]
+
+    loaded = subprocess.run(command, capture_output=True, text=True, check=True).stderr.split()
+
+    assert "simulations.cluster.agent" in loaded
+    assert not {"aiohttp", "simulations.world.world"}.intersection(loaded)

@@ -101,6 +101,7 @@ class HttpParticipant(Participant):
 
     def __init__(self, agent: LocalAgent, news: NewsFeed) -> None:
         self.news = news
+        self.http = agent.http
         self._agent = agent
         self._connections = asyncio.Semaphore(CONNECTIONS)
         self.name, self.gossip, self.process = agent.name, agent.gossip, agent.process

@@ -11,12 +11,16 @@ from simulations.bench.figures import (
     mixed,
     pause,
     rate,
+    restart,
     start,
+    watch,
 )
 
 __all__ = ["FIGURES"]
 
 FIGURES: dict[str, Figure] = {
     module.FIGURE.name: module.FIGURE
-    for module in (start, idle, join, event, rate, burst, leave, detect, pause, mixed)
-}
+    for module in (
+        start, restart, idle, join, event, rate, watch, burst, leave, detect, pause, mixed,
+    )
+}  # fmt: skip

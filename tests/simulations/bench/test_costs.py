@@ -1,0 +1,30 @@
+"""The benchmarks of starts and watchers measure every quantity that they declare."""
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from simulations.bench.figures import FIGURES, restart, watch
+from simulations.bench.lab import Lab
+from simulations.bench.launch import LAUNCH
+
+
+@pytest.mark.parametrize("name", ["start", "restart", "watch"])
+async def test_figure(name, monkeypatch):
+    monkeypatch.setattr(watch, "LISTED", 2)
+    monkeypatch.setattr(restart, "SPIN", ["true"])  # spares the tests that run meanwhile
+
+    samples = await FIGURES[name].measure(Lab(1, 0.2, 1, print, None), "agent")
+
+    assert all(samples[quantity.key] for quantity in FIGURES[name].quantities)
+
+
+def test_launch():
+    flags = ["-n=2", "-rounds=1", "-systems=agent", "-format=json"]
+
+    output = subprocess.check_output([sys.executable, "-m", "simulations.bench.launch", *flags])
+
+    measured = [row["quantity"] for row in json.loads(output)["figures"] if row["median"]["agent"]]
+    assert measured == [quantity.key for quantity in LAUNCH.quantities]

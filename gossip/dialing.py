@@ -49,7 +49,8 @@ def _queue_errors(sock: socket.socket, *, enabled: bool) -> bool:
     if sys.platform != "linux":
         return False
     try:
-        sock.setsockopt(*_RECVERR[sock.family], enabled)
+        for family in {socket.AF_INET, sock.family}:  # an IPv6 socket may carry IPv4
+            sock.setsockopt(*_RECVERR[family], enabled)
     except OSError:
         return False
     return True

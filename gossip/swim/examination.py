@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from gossip.wire.address import Address
     from gossip.wire.messages import Suspect
 
-__all__ = ["LAST_LOOK", "Examiner", "examines", "restart_grace"]
+__all__ = ["LAST_LOOK", "PATIENCE", "Examiner", "examines", "restart_grace"]
 
 MAX_EXAMINATIONS = 2
 """Examinations at a time. More closed ports than this are not a single death."""

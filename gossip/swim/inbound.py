@@ -65,9 +65,9 @@ class Inbound:
         """Whether a member that has not left, including this one, is in the network."""
         if now >= self._refresh_at:
             self._refresh_at = now + REFRESH
-            self._members = {
-                network_of(record.info.address[0])
-                for record in self._membership.table
-                if record.status is not Status.LEFT
-            }
+            self._members = self._networks()
         return network in self._members
+
+    def _networks(self) -> set[str]:
+        table = self._membership.table
+        return {network_of(r.info.address[0]) for r in table if r.status is not Status.LEFT}

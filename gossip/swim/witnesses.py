@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from gossip.swim.membership import Membership
     from gossip.wire.address import Address
 
-__all__ = ["NACK_WAIT", "Witnesses"]
+__all__ = ["BATCH", "MAX_WITNESSES", "NACK_WAIT", "Witnesses"]
 
 MAX_WITNESSES = 9
 BATCH = 3

@@ -41,6 +41,9 @@ def add_to(commands: Subparsers) -> None:
         "--seconds", type=between(0.1, 86_400), default=10.0, help="idle virtual seconds (10)"
     )
     command.add_argument("--idle", action="store_true", help="leave out event, kill and leave")
+    command.add_argument(
+        "--coordinates", action="store_true", help="let the nodes learn network coordinates"
+    )
     command.set_defaults(do=scale)
 
 
@@ -51,7 +54,11 @@ def scale(options: argparse.Namespace) -> int:
         sys.stderr.write(f"... {step}\n")
 
     figures = measure(
-        options.nodes, seconds=options.seconds, idle_only=options.idle, on_progress=on_progress
+        options.nodes,
+        seconds=options.seconds,
+        idle_only=options.idle,
+        coordinates=options.coordinates,
+        on_progress=on_progress,
     )
     if options.json:
         say_json(figures)

@@ -6,7 +6,8 @@
 
 Each member probes every other once per round, in its own order. Probes of the dead member are
 therefore spread evenly, about one per interval at any pool size. Broadcasts follow
-`simulations.model.spread`, and timeouts follow `gossip.swim.suspicion`.
+`simulations.model.spread`, and timeouts follow `gossip.swim.suspicion`. An early verdict
+(`gossip.swim.examination`) assumes that no other member is suspect or dies meanwhile.
 """
 
 from __future__ import annotations
@@ -17,8 +18,11 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from gossip.swim.examination import LAST_LOOK, PATIENCE, examines, restart_grace
+from gossip.swim.membership import FAREWELL_FANOUT
 from gossip.swim.probe import REFUSED_SHARE
 from gossip.swim.suspicion import Suspicion, suspicion_bounds
+from gossip.swim.witnesses import BATCH, MAX_WITNESSES, NACK_WAIT
 from simulations.model.spread import spread
 from simulations.scenarios.support import theory
 from simulations.world.network import RETRANSMIT_TIMEOUT
@@ -59,7 +63,7 @@ def detect(
     """Model the death of one member, reporting progress to `on_progress`.
 
     With `refused`, the member's machine still refuses connections, so our nodes fail the probe
-    early. Otherwise a probe fails at the end of its interval, as it always does in memberlist.
+    early and examine it. Otherwise a probe fails at the end of its interval, as in memberlist.
     """
     others = pool.members - 1
     round_length = others * pool.config.probe_interval
@@ -85,6 +89,12 @@ def detect(
         heard[number] = suspicion.known_at
     heard.sort(axis=0)
     timeouts = _timeouts(pool, heard)
+    if refused and examines(pool.config, pool.members):
+        early = [probes[accuser] + _time_to_verdict(pool, rng) for accuser in first]
+        timeouts[first] = np.minimum(timeouts[first], early)
+        told = rng.choice(others, min(FAREWELL_FANOUT, others), replace=False)
+        told = told[rng.random(len(told)) >= pool.loss]
+        timeouts[told] = np.minimum(timeouts[told], min(early) + pool.latency)
     timeouts[others] = inf  # the last row is the dead member
     death = spread(pool, timeouts, rng, on_progress=lambda step: on_progress(f"death, {step}"))
     return Detection(float(verdicts.min()), death.known_at[:others], packets + death.packets)
@@ -101,6 +111,17 @@ def _time_to_fail(pool: Pool, rng: np.random.Generator, probes: int, *, refused:
     refusal = config.probe_timeout + segments.sum(axis=1)
     taken: Floats = np.minimum(refusal + config.probe_timeout * REFUSED_SHARE, whole)
     return taken
+
+
+def _time_to_verdict(pool: Pool, rng: np.random.Generator) -> float:
+    """Return the time from a missed ping to the early verdict; infinity if a witness is too late."""
+    timeout = pool.config.probe_timeout
+    due = restart_grace(pool.config) + (timeout if pool.loss else 0.0)
+    witnesses = min(MAX_WITNESSES, pool.members - 2)
+    repeats = rng.geometric((1 - pool.loss) ** 2, witnesses) - 1
+    asked = 1 + np.arange(witnesses) // BATCH + repeats * NACK_WAIT
+    agreed = float(asked.max() + 1) * timeout
+    return max(due, agreed) + LAST_LOOK * timeout if agreed < due + PATIENCE * timeout else inf
 
 
 def _timeouts(pool: Pool, heard: Floats) -> Floats:

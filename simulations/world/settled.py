@@ -13,6 +13,7 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
+from gossip.swim.inbound import Inbound
 from gossip.swim.push_pull import StateExchange, push_pull_scale
 from gossip.wire.body import BodyReader
 from gossip.wire.messages import PushPull
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from gossip.wire.messages import Message
     from simulations.world.shared import Roster, SharedRows
 
-__all__ = ["SettledExchange", "States", "read_known_states"]
+__all__ = ["SettledExchange", "SettledInbound", "States", "read_known_states"]
 
 _RECORD_FIELDS = attrgetter("info", "incarnation", "status")
 _MEMBER_FIELDS = attrgetter("status", "status_ltime")
@@ -121,6 +122,19 @@ class KnownBody(BodyReader):
 def read_known_states(exchange: Exchange, states: States) -> None:
     """Have an exchange recognise states that were sent before."""
     exchange.reader._body = KnownBody(states)  # noqa: SLF001 - not given by the core's constructor
+
+
+class SettledInbound(Inbound):
+    """Uses the roster's set of addresses while a node's own would be equal to it."""
+
+    def __init__(self, node: Node, roster: Roster, records: SharedRows[Any]) -> None:
+        super().__init__(node.membership)
+        self._roster, self._records = roster, records
+
+    def _networks(self) -> set[str]:
+        if self._records.differing(lambda r: (r.info.address, r.status is NodeState.LEFT)):
+            return super()._networks()
+        return self._roster.networks
 
 
 class SettledExchange(StateExchange):

@@ -24,8 +24,9 @@ from gossip.serf.members import SerfMember
 from gossip.serf.tags import encode_own_tags
 from gossip.swim.members import NodeInfo, Record, Status
 from gossip.swim.membership import own_versions
+from gossip.swim.places import network_of
 from gossip.wire.address import parse_ip
-from simulations.world.settled import SettledExchange, States, read_known_states
+from simulations.world.settled import SettledExchange, SettledInbound, States, read_known_states
 from simulations.world.world import World
 
 if TYPE_CHECKING:
@@ -52,6 +53,7 @@ class Roster:
     def __init__(self, infos: list[NodeInfo], now: float) -> None:
         self.infos = infos
         self.index = {info.name: position for position, info in enumerate(infos)}
+        self.networks = {network_of(info.address[0]) for info in infos}
         self.vsn = infos[0].vsn
         self.states = States()
         self.records = [_alive(info, now) for info in infos]
@@ -332,6 +334,8 @@ def share(node: Node, roster: Roster, rng: Random, *, shortcut: bool) -> None:
     node.member_clock.witness(JOIN_LTIME)
     membership.dissemination.resize(nodes=size, members=size)
     SettledExchange.install(node, roster, rows, members, shortcut=shortcut)
+    if shortcut:
+        membership.inbound = SettledInbound(node, roster, rows)
 
 
 class SharedWorld(World):

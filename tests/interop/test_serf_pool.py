@@ -7,6 +7,7 @@ import base64
 import contextlib
 import time
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -167,6 +168,26 @@ async def test_a_killed_member_fails_and_a_restarted_one_is_alive_with_its_new_t
     await eventually(lambda: pool.all_see("go-2", "alive"), within=10, what="go-2 alive again")
     tags = {member["Name"]: member["Tags"] for member in await pool.serfs[0].rpc.members()}
     assert tags["py-2"] == {"role": "reborn"}
+
+
+async def test_genuine_agents_witness_and_accept_an_early_verdict(start_serf, start_ours):
+    # Under load, stalls drop examinations, and a genuine agent's suspicion may end first.
+    ours = await start_ours("py", suspicion_mult=30, restart_grace=2)
+    witness = await start_serf("witness")
+    await witness.join([ours.local_address])
+    pool = MixedPool([witness], [ours])
+    for number in range(8):
+        victim = await start_serf(f"victim-{number}")
+        await victim.join([ours.local_address, witness.gossip])
+        await eventually(partial(pool.all_see, victim.name, "alive"), within=30, what="a join")
+        await victim.process.kill()
+        await eventually(partial(pool.all_see, victim.name, "failed"), within=60, what="a failure")
+        if ours.node.stats["declared_dead_early"]:
+            break
+
+    assert ours.node.stats["declared_dead_early"] == 1
+    assert f"Marking {victim.name} as failed" not in witness.process.log.read_text()
+    assert await pool.everybody_alive()
 
 
 async def test_force_leave_works_from_either_side_and_a_live_member_refutes_it(

@@ -150,15 +150,21 @@ def test_the_first_suspicion_comes_after_the_same_time_in_any_pool() -> None:
         assert mean == pytest.approx(e / (e - 1), abs=0.5)
 
 
-def test_nobody_is_declared_failed_before_the_shortest_suspicion_ends() -> None:
+def test_no_dead_machine_is_declared_failed_before_the_shortest_suspicion_ends() -> None:
     settled = pool(1000)
     _, shortest, _ = suspicion_bounds(settled.config, 1000)
 
-    death = detect(settled, dice())
+    death = detect(settled, dice(), refused=False)
 
     assert len(death.failed_at) == 999
     assert death.failed_at.min() >= death.suspected_at + shortest
     assert not isinf(death.failed_at.max())
+
+
+def test_a_killed_process_is_declared_failed_after_the_grace() -> None:
+    death = detect(pool(1000), dice())
+
+    assert death.failed_at.min() - death.suspected_at == pytest.approx(2.1 - 0.625, abs=0.01)
 
 
 def test_a_machine_that_is_gone_is_suspected_at_the_end_of_the_interval() -> None:

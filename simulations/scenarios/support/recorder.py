@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.events import MemberFailed, MemberLeft, UserEvent
 from gossip.swim.members import Status
-from gossip.wire.address import Address
 from simulations.world.chains import NOTHING, Depths
 from simulations.world.watch import Watch
 
 if TYPE_CHECKING:
     from gossip.events import Event
+    from gossip.wire.address import Address
     from simulations.world.host import Host
     from simulations.world.watch import Transition
 

@@ -34,27 +34,33 @@ def measure(
     *,
     seconds: float = 10.0,
     idle_only: bool = False,
+    coordinates: bool = False,
     on_progress: Callable[[str], None] = lambda _step: None,
 ) -> dict[str, float | int]:
     """Simulate a settled pool: idle, then one event, one kill, one leave.
 
     The idle phase lasts `seconds` of virtual time. `idle_only` skips the rest. `on_progress`
-    receives progress messages.
+    receives progress messages. `coordinates` cost time and affect none of the three.
     """
     on_progress(f"making a settled pool of {nodes:,} nodes")
     thresholds = gc.get_threshold()
     gc.set_threshold(GARBAGE)
     try:
-        return _measure(nodes, seconds, on_progress, idle_only=idle_only)
+        return _measure(nodes, seconds, on_progress, idle_only=idle_only, coordinates=coordinates)
     finally:
         gc.set_threshold(*thresholds)
 
 
 def _measure(
-    nodes: int, seconds: float, on_progress: Callable[[str], None], *, idle_only: bool
+    nodes: int,
+    seconds: float,
+    on_progress: Callable[[str], None],
+    *,
+    idle_only: bool,
+    coordinates: bool,
 ) -> dict[str, float | int]:
     started, started_cpu, before = perf_counter(), process_time(), _memory()
-    world = SharedWorld(nodes)
+    world = SharedWorld(nodes, coordinates=coordinates)
     for host in world.hosts.values():
         host.keep_events = False
     figures: dict[str, float | int] = {"nodes": nodes, "made in, s": perf_counter() - started}

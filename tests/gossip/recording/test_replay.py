@@ -51,7 +51,8 @@ async def turmoil(pool, own):
     """Use every input of the core, under faults."""
     for cluster in (own, pool["node1"], pool["node2"]):
         cluster.on_query("hidden-query", answer)
-    await own.join([pool.address("node1")])
+    with suppress(JoinError):  # if the snapshot's rejoin is first, only the refused node5 is new
+        await own.join([pool.address("node1")])
     await asyncio.sleep(2)
     assert (await own.keys.install(NEW, relay_factor=2)).ok
     assert (await pool["node1"].keys.use(NEW)).ok
@@ -291,10 +292,10 @@ def test_every_method_that_takes_the_time_is_recorded():
         (lambda _: b"", "not a record"),
         (lambda data: data[:-1], "truncated"),
         (lambda data: data[:-4] + bytes(4), "does not decompress"),
-        (lambda _: MAGIC + b"\x02", "has format 2"),
+        (lambda _: MAGIC + b"\x01", "has format 1"),
         (lambda _: write([]), "damaged"),
         (lambda _: write([bytes(2 << 20)]), "expands beyond"),
-        (lambda _: MAGIC + b"\x01" + zlib.compress(b"\xdd\xff\xff\xff\xff"), "too large"),
+        (lambda _: MAGIC + b"\x02" + zlib.compress(b"\xdd\xff\xff\xff\xff"), "too large"),
         (lambda data: write([*read(data), ("__init__", 0, [1.0], [])]), "unknown input"),
     ],
 )
@@ -326,7 +327,7 @@ def test_altered_content_raises_only_our_errors():
         altered = bytearray(plain)
         altered[dice.randrange(len(plain))] = dice.randrange(256)
         with suppress(GossipError):
-            replayed(MAGIC + b"\x01" + zlib.compress(altered, 0))
+            replayed(MAGIC + b"\x02" + zlib.compress(altered, 0))
 
 
 def test_comparisons_of_views_replay_exactly_and_are_left_out_of_anonymous_records():

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 from collections import Counter, deque
-from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -339,14 +338,15 @@ def test_half_a_round_of_targets_has_no_repetition(size: int) -> None:
         assert len({id(record) for record in recent}) == len(recent)
 
 
-def test_two_targets_take_turns() -> None:
+@pytest.mark.parametrize("count", [2, 3, 4])
+def test_few_targets_take_turns(count) -> None:
     ring = GossipRing(random.Random(3))
-    for record in records(2):
+    for record in records(count):
         ring.add(record)
 
     targets = [id(ring.next(eligible)) for _ in range(40)]
 
-    assert all(a != b for a, b in pairwise(targets))
+    assert all(len(set(targets[at : at + count])) == count for at in range(41 - count))
 
 
 def test_everybody_is_a_target_equally_often() -> None:

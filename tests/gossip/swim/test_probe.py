@@ -293,16 +293,18 @@ def test_health_score_scales_the_interval_but_not_the_ack_timeout() -> None:
 
 
 @pytest.mark.parametrize(("nacks", "score"), [(0, 3), (1, 2), (2, 1), (3, 0), (5, 0)])
-def test_nacks_prevent_a_health_penalty(nacks: int, score: int) -> None:
+@pytest.mark.parametrize("late", [False, True])
+def test_nacks_prevent_a_health_penalty(nacks: int, score: int, late: bool) -> None:
     rig = rig_with("ann", "bob", "cat", "dan")
     ping = next_ping(rig)
-    rig.advance(0.5)
+    rig.advance(1.01 if late else 0.5)
 
     rig.hear(*[Nack(ping.seq_no)] * nacks)
-    rig.advance(0.5)
+    rig.advance(0.61)
 
     assert rig.status(ping.node) is Status.SUSPECT
     assert rig.m.awareness.score == score
+    assert rig.m.awareness.backoff == (3 if late else score)
 
 
 def test_without_anybody_who_could_nack_a_failure_costs_one_point() -> None:
@@ -326,7 +328,7 @@ def test_only_members_that_nack_count_as_expected() -> None:
     rig.advance(0.5)
     expected = sum(request.nack for request in sent(rig, IndirectPing))
 
-    rig.advance(0.5)
+    rig.advance(0.61)
 
     assert rig.m.awareness.score == max(expected, 1)
     assert expected == (0 if ping.node == "cat" else 1)

@@ -48,6 +48,7 @@ class _Cause(Enum):
         "Start it again. If it is gone for good: gossip force-leave {argument}",
         "If the restart was not planned, read the log of {name} for the reason.",
     )
+    ENDED_EARLY = ("its process ended, judging by the early verdict", *ENDED[1:])
     PAUSED = (
         "its process did not run, or far too slowly (TCP connected but stayed silent)",
         "On {name}, look for a stopped process, swapping or a lack of CPU.",
@@ -162,6 +163,8 @@ def _cause(change: Change) -> _Cause:
     plain = {Tcp.REFUSED: _Cause.ENDED, Tcp.FILTERED: _Cause.FILTERED, Tcp.CLOSED: _Cause.REJECTED}
     if tcp in plain:
         return plain[tcp]
+    if change.early and not (probe or change.heard):
+        return _Cause.ENDED_EARLY
     if probe and probe.relays and not probe.nacks and len(change.accusers) <= 1:
         return _Cause.HERE
     if change.heard:

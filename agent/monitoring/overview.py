@@ -237,4 +237,4 @@ class Overview:
 
 def _machine_answers(change: Change) -> bool:
     tcp = change.probe.tcp if change.probe else Tcp.UNTRIED
-    return change.heard or tcp in {Tcp.REFUSED, Tcp.SILENT, Tcp.CLOSED}
+    return change.heard or change.early or tcp in {Tcp.REFUSED, Tcp.SILENT, Tcp.CLOSED}

@@ -83,6 +83,7 @@ class Change:
         heard: its packets or accusations arrived while it was suspect, and it still failed.
         accused: members that it accused while it was suspect or failed itself.
         mistakes: the first accuser's recent false accusations, if they suggest trouble there.
+        early: an accuser declared it dead sooner than a suspicion can end, as after an examination.
     """
 
     number: int
@@ -102,6 +103,7 @@ class Change:
     heard: bool = False
     accused: tuple[str, ...] = ()
     mistakes: int = 0
+    early: bool = False
 
 
 @dataclass(slots=True, frozen=True)

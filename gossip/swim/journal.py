@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from gossip.swim.accusers import Accusers
 from gossip.swim.evidence import Change, Path, Probe, State, Tcp, Way
 from gossip.swim.members import Status
+from gossip.swim.suspicion import suspicion_bounds
 
 if TYPE_CHECKING:
     from gossip.swim.membership import Membership
@@ -30,6 +31,8 @@ MAX_NAME_LENGTH = 256
 """Characters kept of an accuser's name, which is unchecked text from the network."""
 STALL_WINDOW = 60.0
 """Seconds for which a stall is evidence. This bounds the list, as each stall takes 0.1 s."""
+EARLY_SHARE = 0.6
+"""A verdict within this share of the shortest suspicion is taken for an early one."""
 FLAP_TIMEOUT = 60.0
 """A failed member that returns within this many seconds has flapped, as in Serf."""
 
@@ -41,6 +44,7 @@ class Case:
     accusers: tuple[str, ...] = ()
     probe: Probe | None = None
     declared_by: str = ""
+    early: bool = False
     heard: bool = False
     accused: dict[str, float] = field(default_factory=dict)
 
@@ -131,9 +135,15 @@ class Journal:
         if record and record.incarnation == incarnation and record.status is not Status.LEFT:
             self._case(name).probe = probe
 
-    def declared(self, name: str, sender: str) -> None:
+    def declared(self, name: str, sender: str, now: float) -> None:
         """Note an accepted dead message. The layer above decides which change it causes."""
-        self._case(name).declared_by = sender[:MAX_NAME_LENGTH]
+        case, membership = self._case(name), self._membership
+        case.declared_by = sender[:MAX_NAME_LENGTH]
+        # A node that was paused or cut off may only have heard of the suspicion late.
+        if sender in case.accusers and not membership.awareness.backoff:
+            lasted = membership.driver_time(now) - self.latest[name].at
+            _, shortest, _ = suspicion_bounds(membership.config, len(membership.table))
+            case.early = lasted < shortest * EARLY_SHARE
 
     # Changes
 
@@ -197,6 +207,7 @@ class Journal:
             heard=case.heard and State.FAILED in {before, after},
             accused=self.accused_by(name, at),
             mistakes=mistakes,
+            early=case.early,
         )
         self._ring.append(change)
         if before is State.FAILED and after is State.ALIVE and change.lasted < FLAP_TIMEOUT:

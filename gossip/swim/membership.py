@@ -401,7 +401,7 @@ class Membership(Outbox):
         self.meter.count("msg_dead")
         if record.status is Status.SUSPECT:
             self.meter.count("suspicion_left" if status is Status.LEFT else "suspicion_failed")
-        self.journal.declared(dead.node, dead.sender)
+        self.journal.declared(dead.node, dead.sender, now)
         record.incarnation = dead.incarnation
         self.table.set_status(record, status, now)
         if record is self.own:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import random
 import time
 from typing import TYPE_CHECKING
 
@@ -38,6 +40,7 @@ async def kill(
     pool: Pool, victim: Participant, observers: Sequence[Participant]
 ) -> tuple[float, float]:
     """Kill an agent. Return the seconds until the first and the last observer report it failed."""
+    await asyncio.sleep(random.random())  # or the last verdict would fix the phase of this kill
     at = time.monotonic()
     await victim.process.kill()
 
@@ -58,7 +61,7 @@ FIGURE = Figure(
     "one agent is killed (SIGKILL)",
     (
         Quantity("first", "first announces it failed", "s"),
-        Quantity("all", "all announce it failed", "s", Goal(1.0)),
+        Quantity("all", "all announce it failed", "s", Goal(0.5)),
         Quantity("false", "running agents announced failed", "", Goal(0, against=None)),
     ),
     measure,

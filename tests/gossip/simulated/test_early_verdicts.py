@@ -100,6 +100,8 @@ def test_a_dead_machine_raises_no_health_score():
         levels |= {(a.score, a.backoff) for a in (h.node.membership.awareness for h in others)}
 
     assert max(levels) == (0, 3)
+    pool.run(1)
+    assert "process ended" not in stories(pool)
 
 
 def stories(pool):
@@ -108,11 +110,12 @@ def stories(pool):
 
 def test_the_journal_explains_an_early_verdict():
     pool = Pool()
-    pool.kill(pool.joined(4)[0])
+    pool.kill(pool.joined(10)[0])
 
     pool.run(10)
 
     assert "found its port closed for longer than a restart may take" in stories(pool)
+    assert stories(pool).count("failed: its process ended") == 9
 
 
 def test_the_journal_does_not_take_a_firewall_for_a_crash():

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import ssl
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 import aiohttp
 
+from agent.net.post_target import PostTarget
 from agent.net.unreachable import why_unreachable
 from agent.tls.settings import server_name
 from gossip.errors import GossipError
@@ -32,7 +34,9 @@ KEEP_ALIVE = 15.0
 that they are about to close."""
 MAX_REFUSAL = 200
 """Bytes of a server's refusal that are quoted in the error message."""
-PIECE = 64 * 1024
+MAX_TARGETS = 256
+"""Servers whose parsed URL is cached."""
+_HEADERS = {"Content-Type": "application/octet-stream"}
 _ALERT = "_ALERT_"
 """Marks the OpenSSL errors that report an alert from the peer."""
 
@@ -58,14 +62,15 @@ class Poster:
 
     def __init__(self, source: str = "") -> None:
         self._source, _, self._zone = source.partition("%")
-        self._session: aiohttp.ClientSession | None = None
+        self._pool: aiohttp.TCPConnector | None = None
+        self._target = lru_cache(MAX_TARGETS)(self._new_target)
         self._closed = False
 
     async def close(self) -> None:
         """Close all connections. Requests in progress fail. Idempotent."""
         self._closed = True
-        if self._session is not None:
-            await self._session.close()
+        if self._pool is not None:
+            await self._pool.close()
 
     async def post(
         self, address: Address, data: bytes, tls: Tls | None = None, datacenter: str = ""
@@ -79,66 +84,53 @@ class Poster:
             PostError: the request failed; see the subclasses. The text is meant for users.
             GossipError: the poster is closed.
         """
-        session = self._open()
-        scheme, name, context = "http", None, None
+        pool, name, context = self._open(), None, None
         if tls is not None and tls.outgoing is not None:
-            scheme, name, context = "https", server_name(datacenter, tls.domain), tls.outgoing
+            name, context = server_name(datacenter, tls.domain), tls.outgoing
             if not _is_dns_name(name):  # the datacenter name comes from gossip
                 raise UnreachedError("tls: no certificate can name a server of this datacenter")
         try:
-            async with session.post(
-                f"{scheme}://{self._target(address)}{FORWARD_PATH}",
-                data=data,
-                allow_redirects=False,
-                ssl=context or True,
-                server_hostname=name,
-            ) as response:
-                if response.status != 200:
-                    raise RefusedError(await _refusal(response))
-                return await _body(response)
+            target = self._target(address, context, name)
+            async with target.post(pool, _HEADERS, data) as (status, content):
+                if status != 200:
+                    text = (await content.read(MAX_REFUSAL)).decode("utf-8", "replace")
+                    raise RefusedError(f"refused with status {status}: {text}")
+                return await _body(content)
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
             raise UnreachedError(_reason(error, tls)) from None
         except (aiohttp.ClientError, OSError) as error:
             kind = UnreachedError if _is_alert(error) else PostError
             raise kind(_reason(error, tls)) from None
 
-    def _target(self, address: Address) -> str:
+    def _new_target(
+        self, address: Address, tls: ssl.SSLContext | None, name: str | None
+    ) -> PostTarget:
         ip, port = address
         in_zone = self._zone and ip.startswith(LINK_LOCAL)
-        return join_host_port(f"{ip}%{self._zone}" if in_zone else ip, port)
+        host = join_host_port(f"{ip}%{self._zone}" if in_zone else ip, port)
+        url = f"{'https' if tls else 'http'}://{host}{FORWARD_PATH}"
+        return PostTarget(url, tls=tls, server_name=name, connect_timeout=CONNECT_TIMEOUT)
 
-    def _open(self) -> aiohttp.ClientSession:
+    def _open(self) -> aiohttp.TCPConnector:
         if self._closed:
             raise GossipError("the agent is stopping")
-        if self._session is None:
-            self._session = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(
-                    limit=MAX_CONNECTIONS,
-                    keepalive_timeout=KEEP_ALIVE,
-                    # aiohttp cannot bind to a zone. The system picks the address from the target.
-                    local_addr=(self._source, 0) if self._source and not self._zone else None,
-                ),
-                cookie_jar=aiohttp.DummyCookieJar(),
-                auto_decompress=False,
-                timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT),
-                headers={"Content-Type": "application/octet-stream"},
-                skip_auto_headers=("Accept", "Accept-Encoding", "User-Agent"),
+        if self._pool is None:
+            self._pool = aiohttp.TCPConnector(
+                limit=MAX_CONNECTIONS,
+                keepalive_timeout=KEEP_ALIVE,
+                # aiohttp cannot bind to a zone. The system picks the address from the target.
+                local_addr=(self._source, 0) if self._source and not self._zone else None,
             )
-        return self._session
+        return self._pool
 
 
-async def _body(response: aiohttp.ClientResponse) -> bytes:
+async def _body(content: aiohttp.StreamReader) -> bytes:
     data = bytearray()
-    async for piece in response.content.iter_chunked(PIECE):
+    while piece := await content.readany():
         data += piece
         if len(data) > MAX_ANSWER:
             raise PostError(f"the answer exceeds the limit of {MAX_ANSWER} bytes")
     return bytes(data)
-
-
-async def _refusal(response: aiohttp.ClientResponse) -> str:
-    text = (await response.content.read(MAX_REFUSAL)).decode("utf-8", "replace")
-    return f"refused with status {response.status}: {text}"
 
 
 def _reason(error: Exception, tls: Tls | None) -> str:

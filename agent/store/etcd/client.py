@@ -6,12 +6,13 @@ import asyncio
 import json
 import ssl
 from binascii import b2a_base64
-from contextlib import contextmanager
-from io import BytesIO
+from contextlib import AsyncExitStack, contextmanager
+from functools import cache
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 import aiohttp
 
+from agent.net.post_target import PostTarget
 from agent.net.unreachable import why_unreachable
 from agent.store.etcd.address import EtcdSettings, parse_members
 from gossip.errors import ConfigError, GossipError
@@ -42,7 +43,7 @@ RETRY_INTERVAL = 0.05
 SETUP_TIMEOUT = 2.0
 """Seconds to log in or to open a watch."""
 LARGE = 256 * 1024
-"""A larger request is sent in pieces."""
+"""A larger request gets more time."""
 MAX_LINE = 64 * 1024 * 1024
 """Bytes of one watch response. etcd splits them at about 3 MiB."""
 
@@ -105,14 +106,15 @@ class Client:
         self.root = f"gossip/{settings.datacenter}/".encode()
         self.latency = 0.0
         self._tls = _tls_context(settings) if self.members[0].startswith("https") else None
-        self._sessions: dict[str, aiohttp.ClientSession] = {}
+        self._pools: dict[str, aiohttp.BaseConnector] = {}
+        self._target = cache(self._new_target)
         self._token = ""
         self._logging_in = asyncio.Lock()
 
     async def close(self) -> None:
         """Close all connections."""
-        while self._sessions:
-            await self._sessions.popitem()[1].close()
+        while self._pools:
+            await self._pools.popitem()[1].close()
 
     async def call(
         self, path: str, body: Json, *, within: float = OUTAGE, slow: bool = False
@@ -168,32 +170,27 @@ class Client:
             EtcdError: the watch ended for another reason.
         """
         request = span(self.root) | {"start_revision": revision, "fragment": True}
+        body = json.dumps({"create_request": request}).encode()
         headers, events = _headers(await self._login(member)), []
         # A new connection: a proxy may have dropped a pooled one silently.
-        async with self._connect(member) as session:
+        async with _new_pool(member) as pool, AsyncExitStack() as stack:
             with _translated(member):
-                opening = session.post(
-                    "/v3/watch",
-                    json={"create_request": request},
-                    headers=headers,
-                    allow_redirects=False,
-                )
+                opening = self._target(member, "watch").post(pool, headers, body)
                 async with asyncio.timeout(SETUP_TIMEOUT):
-                    response = await opening
-                async with response:
-                    line = bytearray()
-                    async for piece in response.content.iter_any():
-                        *ends, rest = piece.split(b"\n")
-                        for end in ends:
-                            result = _watch_result(json.loads(line + end))
-                            line.clear()
-                            events += result.get("events", ())
-                            if not result.get("fragment"):
-                                yield events
-                                events = []
-                        line += rest
-                        if len(line) > MAX_LINE:
-                            raise RefusedError(f"a watch response exceeds {MAX_LINE} bytes")
+                    _, content = await stack.enter_async_context(opening)
+                line = bytearray()
+                while piece := await content.readany():
+                    *ends, rest = piece.split(b"\n")
+                    for end in ends:
+                        result = _watch_result(json.loads(line + end))
+                        line.clear()
+                        events += result.get("events", ())
+                        if not result.get("fragment"):
+                            yield events
+                            events = []
+                    line += rest
+                    if len(line) > MAX_LINE:
+                        raise RefusedError(f"a watch response exceeds {MAX_LINE} bytes")
         raise EtcdError(f"{member}: the watch ended")
 
     async def _login(self, member: str) -> str:
@@ -207,30 +204,21 @@ class Client:
         return self._token
 
     async def _post(self, member: str, path: str, body: Json, seconds: float, token: str) -> Json:
-        if member not in self._sessions:
-            self._sessions[member] = self._connect(member)
+        if member not in self._pools:
+            self._pools[member] = _new_pool(member)
         data = json.dumps(body).encode()
-        request = self._sessions[member].post(
-            f"/v3/{path}",
-            data=BytesIO(data) if len(data) > LARGE else data,
-            headers=_headers(token),
-            allow_redirects=False,
-        )
         with _translated(member):
-            async with asyncio.timeout(seconds), request as response:
-                return _result(member, response.status, await response.read())
+            request = self._target(member, path).post(self._pools[member], _headers(token), data)
+            async with asyncio.timeout(seconds), request as (status, content):
+                return _result(member, status, await content.read())
 
-    def _connect(self, member: str) -> aiohttp.ClientSession:
-        is_socket = member.startswith("/")
-        return aiohttp.ClientSession(
-            "http://localhost" if is_socket else member,
-            connector=aiohttp.UnixConnector(member)
-            if is_socket
-            else aiohttp.TCPConnector(ssl=self._tls or True),
-            cookie_jar=aiohttp.DummyCookieJar(),
-            timeout=aiohttp.ClientTimeout(total=None),
-            skip_auto_headers=("Accept", "Accept-Encoding", "User-Agent"),
-        )
+    def _new_target(self, member: str, path: str) -> PostTarget:
+        origin = "http://localhost" if member.startswith("/") else member
+        return PostTarget(f"{origin}/v3/{path}", tls=self._tls)
+
+
+def _new_pool(member: str) -> aiohttp.BaseConnector:
+    return aiohttp.UnixConnector(member) if member.startswith("/") else aiohttp.TCPConnector()
 
 
 def _headers(token: str) -> dict[str, str]:

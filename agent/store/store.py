@@ -7,6 +7,7 @@ import logging
 from collections import deque
 from pathlib import Path
 
+from agent.clock import now
 from agent.overload import BusyError
 from agent.store.embedded import EmbeddedEngine
 from agent.store.engine import Committed, Engine, NoLeaderError, Pending
@@ -20,6 +21,7 @@ from agent.store.entries import (
     TokenEntry,
 )
 from agent.store.mirror import Mirror
+from agent.store.regroup import Regroup
 from agent.store.timers import Timers
 from agent.store.watch import ANY_WRITE, Topic
 from agent.store.writes import EndSessions, PutToken, RenewSession, Write
@@ -69,6 +71,7 @@ class Store:
         self._queue: deque[Pending] = deque()
         self._batch: list[Pending] = []
         self._writer: asyncio.Task[None] | None = None
+        self._regroup = Regroup()
         self._tasks = Tasks(log)
         self._open = False
         self._closed = False
@@ -232,6 +235,7 @@ class Store:
             raise BusyError("too many writes wait for the disk")
         pending = Pending(write, asyncio.get_running_loop().create_future(), term)
         self._queue.append(pending)
+        self._regroup.arrive()
         if self._writer is None or self._writer.done():
             self._writer = self._tasks.spawn(self._drain())
         return pending.done
@@ -239,6 +243,7 @@ class Store:
     async def _drain(self) -> None:
         while self._queue:
             self._batch = [self._queue.popleft() for _ in range(min(MAX_BATCH, len(self._queue)))]
+            began = now()
             try:
                 await self.engine.commit(self._batch)
             except Exception as error:
@@ -246,4 +251,6 @@ class Store:
                 for pending in self._batch:
                     pending.settle(DiskError(f"the catalog could not be written: {error}"))
             self.failed += sum(pending.has_failed for pending in self._batch)
-            self._batch = []
+            expected, self._batch = min(len(self._batch), MAX_BATCH - len(self._queue)), []
+            if not isinstance(self.engine, EmbeddedEngine):  # its commits are too cheap to gain
+                await self._regroup.pause(expected, now() - began)

@@ -15,6 +15,7 @@ from agent.logs.lines import Value
 from agent.store.engine import NoLeaderError
 from agent.store.etcd.client import OUTAGE, Client, EtcdError
 from agent.store.etcd.snapshot import read_head
+from agent.store.regroup import Regroup
 from gossip.waiters import Waiters
 
 if TYPE_CHECKING:
@@ -47,14 +48,16 @@ class Barrier:
         self._next = 0
         self._readers: Waiters[int] = Waiters()
         self._demand: Waiters[None] = Waiters()
-        self._is_wanted = True
+        self._regroup = Regroup()
+        self._waiting = 0  # for the next barrier
 
     async def cross(self) -> None:
         """Wait for a barrier that starts after this call. Raises `NoLeaderError`."""
         if self.is_down:
             raise NoLeaderError
-        self._is_wanted = True
+        self._waiting += 1
         self._demand.wake(None)
+        self._regroup.arrive()
         await self._readers.wait(self._next)
 
     async def run(self) -> None:
@@ -62,12 +65,12 @@ class Barrier:
         clock = asyncio.get_running_loop().time
         try:
             while True:
-                if not self._is_wanted:
+                if self._next and not self._waiting:
                     await self._demand.wait(
                         None, clock() + (PROBE_INTERVAL if self.is_down else HEARTBEAT)
                     )
-                self._is_wanted, self._next = False, self._next + 1
-                began, known = now(), self._replica.head
+                began, known, readers = now(), self._replica.head, self._waiting
+                self._waiting, self._next = 0, self._next + 1
                 try:
                     head = await read_head(self._client, 0 if self.is_down else OUTAGE)
                     await self._follower.reach(head, known, clock() + OUTAGE)
@@ -78,6 +81,7 @@ class Barrier:
                     log.info("etcd is available again")
                 self.is_down, self.passed_at = False, began
                 self._readers.wake(self._next - 1)
+                await self._regroup.pause(readers, now() - began)
         finally:
             self.is_down = True
             self._readers.fail_all(NoLeaderError)

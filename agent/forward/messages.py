@@ -6,6 +6,8 @@ A message is a JSON object prefixed with its length (four bytes, big-endian), th
     answer    {"status", "headers"}                                              body
     answer    {"challenge"}          nothing was done: ask again with this challenge
 
+The body of a batch, and of its answer, is a series of messages, each prefixed with its length.
+
 Requests carry only the token header. Answers carry Consul's own headers, Content-Type, Retry-After
 and Allow. The content type is forced to JSON or plain text. Otherwise a server could run its pages
 in the browsers of another agent's users.
@@ -21,9 +23,11 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from gossip.errors import WireError
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Mapping
+    from collections.abc import AsyncGenerator, Iterable, Mapping
 
 __all__ = [
+    "BATCH_PATH",
+    "MAX_BATCH",
     "MAX_BODY",
     "MAX_HOPS",
     "RAW_HEADERS",
@@ -33,12 +37,18 @@ __all__ = [
     "Received",
     "Request",
     "decode_answer",
+    "decode_batch",
     "decode_request",
     "encode_answer",
+    "encode_batch",
     "encode_challenge",
     "encode_request",
 ]
 
+BATCH_PATH = "/v1/internal/batch"
+"""The target of a request that contains others; see `agent.forward.batches`."""
+MAX_BATCH = 64
+"""Messages in one batch."""
 MAX_BODY = 1024 * 1024
 """Largest body of a request, bytes."""
 MAX_HEAD = 128 * 1024
@@ -52,6 +62,7 @@ RAW_HEADERS = {"Content-Type": "text/plain", "Content-Security-Policy": "sandbox
 
 _LAYER = "forward"
 _LENGTH = struct.Struct(">I")
+_JSON = json.JSONEncoder(separators=(",", ":"))
 _ANSWER_HEADERS = {name.lower(): name for name in ("Content-Type", "Retry-After", "Allow")}
 _PLAIN = "text/plain; charset=utf-8"
 _BODY_TYPES = frozenset({"application/json", "text/plain", _PLAIN})
@@ -167,6 +178,23 @@ def decode_answer(data: bytes) -> Received:
     return Answer(status, body, headers)
 
 
+def encode_batch(messages: Iterable[bytes]) -> bytes:
+    """Join encoded requests, or encoded answers."""
+    return b"".join(_LENGTH.pack(len(message)) + message for message in messages)
+
+
+def decode_batch(data: bytes) -> list[bytes]:
+    """Split a batch into its messages. Raises `WireError`."""
+    messages, end = list[bytes](), 0
+    while end < len(data) and len(messages) < MAX_BATCH:
+        start = end + _LENGTH.size
+        end = start + int.from_bytes(data[end:start])
+        messages.append(data[start:end])
+    if end != len(data):
+        raise WireError(f"a batch is truncated or exceeds {MAX_BATCH} messages", layer=_LAYER)
+    return messages
+
+
 def _returned(headers: Mapping[str, str]) -> dict[str, str]:
     """Select the forwarded response headers. Standard names are normalized against duplicates."""
     returned = {}
@@ -180,7 +208,7 @@ def _returned(headers: Mapping[str, str]) -> dict[str, str]:
 
 def _join(head: Mapping[str, Any], body: bytes) -> bytes:
     # ASCII escapes preserve the surrogates that stand for invalid UTF-8 in a target.
-    packed = json.dumps(head, separators=(",", ":")).encode()
+    packed = _JSON.encode(head).encode()
     return _LENGTH.pack(len(packed)) + packed + body
 
 

@@ -28,6 +28,7 @@ from agent.acl.resolver import NEEDS_TLS
 from agent.acl.rights import ANONYMOUS, AclError
 from agent.catalog.definitions import DefinitionError
 from agent.decode import DecodeError
+from agent.forward.batches import Batcher, Lane
 from agent.forward.forwarder import NotSentError, is_leaderless
 from agent.forward.messages import Answer
 from agent.http.access import OPEN, run_authorized
@@ -77,6 +78,7 @@ class Dispatcher:
     def __init__(self, agent: Agent, gate: Gate, routes: Iterable[Route]) -> None:
         self._agent = agent
         self._gate = gate
+        self._batcher = Batcher(agent.forwarder)
         self._warned_about_url_token = False
         self._warned_about_dropped_token = False
         self.router = Router(routes)
@@ -253,13 +255,18 @@ class Dispatcher:
         else:
             body = await call.read_body(route.max_body) if route.max_body else b""
         self._check_token_forwarding(route, call)
+        deadline = asyncio.get_running_loop().time() + FORWARD_TIMEOUT + wait
+        if server and route.batches and call.from_client:
+            lane = Lane(server, call.token, call.hops)
+            if answer := await self._batcher.offer(lane, call.method, call.target, body, deadline):
+                return answer
         return await self._agent.forwarder.request(
             datacenter,
             call.method,
             with_own_name(call),
             body,
             token=call.token,
-            deadline=asyncio.get_running_loop().time() + FORWARD_TIMEOUT + wait,
+            deadline=deadline,
             hops=call.hops,
             from_client=call.from_client,
             leader=route.forwards in {Forwards.LEADER, Forwards.LEADER_IF_ANY, Forwards.ACL},

@@ -212,6 +212,7 @@ class Route:
         max_body: the largest body that is forwarded, in bytes.
         body: returns the body to forward, for routes where `max_body` is not enough.
         bare_errors: errors from a server get no ``rpc error making call`` prefix.
+        batches: answers are short and errors bare, so writes may reach the leader in a batch.
         error_headers: sent when the token is refused or no server answers.
         has_tokens: the path, body or answer contains tokens, so forwarding needs verified TLS.
         datacenter: returns the datacenter named in a body, or "". It overrides ``?dc=``.
@@ -230,6 +231,7 @@ class Route:
     max_body: int = 0
     body: Callable[[Call], Awaitable[bytes]] | None = None
     bare_errors: bool = False
+    batches: bool = False
     error_headers: Mapping[str, str] = field(default_factory=dict)
     has_tokens: bool = False
     datacenter: Callable[[bytes], str] | None = None

@@ -22,6 +22,7 @@ import logging
 import os
 import time
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.forward.challenges import Challenges
@@ -35,12 +36,15 @@ from agent.forward.envelope import (
     seal,
 )
 from agent.forward.messages import (
+    BATCH_PATH,
     MAX_BODY,
     MAX_HEAD,
     Answer,
     Request,
+    decode_batch,
     decode_request,
     encode_answer,
+    encode_batch,
     encode_challenge,
 )
 from agent.forward.post import FORWARD_PATH
@@ -225,6 +229,16 @@ class ForwardListener(Listener):
     # Requests
 
     async def _serve(self, request: Request, *, sealed: bool) -> Answer:
+        if request.target != BATCH_PATH:
+            return await self._serve_one(request, sealed=sealed)
+        # Decode all parts first: the refusal of a malformed batch promises that nothing was done.
+        parts = [decode_request(part) for part in decode_batch(request.body)]
+        if request.headers:
+            parts = [replace(part, headers=request.headers) for part in parts]
+        answers = await asyncio.gather(*(self._serve_one(part, sealed=sealed) for part in parts))
+        return Answer(200, encode_batch(map(encode_answer, answers)))
+
+    async def _serve_one(self, request: Request, *, sealed: bool) -> Answer:
         started = time.perf_counter()
         self._stats["served"] += 1
         answer = await self.dispatcher.dispatch(self._call_of(request), unsealed=not sealed)

@@ -41,8 +41,10 @@ def routes() -> tuple[Route, ...]:
     common: dict[str, Any] = {"forwards": Forwards.LEADER, "check": _check, "bare_errors": True}
     return (
         Route(PATH, Methods.GET, read, Access(_to_read, may_read), blocks=True, **common),
-        Route(PATH, Methods.UPDATE, put, writes("key", in_path), body=_value, **common),
-        Route(PATH, Methods.DELETE, delete, Access(_to_delete), **common),
+        Route(
+            PATH, Methods.UPDATE, put, writes("key", in_path), body=_value, batches=True, **common
+        ),
+        Route(PATH, Methods.DELETE, delete, Access(_to_delete), batches=True, **common),
     )
 
 

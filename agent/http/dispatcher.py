@@ -159,13 +159,13 @@ class Dispatcher:
             _prepare_filter(route, call)
         if route.check is not None:
             route.check(call)
-        if route.blocks and call.waits:
+        if route.blocks and call.parameters and call.waits:
             with self._gate.blocking_slot():
                 return await self._serve(route, call)
         if not route.writes:
             return await self._serve(route, call)
         # A write runs to completion even if its client disconnects.
-        task = asyncio.ensure_future(self._serve(route, call))
+        task = asyncio.create_task(self._serve(route, call))
         self.writes.add(task)
         task.add_done_callback(self.writes.discard)
         try:

@@ -220,6 +220,7 @@ class Route:
         secret: the request or answer contains keys, so a forwarded request must be sealed.
         check: validates a request before it is forwarded or handled. Raises `HttpError` or
             `GossipError`.
+        writes: the route changes state, or reveals secrets and is guarded as if it did.
     """
 
     path: str
@@ -238,11 +239,10 @@ class Route:
     filters: Record | None = None
     secret: bool = False
     check: Callable[[Call], None] | None = None
+    writes: bool = field(init=False)
 
-    @property
-    def writes(self) -> bool:
-        """Whether the route changes state, or reveals secrets and is guarded as if it did."""
-        return self.methods is not Methods.READ and self.methods is not Methods.GET
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "writes", self.methods not in {Methods.READ, Methods.GET})
 
     def changes_by_get(self, method: str) -> bool:
         """Whether a request with this method changes state although it is a GET."""

@@ -302,7 +302,8 @@ class Connection(asyncio.Protocol):
 
     def _arm(self, seconds: float) -> None:
         self._receive_at = self._loop.time() + seconds
-        self._schedule()
+        if self._timer is None or self._timer.when() > self._receive_at:
+            self._schedule()
 
     def _schedule(self) -> None:
         deadlines = [at for at in (self._receive_at, self._drain_at) if at is not None]

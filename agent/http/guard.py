@@ -95,7 +95,7 @@ class Caller:
         A connection from one of our own addresses is local, because the kernel drops outside
         packets that claim such a source. A proxied request may come from anywhere.
         """
-        if self.remote is not None:
+        if self.remote is not None and self.remote != _LOOPBACK:
             address = parse_ip(self.remote)
             if address is None:
                 return False

@@ -57,10 +57,10 @@ def unquote(text: str) -> str:
     Raises:
         ValueError: a percent sign without two hexadecimal digits.
     """
-    if _BROKEN_ESCAPE.search(text):
-        raise ValueError(f"broken percent-encoding in {text[:60]!r}")
     if "%" not in text:
         return text
+    if _BROKEN_ESCAPE.search(text):
+        raise ValueError(f"broken percent-encoding in {text[:60]!r}")
     # The request line was read as UTF-8 with surrogates for other bytes.
     data = unquote_to_bytes(text.encode("utf-8", "surrogateescape"))
     return data.decode("utf-8", "surrogateescape")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from urllib.parse import quote, urlsplit
@@ -116,7 +117,8 @@ class Router:
             self._by_path.setdefault(route.path, []).append(route)
             prefix = route.path.endswith("/") and route.path != "/"
             (self._prefixes if prefix else self._exact)[route.path] = route
-        self._depth = max((path.count("/") for path in self._prefixes), default=0)
+        longest_first = sorted(self._prefixes, key=len, reverse=True)
+        self._prefix = re.compile("|".join(map(re.escape, longest_first)))
         self.strict = strict
 
     def find(self, target: Target) -> tuple[Route, str]:
@@ -130,8 +132,8 @@ class Router:
             return route, ""
         if route := self._prefixes.get(f"{path}/"):
             raise target.redirect(route.path)
-        if found := self._find_prefix(path):
-            return found, path[len(found.path) :]
+        if self._prefixes and (found := self._prefix.match(path)):
+            return self._prefixes[found[0]], path[found.end() :]
         if "/v1/" in path:
             raise HttpError(404, "Invalid URL path: not a recognized HTTP API endpoint")
         raise HttpError(
@@ -139,16 +141,6 @@ class Router:
             "Invalid URL path: if attempting to use the HTTP API,"
             " ensure the path starts with '/v1/'",
         )
-
-    def _find_prefix(self, path: str) -> Route | None:
-        """Return the route with the longest matching prefix."""
-        found, end = None, 0
-        for _ in range(self._depth):
-            end = path.find("/", end) + 1
-            if not end:
-                break
-            found = self._prefixes.get(path[:end], found)
-        return found
 
     def allow(self, route: Route) -> dict[str, str]:
         """Return the Allow header for the path of a route."""

@@ -59,6 +59,8 @@ def _check_fire(call: Call) -> None:
     """Reject an invalid event before it is forwarded."""
     if not call.rest:
         raise HttpError(400, "Missing name")
+    if not call.parameters:
+        return
     node, service, tag = (call.get(key) for key in ("node", "service", "tag"))
     check_event(UserEvent("", call.rest, b"", node, service, tag))
     if _truth(call, "serf", default=False) and (node or service):

@@ -8,7 +8,7 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from simulations.bench.library_member import new_loop
-from simulations.peers import PeerMissingError, find_peer
+from simulations.peers import find_peer
 
 if TYPE_CHECKING:
     from argparse import Namespace
@@ -31,7 +31,7 @@ def run_comparison(
     except KeyboardInterrupt:
         print("\ninterrupted; all agents ended", file=sys.stderr)
         return 130
-    except (OSError, RuntimeError, PeerMissingError) as error:
+    except (OSError, RuntimeError) as error:
         print(f"\nerror: {error}", *getattr(error, "__notes__", ()), sep="\n", file=sys.stderr)
         return 1
     print(file=sys.stderr)

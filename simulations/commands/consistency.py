@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from simulations.commands.terminal import Steps, add_command, say
 from simulations.consistency.run import Run
-from simulations.peers.etcd import find_etcd
+from simulations.peers import find_peer
 
 if TYPE_CHECKING:
     from simulations.commands.terminal import Subparsers
@@ -56,7 +56,7 @@ def duration(text: str) -> float:
 
 def check_consistency(options: argparse.Namespace) -> int:
     """Do one run and print its summary, also after Ctrl-C."""
-    find_etcd()
+    find_peer("etcd")
     if options.keep:
         options.keep.mkdir(parents=True, exist_ok=True)
     folder = Path(tempfile.mkdtemp(prefix=f"consistency-{options.seed}-", dir=options.keep))

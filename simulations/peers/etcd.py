@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Self
 
@@ -13,24 +12,16 @@ import aiohttp
 from simulations.local.ports import Ports
 from simulations.local.process import Process
 from simulations.local.wait import eventually
+from simulations.peers.find import find_peer
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from pathlib import Path
 
-__all__ = ["EtcdCluster", "EtcdMember", "find_etcd"]
+__all__ = ["EtcdCluster", "EtcdMember"]
 
 SOCKET = "client.sock:0"
 """etcd 3.4 and 3.5 accept only a relative socket name that looks like host:port."""
-
-
-def find_etcd() -> str:
-    """Return the path of etcd, from ETCD_BIN or PATH. Raises `FileNotFoundError` with advice."""
-    if found := shutil.which(os.environ.get("ETCD_BIN") or "etcd"):
-        return found
-    raise FileNotFoundError(
-        "several servers need etcd 3.4 or later: install it with `apt install etcd-server`, or set ETCD_BIN"
-    )
 
 
 class EtcdMember:
@@ -43,7 +34,7 @@ class EtcdMember:
         self._port = client_port
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         command = [
-            find_etcd(),
+            find_peer("etcd"),
             f"--name={self.name}",
             "--data-dir=data",
             f"--listen-client-urls={f'http://{self.address}' if client_port else f'unix://{SOCKET}'}",
@@ -89,7 +80,7 @@ class EtcdCluster:
         arguments: Sequence[str] = (),
         advertise: Callable[[str, int], int] = lambda _name, port: port,
     ) -> None:
-        find_etcd()
+        find_peer("etcd")
         self._ports = Ports()
         ports = {f"etcd{n + 1}": self._ports.take() for n in range(size)}
         peers = {name: f"http://127.0.0.1:{advertise(name, port)}" for name, port in ports.items()}

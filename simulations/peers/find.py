@@ -1,4 +1,4 @@
-"""Find the peer binaries through ``SERF_BIN``, ``CONSUL_BIN`` or the search path."""
+"""Find the peer binaries through ``SERF_BIN``, ``CONSUL_BIN``, ``ETCD_BIN`` or the search path."""
 
 from __future__ import annotations
 
@@ -7,13 +7,15 @@ import shutil
 
 __all__ = ["PeerMissingError", "find_peer"]
 
+_ADVICE = {"etcd": "install etcd 3.4 or later with `apt install etcd-server`"}
 
-class PeerMissingError(RuntimeError):
+
+class PeerMissingError(FileNotFoundError):
     """A genuine peer is not installed; the message says how to name one."""
 
 
 def find_peer(name: str) -> str:
-    """The executable of ``serf`` or ``consul``.
+    """The executable of ``serf``, ``consul`` or ``etcd``.
 
     Raises:
         PeerMissingError: no executable was found.
@@ -22,7 +24,8 @@ def find_peer(name: str) -> str:
     wanted = os.environ.get(variable, name)
     found = shutil.which(wanted)
     if found is None:
+        advice = _ADVICE.get(name, f"install {name}")
         raise PeerMissingError(
-            f"no executable {wanted!r}: install {name}, or let {variable} name its binary"
+            f"no executable {wanted!r}: {advice}, or let {variable} name its binary"
         )
     return found

@@ -7,16 +7,51 @@ import json
 import sys
 from typing import TYPE_CHECKING, Any
 
+from simulations.bench.figure import Quantity, Verdict
 from simulations.bench.library_member import new_loop
+from simulations.bench.report import Report, number
 from simulations.peers import find_peer
 
 if TYPE_CHECKING:
     from argparse import Namespace
     from collections.abc import Callable, Coroutine
 
-    from simulations.bench.report import Report
+__all__ = ["FORMATS", "run_comparison"]
 
-__all__ = ["run_comparison"]
+
+def _markdown(report: Report) -> str:
+    """Format one row per case, in a new table wherever the quantities change."""
+    lines, previous = [], None
+    for name, group in report.groups.items():
+        cells = [_cell(report, name, quantity) for quantity in group.quantities]
+        if not any(cells):
+            continue
+        head = [
+            "case",
+            *(f"{one.label}, {one.unit}".removesuffix(", /s") for one in group.quantities),
+        ]
+        if head != previous:
+            lines += ["", f"| {' | '.join(head)} |", "| --- " * len(head) + "|"]
+            previous = head
+        lines.append(f"| {name} | {' | '.join(cells)} |")
+    return "\n".join(lines[1:])
+
+
+def _cell(report: Report, name: str, quantity: Quantity) -> str:
+    """Format our median, Consul's and their ratio, which is bold if it misses its goal."""
+    ours, theirs = (report.value(name, quantity.key, system) for system in ("agent", "consul"))
+    if theirs is None:
+        return "" if ours is None else number(ours)
+    ratio, goal = report.ratio(name, quantity.key, "agent", "consul"), quantity.goal
+    mark = "**" if ratio and goal and goal.against and goal.judge(ratio) is Verdict.MISSED else ""
+    return f"{number(ours)} / {number(theirs)}, {mark}{number(ratio)}{mark}"
+
+
+FORMATS: dict[str, Callable[[Report], str]] = {
+    "text": Report.as_table,
+    "json": lambda report: json.dumps(report.as_json(), indent=2),
+    "markdown": _markdown,
+}
 
 
 def run_comparison(
@@ -35,5 +70,5 @@ def run_comparison(
         print(f"\nerror: {error}", *getattr(error, "__notes__", ()), sep="\n", file=sys.stderr)
         return 1
     print(file=sys.stderr)
-    print(json.dumps(report.as_json(), indent=2) if options.format == "json" else report.as_table())
+    print(FORMATS[options.format](report))
     return 0

@@ -23,7 +23,7 @@ from itertools import cycle, islice, repeat
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from simulations.bench.comparison import run_comparison
+from simulations.bench.comparison import FORMATS, run_comparison
 from simulations.bench.figure import Goal, Group, Quantity, Samples
 from simulations.bench.lab import share, to_stderr
 from simulations.bench.load import Answer, Client, LoadError, checked, load
@@ -384,7 +384,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("seconds", 1.0, "duration of a load test", float)
     add("connections", 8, "connections per load test")
     add("waiters", 1000, "clients that wait for one change")
-    parser.add_argument("-format", "--format", choices=("text", "json"), default="text")
+    parser.add_argument("-format", "--format", choices=FORMATS, default="text")
     options = parser.parse_args(arguments)
     options.systems = chosen(parser, "systems", options.systems, SYSTEMS)
     options.cases = chosen(parser, "cases", options.cases, cases)

@@ -16,7 +16,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from simulations.bench.comparison import run_comparison
+from simulations.bench.comparison import FORMATS, run_comparison
 from simulations.bench.figure import Goal, Group, Quantity
 from simulations.bench.lab import to_stderr
 from simulations.bench.options import chosen
@@ -115,7 +115,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     for name, default, about in numbers:
         text = f"{about} (default {default:g})"
         parser.add_argument(f"-{name}", f"--{name}", type=type(default), default=default, help=text)
-    parser.add_argument("-format", "--format", choices=("text", "json"), default="text")
+    parser.add_argument("-format", "--format", choices=FORMATS, default="text")
     options = parser.parse_args(arguments)
     options.systems = chosen(parser, "systems", options.systems, SYSTEMS)
     options.cases = chosen(parser, "cases", options.cases, GROUPS)

@@ -2,6 +2,9 @@
 
 import pytest
 
+from simulations.bench import floors
+from simulations.bench.comparison import FORMATS
+from simulations.bench.report import Report
 from simulations.bench.servers import GROUPS, compare, parse
 from tests.support.peers import require
 
@@ -26,6 +29,22 @@ async def test_consul_replaces_its_leader_and_has_no_etcd_to_kill():
     found = await medians("consul", "-cases", "kill-leader,kill-etcd", "-raft-multiplier", "1")
 
     assert set(found) == {("kill-leader", "gap"), ("kill-leader", "election")}
+
+
+async def test_the_floors_of_aiohttp_and_etcd_are_measured():
+    require("etcd")
+    rows = await floors.measure(2)
+
+    assert [float(row.split("|")[3]) >= 0 for row in rows[2:]] == [True] * 4
+
+
+def test_markdown_has_a_row_per_measured_case_with_misses_in_bold():
+    report = Report(["agent", "consul"], {}, GROUPS)
+    report.add("write-leader-1", "agent", {"rate": [1], "median": [3], "etcd": [5]})
+    report.add("write-leader-1", "consul", {"rate": [2], "median": [3]})
+
+    rows = FORMATS["markdown"](report).splitlines()[2:]
+    assert rows == ["| write-leader-1 | 1 / 2, **0.5** | 3 / 3, 1 |  |  | 5 |"]
 
 
 @pytest.mark.parametrize("arguments", ["-rounds 0", "-seconds nan", "-cases other"])

@@ -212,6 +212,7 @@ class Route:
         max_body: the largest body that is forwarded, in bytes.
         body: returns the body to forward, for routes where `max_body` is not enough.
         bare_errors: errors from a server get no ``rpc error making call`` prefix.
+        batches: answers are short and errors bare, so writes may reach the leader in a batch.
         error_headers: sent when the token is refused or no server answers.
         has_tokens: the path, body or answer contains tokens, so forwarding needs verified TLS.
         datacenter: returns the datacenter named in a body, or "". It overrides ``?dc=``.
@@ -219,6 +220,7 @@ class Route:
         secret: the request or answer contains keys, so a forwarded request must be sealed.
         check: validates a request before it is forwarded or handled. Raises `HttpError` or
             `GossipError`.
+        writes: the route changes state, or reveals secrets and is guarded as if it did.
     """
 
     path: str
@@ -230,17 +232,17 @@ class Route:
     max_body: int = 0
     body: Callable[[Call], Awaitable[bytes]] | None = None
     bare_errors: bool = False
+    batches: bool = False
     error_headers: Mapping[str, str] = field(default_factory=dict)
     has_tokens: bool = False
     datacenter: Callable[[bytes], str] | None = None
     filters: Record | None = None
     secret: bool = False
     check: Callable[[Call], None] | None = None
+    writes: bool = field(init=False)
 
-    @property
-    def writes(self) -> bool:
-        """Whether the route changes state, or reveals secrets and is guarded as if it did."""
-        return self.methods is not Methods.READ and self.methods is not Methods.GET
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "writes", self.methods not in {Methods.READ, Methods.GET})
 
     def changes_by_get(self, method: str) -> bool:
         """Whether a request with this method changes state although it is a GET."""

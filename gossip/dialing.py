@@ -7,8 +7,11 @@ message, which Linux puts in the socket's error queue. Elsewhere the cause stays
 from __future__ import annotations
 
 import asyncio
+import errno
+import os
 import socket
 import sys
+from typing import Any
 
 __all__ = ["FilteredError", "PortClosedError", "connect"]
 
@@ -26,6 +29,8 @@ class FilteredError(ConnectionRefusedError):
 
 async def connect(ip: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Connect to an IP address, which may have a zone. Raises OSError."""
+    if sys.platform != "linux":
+        return await asyncio.open_connection(ip, port)
     family, kind, protocol, _, address = socket.getaddrinfo(
         ip.encode(), port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST
     )[0]
@@ -33,10 +38,9 @@ async def connect(ip: str, port: int) -> tuple[asyncio.StreamReader, asyncio.Str
     try:
         sock.setblocking(False)  # noqa: FBT003 - the socket module's signature
         queueing = _queue_errors(sock, enabled=True)
-        try:
-            await asyncio.get_running_loop().sock_connect(sock, address)
-        except ConnectionRefusedError as error:
-            raise (_refusal(sock)(*error.args) if queueing else error) from None
+        if code := await _connect(sock, address):
+            explained = queueing and code == errno.ECONNREFUSED
+            raise (_refusal(sock) if explained else OSError)(code, os.strerror(code))
         _queue_errors(sock, enabled=False)  # or a passing ICMP error would break the connection
         return await asyncio.open_connection(sock=sock)
     except BaseException:
@@ -44,10 +48,21 @@ async def connect(ip: str, port: int) -> tuple[asyncio.StreamReader, asyncio.Str
         raise
 
 
+async def _connect(sock: socket.socket, address: tuple[Any, ...]) -> int:
+    """Return the error number, or 0. uvloop's `sock_connect` would drop the address's zone."""
+    if (code := sock.connect_ex(address)) != errno.EINPROGRESS:
+        return code
+    loop, writable = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_writer(sock, writable.set)
+    try:
+        await writable.wait()
+    finally:
+        loop.remove_writer(sock)
+    return sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+
+
 def _queue_errors(sock: socket.socket, *, enabled: bool) -> bool:
     """Switch the error queue, and return whether the system has one."""
-    if sys.platform != "linux":
-        return False
     try:
         for family in {socket.AF_INET, sock.family}:  # an IPv6 socket may carry IPv4
             sock.setsockopt(*_RECVERR[family], enabled)

@@ -32,7 +32,10 @@ async def resolve(seed: str, default_port: int) -> list[Address]:
     _, host, port = parse_seed(seed, default_port)
     loop = asyncio.get_running_loop()
     try:
-        found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+        if "%" in host:  # uvloop would drop the zone; a numeric lookup does not block
+            found = socket.getaddrinfo(host, port, flags=socket.AI_NUMERICHOST)
+        else:
+            found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except UnicodeError:  # IDNA encoding rejected a label
         raise ConfigError(f"address {seed!r}: {host!r} is not a host name") from None
     return list(dict.fromkeys((_ip(info[4]), port) for info in found))

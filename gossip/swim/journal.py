@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from gossip.swim.accusers import Accusers
 from gossip.swim.evidence import Change, Path, Probe, State, Tcp, Way
+from gossip.swim.examination import restart_grace
 from gossip.swim.members import Status
 from gossip.swim.suspicion import suspicion_bounds
 
@@ -32,7 +33,7 @@ MAX_NAME_LENGTH = 256
 STALL_WINDOW = 60.0
 """Seconds for which a stall is evidence. This bounds the list, as each stall takes 0.1 s."""
 EARLY_SHARE = 0.6
-"""A verdict within this share of the shortest suspicion is taken for an early one."""
+"""A verdict between half the grace and this share of the shortest suspicion counts as early."""
 FLAP_TIMEOUT = 60.0
 """A failed member that returns within this many seconds has flapped, as in Serf."""
 
@@ -143,7 +144,7 @@ class Journal:
         if sender in case.accusers and not membership.awareness.backoff:
             lasted = membership.driver_time(now) - self.latest[name].at
             _, shortest, _ = suspicion_bounds(membership.config, len(membership.table))
-            case.early = lasted < shortest * EARLY_SHARE
+            case.early = restart_grace(membership.config) / 2 < lasted < shortest * EARLY_SHARE
 
     # Changes
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 import types
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -26,7 +27,7 @@ class Runner(types.ModuleType):
         self.result: int | Exception = 0
         self.reload: Callable[[], AgentConfig] | None = None
 
-    def run(self, config: AgentConfig, *, reload: Callable[[], AgentConfig]) -> int:
+    def run(self, config: AgentConfig, *, reload: Callable[[], AgentConfig], before_bind) -> int:
         self.configs.append(config)
         self.reload = reload
         if isinstance(self.result, Exception):
@@ -38,6 +39,7 @@ class Runner(types.ModuleType):
 def runner(monkeypatch: pytest.MonkeyPatch) -> Runner:
     runner = Runner()
     monkeypatch.setitem(sys.modules, "agent.process.run", runner)
+    monkeypatch.setattr("agent.commands.agent.listen_early", lambda _: ExitStack())
     return runner
 
 

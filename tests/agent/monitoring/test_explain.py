@@ -70,7 +70,7 @@ async def test_evidence_hides_members_that_the_token_may_not_read():
         await lead.put("/v1/acl/update?token=master", json.dumps(token).encode())
         journal = lead.agent.cluster.node.journal
         journal.record("web", State.ALIVE, time.monotonic())
-        journal.declared("web", "lead")
+        journal.declared("web", "lead", time.monotonic())
         journal.record("web", State.FAILED, time.monotonic())
         for path in ("changes", "members/web/history", "members/web/explain"):
             assert "lead declared" in (await lead.get(f"/v1/agent/{path}?token=master")).text

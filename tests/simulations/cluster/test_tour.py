@@ -38,7 +38,7 @@ def detection_time() -> float:
 
 def settings(folder: Path) -> Path:
     file = folder / "hurry.json"
-    durations = ("probe_interval", "probe_timeout", "gossip_interval")
+    durations = ("probe_interval", "probe_timeout", "gossip_interval", "restart_grace")
     tuning = asdict(HURRY) | {key: f"{getattr(HURRY, key)}s" for key in durations}
     file.write_text(json.dumps({"gossip_lan": tuning}))
     return file

@@ -15,7 +15,7 @@ from gossip.wire.messages import Ping, Suspect, decode_message
 from simulations.scenarios.support.blocked import BlockedWorld
 from simulations.scenarios.support.recorder import Recorder
 from simulations.scenarios.support.switches import ALL, PAPER, Component, only
-from simulations.world.chains import NOTHING
+from simulations.world.chains import NOTHING, depths_of
 from simulations.world.world import MAX_BACKLOG
 
 if TYPE_CHECKING:
@@ -134,7 +134,7 @@ class Seen(Recorder):
         self.packets: list[tuple[float, list[Any]]] = []
 
     def packet_sent(self, host: Host, data: bytes, address: Address) -> Depths:
-        depths = super().packet_sent(host, data, address)
+        depths = depths_of(host, data, self.world.now)
         self.packets.append((self.world.now, [decode_message(part) for part in depths]))
         return depths
 

@@ -123,7 +123,7 @@ def test_every_file_of_an_experiment_is_listed() -> None:
 
 
 def test_a_seed_gives_the_same_numbers_again() -> None:
-    scenario = SCENARIOS["rolling"]
+    scenario = SCENARIOS["detection"]
     case = scenario.sizes[Size.TINY].cases[0]
 
     assert scenario.run(case, 3) == scenario.run(case, 3)

@@ -57,6 +57,8 @@ class Witnesses:
             if now >= next_at:
                 self._awaited[witness] = first_at, now + timeout * NACK_WAIT
                 membership.prober.ask(witness, self._examined.info, self._seq_no, now)
+        if self._examined.status is Status.ALIVE:
+            return  # where TCP is blocked, every lost ping would otherwise cause a roll call
         for seq_no, member in self._absent.items():
             membership.send_to(member, [membership.prober.ping(seq_no, member.info.name)])
 

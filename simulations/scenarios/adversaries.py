@@ -160,7 +160,8 @@ def plot(name: str, what: str, runs: Sequence[Run]) -> Lines:
         if select(runs, detector=which)
     ]
     title = f"Members of 10 announced as failed after {what}"
-    return Lines(name, title, "duration, s", "members per 10 runs", curves)
+    note = f"n = {len(runs)} runs; equal curves cover each other"
+    return Lines(name, title, "duration, s", "members per 10 runs", curves, note=note)
 
 
 CASES = [

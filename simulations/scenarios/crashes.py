@@ -94,7 +94,7 @@ def read(runs: Sequence[Run]) -> Findings:
     return Findings(
         Table((*KEYS, "median, s", "99 %, s", "packets beyond idle", "TCP connections"), rows),
         [Lines("times", "Time until every member announces a death, by what died", "members",
-               "seconds, median", curves)],
+               "seconds, median", curves, note=f"n = {len(single)} runs; equal curves cover each other")],
         [Goal("no running member is announced as failed", f"{false:.0f} announcements", not false)],
         [f"Dead {curve.label}: " + ", ".join(f"{y:.1f} s at {x} members" for x, y in curve.points) + "."
          for curve in curves if curve.points],

@@ -143,6 +143,16 @@ def test_the_verdict_waits_for_a_silent_member(ignored):
     assert not scene.m.examiner.running
 
 
+def test_the_roll_call_waits_for_the_suspicion():
+    scene = Scene()
+    scene.log.clear()
+
+    scene.play(0.6)
+    assert not scene.receivers(Ping)
+    scene.play(0.2)
+    assert scene.receivers(Ping) > set(map(address_of, scene.others))
+
+
 def test_lost_requests_are_repeated():
     scene = Scene()
     scene.answers = lambda *_: False

@@ -102,9 +102,9 @@ async def test_s15_with_a_key_requests_are_encrypted() -> None:
 
         web.agent.forwarder._poster.post = recorded  # type: ignore[method-assign]
         serve(handler, one, web)
-        assert (await web.get("/x?token=hush-token")).json == "hush-answer"
+        assert (await web.get("/x?hush-target&token=hush-token")).json == "hush-answer"
         assert len(sent) == 4  # the first one fetches the challenge
-        assert not any(b"hush" in data or b"/x" in data for data in sent)
+        assert not any(b"hush" in data or b'"/x?' in data for data in sent)
 
 
 async def test_any_key_of_the_ring_authenticates_from_any_address() -> None:

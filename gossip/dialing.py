@@ -16,7 +16,7 @@ from typing import Any
 __all__ = ["FilteredError", "PortClosedError", "connect"]
 
 _RECVERR = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (socket.IPPROTO_IPV6, 25)}
-"""Linux's IP_RECVERR and IPV6_RECVERR, which Python names only from 3.14."""
+"""Linux's IP_RECVERR and IPV6_RECVERR, which Python 3.11 does not name."""
 
 
 class PortClosedError(ConnectionRefusedError):
@@ -28,7 +28,11 @@ class FilteredError(ConnectionRefusedError):
 
 
 async def connect(ip: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """Connect to an IP address, which may have a zone. Raises OSError."""
+    """Connect to an IP address, which may have a zone.
+
+    Raises:
+        OSError: it failed. A refusal with a known cause is `PortClosedError` or `FilteredError`.
+    """
     if sys.platform != "linux":
         return await asyncio.open_connection(ip, port)
     family, kind, protocol, _, address = socket.getaddrinfo(

@@ -3,8 +3,8 @@
 A node that misses expected nacks or has to refute suspicions is probably slow itself. Its score and
 its back-off rise together. Nacks that come just after a probe's deadline, as they do with the default
 timing, raise only the back-off. The node is healthy, but the silence may be a cut, and accusing at
-full speed would bury the other side before the cut ends. memberlist has one number for both, so its
-healthy members look ill after a machine dies.
+full speed would declare the other side dead before the cut ends. memberlist has one number for both,
+so the scores of its healthy members rise after a machine dies.
 """
 
 from __future__ import annotations

@@ -27,4 +27,4 @@ async def test_a_pause_ends_when_the_expected_requests_have_arrived(monkeypatch)
 )
 async def test_a_pause_ends_although_no_client_returns(expected, round_seconds, limit, monkeypatch):
     monkeypatch.setattr("agent.store.regroup.MAX_PAUSE", limit)
-    await Regroup().pause(expected, round_seconds)
+    await asyncio.wait_for(Regroup().pause(expected, round_seconds), 30)

@@ -51,8 +51,12 @@ async def turmoil(pool, own):
     """Use every input of the core, under faults."""
     for cluster in (own, pool["node1"], pool["node2"]):
         cluster.on_query("hidden-query", answer)
-    with suppress(JoinError):  # if the snapshot's rejoin is first, only the refused node5 is new
+    try:
         await own.join([pool.address("node1")])
+    except JoinError as error:  # if the snapshot's rejoin is first, only the refused node5 is new
+        if "hidden-no" not in str(error):
+            raise
+    assert own.member("node1") is not None
     await asyncio.sleep(2)
     assert (await own.keys.install(NEW, relay_factor=2)).ok
     assert (await pool["node1"].keys.use(NEW)).ok

@@ -36,6 +36,7 @@ async def test_the_floors_of_aiohttp_and_etcd_are_measured():
     rows = await floors.measure(2)
 
     assert [float(row.split("|")[3]) >= 0 for row in rows[2:]] == [True] * 4
+    assert all(float(row.split("|")[3]) > 0 for row in rows[2:4])
 
 
 def test_markdown_has_a_row_per_measured_case_with_misses_in_bold():

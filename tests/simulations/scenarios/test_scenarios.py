@@ -122,9 +122,10 @@ def test_every_file_of_an_experiment_is_listed() -> None:
     assert files == set(SCENARIOS)
 
 
-def test_a_seed_gives_the_same_numbers_again() -> None:
-    scenario = SCENARIOS["detection"]
-    case = scenario.sizes[Size.TINY].cases[0]
+@pytest.mark.parametrize("name", ["rolling", "detection"])
+def test_a_seed_gives_the_same_numbers_again(name) -> None:
+    scenario = SCENARIOS[name]
+    case = scenario.sizes[Size.TINY].cases[0] | {"nodes": 12}  # tiny pools can tie across seeds
 
     assert scenario.run(case, 3) == scenario.run(case, 3)
     assert scenario.run(case, 3) != scenario.run(case, 4)

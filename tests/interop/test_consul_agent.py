@@ -61,6 +61,30 @@ async def test_both_show_the_same_members(start_consul: Any) -> None:
         await eventually(catalogued, within=10, what="ours in the catalog as a client")
 
 
+async def test_an_early_verdict_makes_serf_health_critical_in_consuls_catalog(start_consul):
+    # No suspicion ends during the test, so only an early verdict can fail the victim.
+    patient = "-hcl=gossip_lan { suspicion_mult = 100 }"
+    pool = LAN | {"probe_interval": 1, "probe_timeout": 0.5, "suspicion_mult": 100}
+    server = await start_consul("server", arguments=[patient])
+    victim = await start_consul("victim", server=False)
+    await server.elected()
+
+    async def health_is(status):
+        checks = (await server.call("GET", "/v1/health/node/victim")).json()
+        return {check["CheckID"]: check["Status"] for check in checks} == {"serfHealth": status}
+
+    async with running("ours", pool=pool | {"restart_grace": 2}) as ours:
+        for peer in (victim, server):
+            await ours.agent.join("{}:{}".format(*peer.gossip))
+        await eventually(lambda: health_is("passing"), within=30, what="the victim's check")
+
+        await victim.process.kill()
+
+        await eventually(lambda: health_is("critical"), within=90, what="the victim's failure")
+        assert ours.agent.cluster.node.stats["declared_dead_early"] == 1
+        assert await server.alive() == {"server", "ours"}
+
+
 async def test_an_event_of_consul_reaches_us_and_encodes_to_the_same_bytes(
     start_consul: Any,
 ) -> None:

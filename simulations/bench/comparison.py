@@ -42,7 +42,7 @@ def _cell(report: Report, name: str, quantity: Quantity) -> str:
     ours, theirs = (report.value(name, quantity.key, system) for system in ("agent", "consul"))
     if theirs is None:
         return "" if ours is None else number(ours)
-    ratio, goal = report.ratio(name, quantity.key, "agent", "consul"), quantity.goal
+    ratio, goal = report.ratio(name, quantity.key, "agent", "consul"), report.goal(quantity)
     mark = "**" if ratio and goal and goal.against and goal.judge(ratio) is Verdict.MISSED else ""
     return f"{number(ours)} / {number(theirs)}, {mark}{number(ratio)}{mark}"
 

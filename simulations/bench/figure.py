@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from typing import TYPE_CHECKING
 
@@ -36,6 +36,13 @@ class Goal:
     """True if higher is better, which makes the bounds lower bounds."""
     against: str | None = "serf"
     """The peer to compare with, or None for an absolute bound."""
+    by_size: tuple[tuple[int, float], ...] = ()
+    """Pairs of a pool size and the bound that replaces `value` from that size on."""
+
+    def at(self, size: int) -> Goal:
+        """Return the goal for a pool of this size."""
+        _, value = max((step for step in self.by_size if step[0] <= size), default=(0, self.value))
+        return replace(self, value=value, by_size=())
 
     def judge(self, value: float) -> Verdict:
         """Compare a value or ratio with the bounds."""

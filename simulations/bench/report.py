@@ -12,7 +12,7 @@ from simulations.bench.figures import FIGURES
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from simulations.bench.figure import Group, Quantity, Samples
+    from simulations.bench.figure import Goal, Group, Quantity, Samples
 
 __all__ = ["Report"]
 
@@ -55,8 +55,12 @@ class Report:
             if any((name, quantity.key, system) in self._samples for system in self.systems)
         ]
 
+    def goal(self, quantity: Quantity) -> Goal | None:
+        """Return the quantity's goal for the number of agents in this run."""
+        return quantity.goal.at(self.about.get("agents", 1)) if quantity.goal else None
+
     def _verdicts(self, figure: str, quantity: Quantity) -> dict[str, str]:
-        goal = quantity.goal
+        goal = self.goal(quantity)
         verdicts = {}
         for system in self.systems:
             if goal is None or system in PEERS:
@@ -96,7 +100,7 @@ class Report:
                         for peer in PEERS
                         if peer in self.systems
                     },
-                    "goal": str(quantity.goal) if quantity.goal else None,
+                    "goal": str(self.goal(quantity)) if quantity.goal else None,
                     "verdict": self._verdicts(figure, quantity),
                 }
             )
@@ -124,7 +128,7 @@ class Report:
             ]
             if ours:
                 verdicts = self._verdicts(figure, quantity)
-                row.append(str(quantity.goal) if quantity.goal else "")
+                row.append(str(self.goal(quantity) or ""))
                 row.append(", ".join(f"{s} {v}" for s, v in verdicts.items()))
             rows.append(row)
         full = [head, *(row for row in rows if len(row) > 1)]

@@ -61,7 +61,7 @@ FIGURE = Figure(
     "one agent is killed (SIGKILL)",
     (
         Quantity("first", "first announces it failed", "s"),
-        Quantity("all", "all announce it failed", "s", Goal(0.5)),
+        Quantity("all", "all announce it failed", "s", Goal(0.5, by_size=((30, 0.4), (60, 0.35)))),
         Quantity("false", "running agents announced failed", "", Goal(0, against=None)),
     ),
     measure,

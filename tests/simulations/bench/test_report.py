@@ -44,6 +44,20 @@ def test_the_table_shows_ranges_goals_and_verdicts() -> None:
     assert any("never" in line for line in lines if "every view" in line)
 
 
+@pytest.mark.parametrize(
+    ("agents", "bound", "verdict"),
+    [(10, 0.5, "met"), (29, 0.5, "met"), (30, 0.4, "met"), (60, 0.35, "missed")],
+)
+def test_the_detection_goal_is_stricter_in_larger_pools(agents, bound, verdict):
+    made = Report(["serf", "node"], {"agents": agents})
+    made.add("detect", "serf", {"all": [10]})
+    made.add("detect", "node", {"all": [3.8]})
+
+    (row,) = made.as_json()["figures"]
+    assert (row["goal"], row["verdict"]) == (f"<= {bound} x serf", {"node": verdict})
+    assert made.as_table().endswith(f"<= {bound} x serf  node {verdict}")
+
+
 def test_the_json_is_strict_json_with_null_for_never() -> None:
     text = json.dumps(report().as_json(), allow_nan=False)
 

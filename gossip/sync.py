@@ -256,8 +256,12 @@ class SyncCluster:
         )
 
     def leave(self) -> None:
-        """Leave gracefully. Call `close` afterwards."""
-        self.call(lambda c: c.leave())
+        """Leave gracefully. Call `close` afterwards. Does nothing on a closed cluster."""
+        try:
+            self.call(lambda c: c.leave())
+        except GossipError:
+            if not self._closed:
+                raise
 
     def force_leave(self, name: str, *, prune: bool = False) -> MemberStatus:
         """Declare that a failed member left; see `gossip.Cluster.force_leave`."""

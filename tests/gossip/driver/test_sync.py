@@ -101,6 +101,18 @@ def test_closing_ends_the_calls_of_other_threads() -> None:
     assert not [thread for thread in threading.enumerate() if thread.name == "gossip one"]
 
 
+def test_leave_raises_before_start_and_does_nothing_after_close():
+    cluster = SyncCluster(Config.lan("one", bind="127.0.0.1", port=0))
+    with pytest.raises(GossipError, match="has not been started"):
+        cluster.leave()
+    cluster.start()
+    cluster.close()
+
+    cluster.leave()
+
+    assert cluster.member("one").status is MemberStatus.ALIVE
+
+
 def test_peers_see_a_graceful_leave(pair: tuple[SyncCluster, SyncCluster]) -> None:
     one, two = pair
 

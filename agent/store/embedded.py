@@ -59,6 +59,10 @@ class EmbeddedEngine:
                 self._mirror.apply(outcome.index, outcome.changes)
             pending.settle(outcome)
 
+    async def probe(self) -> None:
+        """See `Database.probe`."""
+        await self._on_thread(self.database.probe)
+
     async def confirm(self, *, consistent: bool) -> None:
         """Return at once: no other server writes."""
 

@@ -59,16 +59,18 @@ class Pending:
     Attributes:
         done: its caller waits for this.
         term: for a decision of the leader, the term in which it was made. It is void in any other.
+        failure: set if the engine could not store it.
     """
 
     write: Write
     done: asyncio.Future[Committed]
     term: int | None = None
-    has_failed: bool = False
+    failure: GossipError | None = None
 
     def settle(self, outcome: Committed | GossipError) -> None:
         """Answer the caller, unless it has stopped waiting."""
-        self.has_failed = isinstance(outcome, DiskError | NoLeaderError | UncertainError)
+        if isinstance(outcome, DiskError | NoLeaderError | UncertainError):
+            self.failure = outcome
         if self.done.done():
             return
         if isinstance(outcome, Committed):
@@ -89,6 +91,9 @@ class Engine(Protocol):
 
     async def commit(self, batch: Sequence[Pending]) -> None:
         """Apply writes in order, and settle each one after the mirror has its changes."""
+
+    async def probe(self) -> None:
+        """Write something that no reader sees. Raises `GossipError` if that fails."""
 
     async def confirm(self, *, consistent: bool) -> None:
         """Wait until the mirror has the writes that other servers have acknowledged.

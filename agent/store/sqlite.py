@@ -34,6 +34,8 @@ log = logging.getLogger(__name__)
 MAX_BYTES = 256 * 1024 * 1024
 """Size of the catalog on disk, and of its mirror in memory within a small factor; writes beyond fail."""
 PAGE = 4096
+PROBE_BYTES = 16 * PAGE
+"""More than an ordinary write of the catalog needs."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -106,14 +108,24 @@ class Database:
             db.execute("COMMIT")
         except sqlite3.Error as error:
             self._index = before
-            with contextlib.suppress(sqlite3.Error):
-                if db.in_transaction:
-                    db.execute("ROLLBACK")
+            failure = _roll_back(db, error)
             if len(writes) > 1:  # retry one by one: some may still fit
                 return [outcome for write in writes for outcome in self.commit([write])]
-            log.error("the catalog could not be written error=%s", error)
-            return [DiskError(f"the catalog could not be written: {error}")]
+            return [failure]
         return outcomes
+
+    def probe(self) -> None:
+        """Write and sync `PROBE_BYTES` without changing any entry, or raise `DiskError`."""
+        db = self._db
+        assert db is not None  # noqa: S101 - the store closes it last
+        try:
+            db.execute("BEGIN IMMEDIATE")
+            db.execute("CREATE TABLE probe (filler BLOB)")
+            db.execute("INSERT INTO probe VALUES (zeroblob(?))", (PROBE_BYTES,))
+            db.execute("DROP TABLE probe")  # with secure_delete, the freed pages are written
+            db.execute("COMMIT")
+        except sqlite3.Error as error:
+            raise _roll_back(db, error) from None
 
     def _do(self, db: sqlite3.Connection, write: Write) -> Outcome:
         outcome = attempt(db, write, self._index)
@@ -147,6 +159,18 @@ def attempt(db: sqlite3.Connection, write: Write, index: int) -> Outcome:
     if needs_savepoint:
         db.execute("RELEASE one")
     return Committed(draft.index if draft.changes else index, draft.changes, results)
+
+
+def _roll_back(db: sqlite3.Connection, error: sqlite3.Error) -> DiskError:
+    """End a failed transaction and describe its error."""
+    text = f"the catalog could not be written: {error}"
+    with contextlib.suppress(sqlite3.Error):
+        if db.in_transaction:
+            db.execute("ROLLBACK")
+        (pages,) = db.execute("PRAGMA page_count").fetchone()
+        if pages * PAGE > 0.99 * MAX_BYTES:  # SQLite has one message for this and a full disk
+            text += f"; the catalog is at its limit of {MAX_BYTES >> 20} MiB"
+    return DiskError(text)
 
 
 def _read(db: sqlite3.Connection) -> Loaded:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
+from contextlib import nullcontext
 from pathlib import Path
 
 from agent.clock import now
 from agent.overload import BusyError
+from agent.store.disk_health import HANGING, DiskHealth
 from agent.store.embedded import EmbeddedEngine
 from agent.store.engine import Committed, Engine, NoLeaderError, Pending
 from agent.store.entries import (
@@ -52,6 +54,7 @@ class Store:
     Attributes:
         catalog: with `keys`, `sessions`, `tokens` and `watch`, the parts of `mirror`.
         timers: with etcd, `agent.leadership.shared` switches them on while this server leads.
+        disk: tells whether writes work.
         refused: writes rejected because the queue was full.
         failed: writes that the engine could not store.
     """
@@ -73,6 +76,7 @@ class Store:
         self._writer: asyncio.Task[None] | None = None
         self._regroup = Regroup()
         self._tasks = Tasks(log)
+        self.disk = DiskHealth(self.engine.probe, self._tasks)
         self._open = False
         self._closed = False
         self._suspended = ""
@@ -95,7 +99,7 @@ class Store:
             if stuck := [*self._batch, *self._queue]:
                 log.error("the disk of the catalog does not answer, given up writes=%d", len(stuck))
             for pending in stuck:
-                pending.settle(DiskError("the disk of the catalog does not answer"))
+                pending.settle(DiskError(HANGING))
             await self._tasks.cancel()
             await self.timers.close()
             await self.engine.close(is_stuck=bool(stuck))
@@ -241,16 +245,21 @@ class Store:
         return pending.done
 
     async def _drain(self) -> None:
+        is_embedded = isinstance(self.engine, EmbeddedEngine)
         while self._queue:
             self._batch = [self._queue.popleft() for _ in range(min(MAX_BATCH, len(self._queue)))]
             began = now()
             try:
-                await self.engine.commit(self._batch)
+                with self.disk.committing() if is_embedded else nullcontext():  # etcd has timeouts
+                    await self.engine.commit(self._batch)
             except Exception as error:
                 log.exception("the catalog could not be written")
                 for pending in self._batch:
                     pending.settle(DiskError(f"the catalog could not be written: {error}"))
-            self.failed += sum(pending.has_failed for pending in self._batch)
+            for failure in filter(None, (pending.failure for pending in self._batch)):
+                self.failed += 1
+                if isinstance(failure, DiskError):
+                    self.disk.fail(str(failure))
             expected, self._batch = min(len(self._batch), MAX_BATCH - len(self._queue)), []
-            if not isinstance(self.engine, EmbeddedEngine):  # its commits are too cheap to gain
+            if not is_embedded:  # its commits are too cheap to gain
                 await self._regroup.pause(expected, now() - began)

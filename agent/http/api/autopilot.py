@@ -83,7 +83,12 @@ def _progress(agent: Agent) -> dict[str, Any]:
     store = agent.serving_store
     if store is None:
         return {}
-    return {"Index": store.index, "Contact": store.engine.contact()[1], "Term": store.engine.term}
+    return {
+        "Index": store.index,
+        "Contact": store.engine.contact()[1],
+        "Term": store.engine.term,
+        "Problem": store.disk.problem,
+    }
 
 
 async def _ask(agent: Agent, server: Server) -> Body | None:
@@ -116,7 +121,8 @@ async def _server(agent: Agent, member: Member, server: Server) -> dict[str, Any
         "LastContact": format_duration(round(found.real("Contact"), 3)),
         "LastTerm": found.number("Term"),
         "LastIndex": found.number("Index"),
-        "Healthy": 0 <= found.real("Contact") <= MAX_CONTACT,
+        "Healthy": 0 <= found.real("Contact") <= MAX_CONTACT and not found.text("Problem"),
+        "Problem": found.text("Problem"),
         "Voter": server.bootstrap,
     }
 

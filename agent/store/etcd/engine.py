@@ -15,7 +15,6 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from agent.clock import now
-from agent.logs.lines import Value
 from agent.overload import BusyError
 from agent.store.engine import NoLeaderError, Outcome, Pending, UncertainError
 from agent.store.entries import DiskError
@@ -45,6 +44,8 @@ log = logging.getLogger(__name__)
 
 WAITING = MARKERS + b"waiting"
 """Set by a server that keeps losing the race for the head. Others then let it go first."""
+PROBE = MARKERS + b"probe"
+"""Written to find out whether etcd accepts writes again."""
 YIELD_TIMEOUT = 0.05
 _FULL = "run `etcdctl compact`, `etcdctl defrag` and `etcdctl alarm disarm`"
 
@@ -108,6 +109,12 @@ class EtcdEngine:
         await self.client.close()
         if self._is_open:
             self.replica.close()
+
+    async def probe(self) -> None:
+        """Write a marker, which etcd refuses while it is out of space."""
+        await self.client.call(
+            "kv/txn", {"success": [put(self.client.root + PROBE, b"")]}, within=0
+        )
 
     async def confirm(self, *, consistent: bool) -> None:
         """Cross a barrier, unless this server leads and the read is a default one."""
@@ -227,7 +234,6 @@ class EtcdEngine:
     def _failure(self, error: EtcdError, *, uncertain: bool) -> GossipError:
         if isinstance(error, RefusedError) and not uncertain:
             text = f"{error}; {_FULL}" if "space exceeded" in str(error) else str(error)
-            log.error("etcd refused a write error=%s", Value(text))
             return DiskError(f"etcd refused the write: {text}")
         self.barrier.fail(error)
         return UncertainError() if uncertain else NoLeaderError()

@@ -89,6 +89,9 @@ async def test_a_full_etcd_names_the_remedy_and_recovers(tmp_path):
             for number in range(200):
                 await store.write(put("k", b"%d" % number + LARGE))
         await store.confirm()
+        with pytest.raises(GossipError, match="space exceeded"):
+            await store.engine.probe()
+        assert "alarm disarm" in store.disk.problem
         call = etcd.members[0].call
         header = (await call("maintenance/status"))["header"]
         await call("kv/compaction", {"revision": header["revision"], "physical": True})
@@ -97,6 +100,7 @@ async def test_a_full_etcd_names_the_remedy_and_recovers(tmp_path):
             "maintenance/alarm",
             {"action": "DEACTIVATE", "alarm": "NOSPACE", "memberID": header["member_id"]},
         )
+        await eventually(lambda: not store.disk.problem)
         assert (await store.write(put("k", b"small"))).changes
 
 

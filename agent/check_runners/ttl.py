@@ -19,10 +19,10 @@ class TtlClock:
         self._expire = expire
         self._timer = asyncio.get_running_loop().call_later(ttl, expire)
 
-    def restart(self) -> None:
-        """Restart the timer, even if it has expired."""
+    def restart(self, seconds: float = 0.0) -> None:
+        """Restart the timer, even if it has expired. `seconds` replaces the TTL for this once."""
         self._timer.cancel()
-        self._timer = asyncio.get_running_loop().call_later(self._ttl, self._expire)
+        self._timer = asyncio.get_running_loop().call_later(seconds or self._ttl, self._expire)
 
     def stop(self) -> None:
         """Cancel the timer."""

@@ -104,8 +104,8 @@ class Checks:
         service: ServiceEntry | None,
         source: Source,
         state: State | None = None,
-    ) -> None:
-        """Add or replace a check.
+    ) -> CheckEntry:
+        """Add or replace a check, and return its entry.
 
         A replaced check keeps its status and output. A new one starts from `state`, if given.
         """
@@ -137,8 +137,11 @@ class Checks:
             check.runner = self._runners.start(
                 definition, lambda result: self._report(check, result), lambda: self._expire(check)
             )
+        if isinstance(check.runner, TtlClock) and state.left is not None:
+            check.runner.restart(min(state.left, definition.ttl))
         if old is None or old.entry != entry:
             self._changes.note(Kind.CHECK, definition.id)
+        return entry
 
     def remove(self, check_id: str) -> None:
         """Remove an existing check."""

@@ -6,7 +6,8 @@
 
 Files are replaced atomically. Only the owner can read them, because definitions may hold secrets. A
 dedicated thread writes them in order, so a stalled disk blocks nothing else. Unusable files are
-logged and left in place.
+logged and left in place. A write that a client waits for fails with its request; any other is
+repeated until it succeeds, or a restart would restore a status that no longer holds.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ import hashlib
 import json
 import logging
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from itertools import islice
 from pathlib import Path
@@ -54,6 +55,8 @@ CLOSE_WAIT = 5.0
 """Seconds to wait for pending writes at shutdown."""
 BATCH = 64
 """Background writes per batch. A client's registration goes ahead of the next batch."""
+RETRY_INTERVAL = 2.0
+"""Seconds until failed background writes are repeated."""
 
 
 class Folder(Enum):
@@ -66,10 +69,11 @@ class Folder(Enum):
 
 @dataclass(slots=True, frozen=True)
 class State:
-    """The last update of a TTL check."""
+    """The last update of a TTL check. `left` is what remains of its TTL at a restart, in seconds."""
 
     status: Status
     output: str
+    left: float | None = field(default=None, compare=False)
 
 
 @dataclass(slots=True)
@@ -105,6 +109,8 @@ class LocalFiles:
         self._now = now
         self._at_once: dict[Key, bytes | None] = {}
         self._soon: dict[Key, bytes | None] = {}
+        self._unwritten: dict[Key, bytes | None] = {}
+        self._retry: asyncio.Task[None] | None = None
         self._waiting: list[asyncio.Future[None]] = []
         self._writer: asyncio.Task[None] | None = None
         self._worker: Worker | None = None
@@ -125,7 +131,11 @@ class LocalFiles:
         states: dict[str, tuple[State, int]] = {}
         self._read_all(Folder.STATES, _read_state, states)
         now = self._now()
-        stored.states = {key: state for key, (state, expires) in states.items() if expires >= now}
+        stored.states = {
+            key: replace(state, left=expires + 1 - now)  # the file has whole seconds
+            for key, (state, expires) in states.items()
+            if expires >= now
+        }
         stored.expired = [key for key in states if key not in stored.states]
         return stored
 
@@ -171,6 +181,7 @@ class LocalFiles:
         self._waiting.append(written)
         for key, data in changes.items():
             self._soon.pop(key, None)
+            self._unwritten.pop(key, None)
             self._at_once[key] = _encode(data)
         self._wake_writer()
         await written
@@ -182,6 +193,7 @@ class LocalFiles:
         for key, data in changes.items():
             queue = self._at_once if key in self._at_once else self._soon
             queue[key] = _encode(data)
+            self._unwritten.pop(key, None)
         self._wake_writer()
 
     def save_state(self, check_id: str, state: State, seconds: float) -> None:
@@ -196,17 +208,19 @@ class LocalFiles:
 
     async def close(self) -> None:
         """Flush pending writes for up to `CLOSE_WAIT` seconds. Idempotent."""
+        if self._unwritten:
+            self._repeat()
         if self._writer is not None and not self._writer.done():
             await asyncio.wait([self._writer], timeout=CLOSE_WAIT)
-            if not self._writer.done():
-                log.warning("registrations not written before the stop files=%d", self._unwritten())
+        is_stuck = self._writer is not None and not self._writer.done()
+        if is_stuck or self._unwritten:
+            files = len(self._at_once) + len(self._soon) + len(self._unwritten)
+            log.warning("registrations not written before the stop files=%d", files)
+            self._unwritten = {}
         await self._tasks.cancel()
         if self._worker is not None:
             self._worker.end(lambda: None)
             self._worker = None
-
-    def _unwritten(self) -> int:
-        return len(self._at_once) + len(self._soon)
 
     def _wake_writer(self) -> None:
         if self._writer is None or self._writer.done():
@@ -218,44 +232,64 @@ class LocalFiles:
             batch, self._at_once = self._at_once, {}
             if not batch:
                 batch = {key: self._soon.pop(key) for key in list(islice(self._soon, BATCH))}
-            problem = await self._write_in_thread(batch)
+            errors = await self._write_in_thread(batch)
+            self._report(errors, is_awaited=bool(waiting))
+            if not waiting:
+                self._repeat_later({key: batch[key] for key in errors})
             for written in waiting:
                 if written.done():  # the caller was cancelled
                     continue
-                if problem is None:
-                    written.set_result(None)
-                else:
+                if errors:
+                    problem = next(iter(errors.values()))
                     written.set_exception(GossipError(f"cannot save the change to disk: {problem}"))
+                else:
+                    written.set_result(None)
 
-    def _write_in_thread(self, batch: Mapping[Key, bytes | None]) -> asyncio.Future[str | None]:
-        """Run `_write` on the worker thread."""
+    def _report(self, errors: Mapping[Key, str], *, is_awaited: bool) -> None:
+        self.failed += len(errors)
+        if is_awaited or self._retry is None:  # the repeats would fill the log
+            for key, error in errors.items():
+                path = self._path(*key)
+                log.warning("file not written path=%s error=%s", Value(path), Value(error))
+
+    def _repeat_later(self, failed: Mapping[Key, bytes | None]) -> None:
+        for key, data in failed.items():
+            if key not in self._at_once and key not in self._soon:  # else it is outdated
+                self._unwritten[key] = data
+        if failed and self._retry is None:
+            self._retry = self._tasks.spawn(self._keep_repeating())
+
+    async def _keep_repeating(self) -> None:
+        await asyncio.sleep(RETRY_INTERVAL)
+        while self._unwritten:
+            self._repeat()
+            await asyncio.sleep(RETRY_INTERVAL)
+        self._retry = None
+
+    def _repeat(self) -> None:
+        self._soon, self._unwritten = self._unwritten | self._soon, {}
+        self._wake_writer()
+
+    async def _write_in_thread(self, batch: Mapping[Key, bytes | None]) -> dict[Key, str]:
+        """Attempt every write on the worker thread, and return the errors."""
         if self._worker is None:
             self._worker = Worker("local-files")
-        written: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
-        problems: list[str | None] = []
+        errors: dict[Key, str] = {}
+        done = asyncio.Event()
 
-        def done(error: OSError | None) -> None:
-            if not written.done():
-                written.set_result(problems[0] if problems else str(error))
+        def write() -> None:
+            for key, data in batch.items():
+                try:
+                    if data is None:
+                        remove_private(self._path(*key))
+                    else:
+                        write_private(self._path(*key), data)
+                except OSError as error:
+                    errors[key] = error.strerror or str(error)
 
-        self._worker.submit(lambda: problems.append(self._write(batch)), done)
-        return written
-
-    def _write(self, queue: Mapping[Key, bytes | None]) -> str | None:
-        """Attempt every write. Return the first error message, if any."""
-        problem = None
-        for key, data in queue.items():
-            path = self._path(*key)
-            try:
-                if data is None:
-                    remove_private(path)
-                else:
-                    write_private(path, data)
-            except OSError as error:
-                self.failed += 1
-                problem = problem or error.strerror or str(error)
-                log.warning("file not written path=%s error=%s", Value(path), Value(error.strerror))
-        return problem
+        self._worker.submit(write, lambda _: done.set())
+        await done.wait()
+        return errors
 
     def _path(self, folder: Folder, item_id: str) -> Path:
         return Path(self._data_dir or "", folder.value, _name_of(item_id))

@@ -24,8 +24,9 @@ from agent.catalog.definitions import (
 from agent.check_runners.runners import Runners
 from agent.local.changes import Changes, Kind
 from agent.local.checks import Checks, Source
-from agent.local.files import Folder, LocalFiles, check_data, service_data
+from agent.local.files import Folder, LocalFiles, State, check_data, service_data
 from agent.logs.lines import Value
+from agent.store.entries import Status
 from gossip.errors import ConfigError, GossipError, LimitError
 from gossip.tasks import Tasks
 from gossip.waiters import Waiters
@@ -38,8 +39,8 @@ if TYPE_CHECKING:
     from agent.catalog.definitions import CheckDefinition, ServiceDefinition
     from agent.config.schema import AgentConfig
     from agent.forward.messages import Answer
-    from agent.local.files import Key, State
-    from agent.store.entries import ServiceEntry, Status
+    from agent.local.files import Key
+    from agent.store.entries import ServiceEntry
 
 __all__ = ["LocalService", "LocalState"]
 
@@ -110,7 +111,9 @@ class LocalState:
                 log.warning("check not restored id=%s error=%s", Value(check_id), Value(problem))
                 gone[Folder.CHECKS, check_id] = None
             else:
-                self._add_check(check, Source.CLIENT, stored.states.get(check_id))
+                # As in Consul, the status given at registration says nothing about the present.
+                state = stored.states.get(check_id, State(Status.CRITICAL, ""))
+                self._add_check(check, Source.CLIENT, state)
         orphaned = [key for key in stored.states if not self.checks.get(key)]
         gone |= {(Folder.STATES, key): None for key in (*orphaned, *stored.expired)}
         self._files.save_soon(gone)
@@ -236,11 +239,14 @@ class LocalState:
                 and check.definition.id not in kept
                 and check.definition.kind != MAINTENANCE
             ]
-            changes: dict[Key, Mapping[str, Any] | None] = {}
+            # Checks first: a full disk or a crash must not leave a service without them.
+            await self._files.save(
+                {(Folder.CHECKS, check.id): check_data(check) for check in definition.checks}
+            )
+            changes: dict[Key, Mapping[str, Any] | None]
+            changes = {(Folder.SERVICES, service.id): service_data(definition)}
             for check_id in extra:
                 changes |= dict.fromkeys(_check_files(check_id))
-            changes[Folder.SERVICES, service.id] = service_data(definition)
-            changes |= {(Folder.CHECKS, check.id): check_data(check) for check in definition.checks}
             await self._files.save(changes)
             for check_id in extra:
                 if self.checks.get(check_id) is not None:  # a reload may have run meanwhile
@@ -359,7 +365,10 @@ class LocalState:
         for warning in definition.warnings:
             log.warning("%s check=%s", warning, Value(definition.id))
         service = self.services.get(definition.service_id)
-        self.checks.add(definition, service.entry if service else None, source, state)
+        entry = self.checks.add(definition, service.entry if service else None, source, state)
+        is_new_ttl = source is Source.CLIENT and state is None and definition.kind == "ttl"
+        if is_new_ttl and entry.status is not Status.CRITICAL:
+            self._files.save_state(definition.id, State(entry.status, entry.output), definition.ttl)
 
     def _remove_service(self, service_id: str) -> dict[Key, None]:
         """Remove a service and its checks. Return the files to delete."""

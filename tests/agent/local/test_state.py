@@ -17,7 +17,7 @@ from agent.local.maintenance import UnknownServiceError, maintain_node, maintain
 from agent.local.state import LocalState
 from agent.store.entries import Status
 from gossip.errors import ConfigError, GossipError, LimitError
-from tests.support.agents import agent_config
+from tests.support.agents import agent_config, eventually
 from tests.support.virtual_time import in_virtual_time
 
 if TYPE_CHECKING:
@@ -415,3 +415,51 @@ async def test_a_check_of_an_unknown_service_fails_start_and_reload() -> None:
             state.check_references(renamed)
         await state.register_service(service("web-2"))
         state.check_references(config([service("web")], [check("up", ServiceID="web-2")]))
+
+
+# What a restart may restore
+
+
+async def test_the_status_given_at_registration_is_not_restored(tmp_path: Path) -> None:
+    probed = check("port", TTL="", TCP="127.0.0.1:1", Interval="1000h", Status="passing")
+    async with started(folder=tmp_path) as state:
+        await state.register_check(probed)
+        for name in ("fresh", "expired"):
+            await state.register_check(check(name, TTL="1h", Status="passing"))
+        state._files.save_state("expired", State(Status.PASSING, ""), -60)
+    async with started(folder=tmp_path) as state:
+        found = [says(state, name)[0] for name in ("port", "fresh", "expired")]
+        assert found == ["critical", "passing", "critical"]
+
+
+async def test_a_restart_does_not_extend_a_ttl(tmp_path: Path) -> None:
+    async with started(folder=tmp_path) as state:
+        await state.register_check(check(TTL="1h"))
+        state._files.save_state("mem", State(Status.PASSING, ""), 2)
+    async with started(folder=tmp_path) as state:
+        await eventually(lambda: says(state, "mem") == ("critical", "TTL expired"))
+
+
+async def test_a_status_that_could_not_be_saved_is_saved_when_the_disk_works_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("agent.local.files.RETRY_INTERVAL", 0.01)
+    async with started(folder=tmp_path) as state:
+        await state.register_check(check(TTL="1h"))
+        folder = tmp_path / Folder.STATES.value
+        folder.write_text("in the way")
+        state.update_ttl("mem", Status.WARNING, "first")
+        await eventually(lambda: state.stats()["failed_writes"])
+        state.update_ttl("mem", Status.WARNING, "last")
+        await eventually(lambda: state.stats()["failed_writes"] > 3)
+        folder.unlink()
+        await eventually(lambda: any("last" in one.read_text() for one in folder.glob("[!.]*")))
+
+
+async def test_a_failed_registration_leaves_no_service_without_its_checks(tmp_path: Path) -> None:
+    async with started(folder=tmp_path) as state:
+        (tmp_path / Folder.CHECKS.value).write_text("in the way")
+        with pytest.raises(GossipError, match="cannot save"):
+            await state.register_service(service(Check=TTL))
+    async with started(folder=tmp_path) as state:
+        assert ids(state) == ([], [])

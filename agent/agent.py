@@ -28,6 +28,7 @@ from agent.overload import BusyError
 from agent.pools.coordinate_table import CoordinateTable
 from agent.pools.coordinates import datacenter_coordinates
 from agent.pools.events import EventBuffer, UserEvent, new_event
+from agent.pools.force_leave import find_member
 from agent.pools.merge import address_problem, lan_problem
 from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings
@@ -208,6 +209,7 @@ class Agent:
         if self.wan and not self.config.ports.serf_wan:  # the port is known only after binding
             await self.announce(self.config)
         self._syncing = self._tasks.spawn(self.sync.run())
+        self._tasks.spawn(self._sync_after_refuting())
         # Subscribe before the task first runs, so that no event is missed.
         self._tasks.spawn(self._follow_events(self.cluster.subscribe()))
         if self.leading is not None:
@@ -324,7 +326,7 @@ class Agent:
         return await pool.cluster.join([address])
 
     async def force_leave(self, name: str, *, prune: bool = False, wan: bool = False) -> bool:
-        """Mark a failed member as left. Return False if the name is unknown.
+        """Mark a failed member as left. Return False if no member knows the name.
 
         Args:
             name: the name in the LAN pool. A server is also removed from the WAN pool.
@@ -338,10 +340,13 @@ class Agent:
             pool = self._wan_pool("force-leave a node from the WAN cluster")
             found = await pool.force_leave(name, prune=prune)
         else:
-            found = await self.lan.force_leave(name, prune=prune)
-            if self.wan:
-                full_name = self.wan.full_name(name)
-                found |= await self.wan.force_leave(full_name, prune=prune)
+            member, leaves = (
+                find_member(self.cluster, name),
+                [self.lan.force_leave(name, prune=prune)],
+            )
+            if self.wan and (member is None or server_of(member)):
+                leaves.append(self.wan.force_leave(self.wan.full_name(name), prune=prune))
+            found = any(await asyncio.gather(*leaves))
         if self.leading and self.leading.give_up(name):
             found = True
         if not found:
@@ -463,6 +468,13 @@ class Agent:
         event = new_event(name, payload, node=node, service=service, tag=tag)
         await self._user_events.fire(event)
         return event
+
+    async def _sync_after_refuting(self) -> None:
+        """Sync when the pool had given this agent up: the leader may have removed its services."""
+        seen = self.cluster.incarnation
+        while (current := await self.cluster.incarnation_changed(seen)) != seen:
+            seen = current
+            self.sync.compare_soon()
 
     def _follow_server(self, server: Server | None) -> None:
         """Handle a server that joined or changed its tags."""

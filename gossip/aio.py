@@ -318,8 +318,9 @@ class Cluster(PoolView):
     async def force_leave(self, name: str, *, prune: bool = False) -> MemberStatus:
         """Declare that a failed member left; with `prune` it is forgotten.
 
-        A running member refutes this. The call waits until the broadcast has been sent, for at most
-        the broadcast timeout.
+        A running member refutes this. It also works on a member that failed before this node
+        joined, which only the others list. The call waits until the broadcast has been sent, for at
+        most the broadcast timeout.
 
         Returns:
             The member's status afterwards: LEFT for a failed one, NONE when it is forgotten or was

@@ -15,6 +15,7 @@ from gossip.swim.meter import Meter
 from gossip.swim.tcp_only import some_of
 from gossip.telemetry import Telemetry, collect
 from gossip.wire.address import join_host_port
+from gossip.wire.serf import LeaveIntent
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -51,6 +52,7 @@ class PoolView:
         self._journal_changes = Changes(lambda: self.changes_version)
         self._members_changes = Changes(lambda: self.members_version)
         self._coordinates_changes = Changes(lambda: self.coordinates_version)
+        self._incarnation_changes = Changes(lambda: self.incarnation)
         self._subscriptions: list[Subscription[Any]] = []
         self._closed = False
 
@@ -89,6 +91,11 @@ class PoolView:
         member = members.get(name)
         return None if member is None else members.view(member)
 
+    def leave_announced(self, name: str) -> bool:
+        """Whether the pool recently said that a member left, which this node has never listed."""
+        intent = self.node.intents.early.get(name)
+        return isinstance(intent, LeaveIntent) and self.member(name) is None
+
     def local_member(self) -> Member:
         """Return this node's own member entry."""
         own = self.member(self.config.name)
@@ -108,6 +115,15 @@ class PoolView:
     async def members_changed(self, version: int) -> int:
         """Return `members_version` once it differs from `version` or the cluster closes."""
         return await self._members_changes.wait(version)
+
+    @property
+    def incarnation(self) -> int:
+        """A number that grows when this node refutes an accusation or changes its tags."""
+        return self.node.membership.own.incarnation
+
+    async def incarnation_changed(self, incarnation: int) -> int:
+        """Return `incarnation` once it differs from the given one or the cluster closes."""
+        return await self._incarnation_changes.wait(incarnation)
 
     @property
     def coordinate(self) -> Coordinate | None:
@@ -266,6 +282,7 @@ class PoolView:
     def _check_changes(self) -> None:
         self._members_changes.check()
         self._coordinates_changes.check()
+        self._incarnation_changes.check()
         if not self.node.membership.awareness.score:
             self._unwell_since = None
         elif self._unwell_since is None:
@@ -274,4 +291,5 @@ class PoolView:
     def _close_changes(self) -> None:
         self._members_changes.close()
         self._coordinates_changes.close()
+        self._incarnation_changes.close()
         self._journal_changes.close()

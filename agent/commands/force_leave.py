@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
-from agent.commands.support.client import segment
+from agent.commands.support.client import ApiError, segment
 from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag, UsageError
 
@@ -19,39 +19,53 @@ def run(context: Context) -> int:
     """Force one member to leave, and print any warning from the agent."""
     if len(context.args) != 1:
         raise UsageError(["a single node name must be specified to force leave"])
-    name = context.args[0]
+    name, wan = context.args[0], context.flags.on("wan")
     query: dict[str, object] = {key: "1" for key in ("prune", "wan") if context.flags.on(key)}
     with heading("Error force leaving"):
         client = context.client()
-        _check_name(client, name, wan=context.flags.on("wan"))
-        response = client.put(f"/v1/agent/force-leave/{segment(name)}", query)
-    if remark := response.text.strip():
-        context.note(remark)
+        members = _names(client, "/v1/agent/members", "Name", {"wan": "1"} if wan else None)
+        nodes = [] if wan or name in members else _names(client, "/v1/catalog/nodes", "Node")
+        similar = (one for one in (*members, *nodes) if one.lower() == name.lower())
+        name = name if name in members else next(similar, name)
+        # The agent answers 200 for any name, and a token may hide all names from this command.
+        if not _send(context, client, name, query) and members and name not in members:
+            if name not in nodes:
+                listing = f"gossip members{' -wan' if wan else ''}"
+                raise CommandError(unknown("node", name, sorted({*members, *nodes}), listing))
+            _refuse_external(client, name)
     if context.json:
         context.print_json({"Node": name})
     return 0
 
 
-def _check_name(client: Client, name: str, *, wan: bool) -> None:
-    """Reject an unknown name, which the agent would accept silently.
+def _names(client: Client, path: str, key: str, query: dict[str, str] | None = None) -> list[str]:
+    return [str(one.get(key)) for one in known(client, path, query) or () if isinstance(one, dict)]
 
-    Raises:
-        ApiError: the agent does not answer.
-        CommandError: the name is neither in the pool nor, for the LAN, in the catalog.
-    """
-    members = known(client, "/v1/agent/members", {"wan": "1"} if wan else None)
-    names = {str(member.get("Name")) for member in members or () if isinstance(member, dict)}
-    if not names or name in names:
+
+def _send(context: Context, client: Client, name: str, query: dict[str, object]) -> bool:
+    """Send the request, and return whether the agent says that a member knows the name."""
+    try:
+        response = client.put(f"/v1/agent/force-leave/{segment(name)}", query)
+    except ApiError as error:
+        if "No node found with name" not in str(error):  # the answer with strict_http_methods
+            raise
+        return False
+    if remark := response.text.strip():
+        context.note(remark)
+    return response.headers.get("X-Node-Found") == "true"
+
+
+def _refuse_external(client: Client, name: str) -> None:
+    """Fail for a node of the catalog that never was a member, since force-leave leaves it alone."""
+    checks = known(client, f"/v1/health/node/{segment(name)}")
+    if checks is None or any(
+        isinstance(one, dict) and one.get("CheckID") == "serfHealth" for one in checks
+    ):
         return
-    if not wan:
-        nodes = known(client, "/v1/catalog/nodes")
-        listed = {str(node.get("Node")) for node in nodes or () if isinstance(node, dict)}
-        if name.lower() in {node.lower() for node in listed}:
-            return
-        names |= listed
-    raise CommandError(
-        unknown("node", name, sorted(names), f"gossip members{' -wan' if wan else ''}")
-    )
+    if name in _names(client, "/v1/catalog/nodes", "Node"):  # the leader may have removed it by now
+        raise CommandError(
+            f'"{name}" is an external node without an agent; remove it with PUT /v1/catalog/deregister'
+        )
 
 
 COMMAND = Command(

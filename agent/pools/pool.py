@@ -16,11 +16,12 @@ from agent.monitoring import witnesses
 from agent.monitoring.change_log import log_changes
 from agent.monitoring.history import History
 from agent.pools.coordinates import node_coordinates
+from agent.pools.force_leave import force_leave
 from agent.pools.names import Identities
 from agent.pools.seeds import Seeds
 from gossip.aio import Cluster
-from gossip.errors import GossipError, JoinError
-from gossip.events import MemberStatus, MemberUpdated
+from gossip.errors import JoinError
+from gossip.events import MemberUpdated
 from gossip.tasks import Tasks
 
 if TYPE_CHECKING:
@@ -220,22 +221,8 @@ class Pool:
             pass
 
     async def force_leave(self, name: str, *, prune: bool = False) -> bool:
-        """Mark a failed member as left, or prune it. Return False if the name is unknown.
-
-        Raises:
-            GossipError: the broadcast timed out.
-        """
-        if self.cluster.member(name) is None:
-            return False
-        try:
-            status = await self.cluster.force_leave(name, prune=prune)
-        except TimeoutError:
-            raise GossipError("timed out broadcasting node removal") from None
-        if status in {MemberStatus.ALIVE, MemberStatus.LEAVING}:
-            self.log.warning(
-                "force-leave of a running node, which will refute it name=%s", Value(name)
-            )
-        return True
+        """See `agent.pools.force_leave.force_leave`."""
+        return await force_leave(self.cluster, name, self.log, prune=prune)
 
     def log_change(self, event: MemberEvent | Gap) -> None:
         """Log a change of tags. Changes of status are logged from the journal."""

@@ -136,7 +136,9 @@ class Intents:
     ) -> bool:
         """Declare that a member left; see `Node.force_leave`."""
         node = self._node
-        if node.members.get(name) is None:
+        trial = UserMessage(LeaveIntent(node.member_clock.time, name, prune=prune).encode())
+        is_name = name and node.membership.broadcast_fits(trial.encode())
+        if not is_name and node.members.get(name) is None:
             return False
         intent = LeaveIntent(node.member_clock.increment(), name, prune=prune)
         node.membership.journal.learning(Way.INTENT)

@@ -250,13 +250,13 @@ class Node:
         """Declare that a member left; a running one refutes it.
 
         Args:
-            name: the member.
+            name: the member. It may be unknown here, since newcomers are not told of failed ones.
             now: the driver's time.
             prune: forget it altogether.
             on_sent: called with the local time once the broadcast has been sent.
 
         Returns:
-            False, with nothing done, if the member is unknown.
+            False, with nothing done, if no member can have this name.
         """
         return self.intents.force_leave(name, self.enter(now), prune=prune, on_sent=on_sent)
 

@@ -286,11 +286,12 @@ class World:
         self.drain(host)
 
     def force_leave(self, host: Host, name: str, *, prune: bool = False) -> bool:
-        """Force-leave a member through `host`. Return False if the name is unknown."""
+        """Force-leave a member through `host`. Return False if `host` does not list it."""
         self.note("force", host.name, name)
         if self.watch is not None:
             self.watch.leaving(name)
-        known = host.node.force_leave(name, self.time_of(host), prune=prune)
+        known = host.node.members.get(name) is not None
+        host.node.force_leave(name, self.time_of(host), prune=prune)
         self.drain(host)
         return known
 

@@ -33,6 +33,8 @@ MEMBERS_WAIT = 300.0
 ALL_SEGMENTS = "_all"
 RESTART_NEEDED = "X-Restart-Needed"
 """Response header of a reload: the changed keys that need a restart, joined by ", "."""
+NODE_FOUND = "X-Node-Found"
+"""Response header of a force-leave: whether any member knows the name."""
 
 
 def routes() -> tuple[Route, ...]:
@@ -115,7 +117,7 @@ async def force_leave(call: Call) -> Reply:
     found = await call.agent.force_leave(call.rest, prune=call.has("prune"), wan=call.has("wan"))
     if not found and call.agent.config.strict_http_methods:
         raise HttpError(500, f"agent: No node found with name '{call.rest}'")
-    return Reply()
+    return Reply(headers={NODE_FOUND: "true" if found else "false"})
 
 
 async def leave(call: Call) -> Reply:

@@ -94,7 +94,8 @@ def test_force_leave_of_an_unknown_name_fails_with_a_suggestion(
     fake.members = [member("web7")]
     fake.answer("/v1/catalog/nodes", Answer.of([{"Node": "db"}]))
     assert gossip("force-leave", name) == (1, "", f'there is no node "{name}"{near}\n')
-    assert {request.method for request in fake.requests} == {"GET"}
+    changes = [request.path for request in fake.requests if request.method != "GET"]
+    assert changes == [f"/v1/agent/force-leave/{name}"], "other members may know the name"
 
 
 def test_force_leave_takes_a_node_that_only_the_catalog_knows(fake: FakeAgent, gossip: Any) -> None:

@@ -358,10 +358,19 @@ def test_r19_force_leave_of_a_running_member_makes_it_leaving_until_it_refutes()
     assert rig.status("ann") is ALIVE
 
 
-def test_force_leave_of_an_unknown_member_returns_false() -> None:
+def test_force_leave_of_a_member_that_only_others_know_is_broadcast() -> None:
     rig = rig_with("ann")
 
-    assert not rig.node.force_leave("somebody", rig.now)
+    assert rig.node.force_leave("somebody", rig.now)
+    assert len(rig.queued("intents")) == 1
+    assert rig.node.members.get("somebody") is None
+
+
+@pytest.mark.parametrize("name", ["", "x" * 2000], ids=["empty", "too long"])
+def test_force_leave_of_an_impossible_name_returns_false(name: str) -> None:
+    rig = rig_with("ann")
+
+    assert not rig.node.force_leave(name, rig.now)
     assert rig.queued("intents") == []
     assert rig.node.member_clock.time == 1
 

@@ -1,0 +1,77 @@
+"""Force-leave in one pool, also of a member that only other members know.
+
+A pool does not tell newcomers about its failed members. The leave intent is therefore broadcast for
+any name, as in Serf. The other members are asked first, so that a misspelt name can be reported.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from agent.logs.lines import Value
+from agent.store.entries import folded
+from gossip.errors import GossipError, LimitError, WireError
+from gossip.events import MemberStatus, QueryAnswer
+from gossip.wire.serf import ConflictResponse, decode_serf
+
+if TYPE_CHECKING:
+    import logging
+
+    from gossip.aio import Cluster
+    from gossip.events import Member
+
+__all__ = ["find_member", "force_leave"]
+
+LOOK_UP = "_serf_conflict"
+"""The query that Serf, Consul and our agents answer with their record of a name."""
+TIMEOUT = 2.0
+"""Seconds to wait for silent members."""
+
+
+def find_member(cluster: Cluster, name: str) -> Member | None:
+    """Return the member with this name, else one whose name differs in case, a failed one first."""
+    similar = (one for one in cluster.members() if folded(one.name) == folded(name))
+    return cluster.member(name) or min(
+        similar, key=lambda one: one.status is not MemberStatus.FAILED, default=None
+    )
+
+
+async def force_leave(cluster: Cluster, name: str, log: logging.Logger, *, prune: bool) -> bool:
+    """Mark a failed member as left, or prune it. Return False if no member knows the name.
+
+    Raises:
+        GossipError: the broadcast timed out.
+    """
+    member = find_member(cluster, name)
+    name = member.name if member else name
+    is_known = member is not None or await _others_know(cluster, name)
+    try:
+        status = await cluster.force_leave(name, prune=prune)
+    except TimeoutError:
+        raise GossipError("timed out broadcasting node removal") from None
+    if status in {MemberStatus.ALIVE, MemberStatus.LEAVING}:
+        log.warning("force-leave of a running node, which will refute it name=%s", Value(name))
+    return is_known
+
+
+async def _others_know(cluster: Cluster, name: str) -> bool:
+    waiting = {one.name for one in cluster.members() if one.status is MemberStatus.ALIVE}
+    payload = name.encode("utf-8", "surrogateescape")
+    with suppress(LimitError):  # too long for the name of a member
+        async with cluster.query(LOOK_UP, payload, timeout=TIMEOUT) as replies:
+            async for reply in replies:
+                if isinstance(reply, QueryAnswer) and _has_record(reply.payload):
+                    return True
+                waiting.discard(reply.node)
+                if not waiting:
+                    break
+    return False
+
+
+def _has_record(answer: bytes) -> bool:
+    try:
+        response = decode_serf(answer)
+    except WireError:
+        return False
+    return isinstance(response, ConflictResponse) and response.member is not None

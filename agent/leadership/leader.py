@@ -51,6 +51,8 @@ CONTACT_INTERVAL = 1.0
 """Seconds between attempts to contact the leader."""
 DISK_INTERVAL = 15.0
 """Seconds before a server retries taking the lead after a disk error."""
+SAVE_INTERVAL = 2.0
+"""Seconds between attempts to save whom this server follows."""
 _FOLLOWED = (MemberJoined, MemberUpdated, MemberFailed, MemberLeft, MemberReaped)
 
 
@@ -94,6 +96,7 @@ class Leader:
         self._tasks = Tasks(log)
         self._lock = asyncio.Lock()
         self._resigned = False
+        self._save_failed = False
 
     @property
     def leads(self) -> bool:
@@ -145,6 +148,8 @@ class Leader:
         try:
             if self.leads:
                 self._reconcile(cluster)
+            else:
+                self._tasks.spawn(self._await_leave(cluster, self._election.record.leader))
             while True:
                 await self.judge()
                 await self._wait_for_change(events)
@@ -181,6 +186,17 @@ class Leader:
         return True
 
     # Election
+
+    async def _await_leave(self, cluster: Cluster, leader: str) -> None:
+        """Give up the leader of the last run if it is forced to leave at another agent.
+
+        A restarted server is not told of failed members, so no member event would report that.
+        """
+        while self._election.record.leader == leader and cluster.member(leader) is None:
+            if cluster.leave_announced(leader):
+                self.give_up(leader)
+                return
+            await asyncio.sleep(CONTACT_INTERVAL)
 
     async def _wait_for_change(self, events: AsyncIterator[object]) -> None:
         """Wait until the leader or a candidate changes, or our turn comes."""
@@ -281,7 +297,16 @@ class Leader:
     async def _confirm(self, record: Record) -> None:
         """Mark the record as confirmed and save it for the next start."""
         self._election.certain = record
-        await self._save(record)
+        if not await self._save(record):
+            self._tasks.spawn(self._save_later(record))
+
+    async def _save_later(self, record: Record) -> None:
+        """Repeat a failed save, or a restart would resume a lead that this server has given up."""
+        while True:
+            await asyncio.sleep(SAVE_INTERVAL)
+            async with self._lock:
+                if self._election.certain != record or await self._save(record):
+                    return
 
     def _reconcile(self, cluster: Cluster) -> None:
         reconciler = Reconciler(
@@ -301,12 +326,15 @@ class Leader:
         try:
             await asyncio.to_thread(save_record, self._file, record)
         except OSError as error:
-            log.error(
+            log.log(
+                logging.DEBUG if self._save_failed else logging.ERROR,
                 "cannot save the leadership record file=%s error=%s",
                 Value(self._file),
                 Value(error),
             )
+            self._save_failed = True
             return False
+        self._save_failed = False
         return True
 
 

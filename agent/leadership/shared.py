@@ -37,6 +37,8 @@ log = logging.getLogger(__name__)
 
 CHECK_INTERVAL = 0.25
 """Seconds between checks of the term. A lease can run out without any event."""
+RETRY_INTERVAL = 2.0
+"""Seconds between attempts to create the master token."""
 
 
 class SharedServer:
@@ -127,17 +129,25 @@ class SharedServer:
             log.warning("cannot announce the leadership error=%s", Value(error))
 
     async def _lead(self, cluster: Cluster, is_isolated: Callable[[], bool]) -> None:
-        await self._create_master_token()
-        await Reconciler(
+        reconciler = Reconciler(
             cluster, self.store, self._config.datacenter, is_isolated=is_isolated
-        ).run()
+        )
+        await asyncio.gather(self._insist_on_master_token(), reconciler.run())
 
-    async def _create_master_token(self) -> None:
+    async def _insist_on_master_token(self) -> None:
+        level = logging.ERROR
+        while not await self._create_master_token(level):
+            level = logging.DEBUG
+            await asyncio.sleep(RETRY_INTERVAL)
+
+    async def _create_master_token(self, level: int = logging.ERROR) -> bool:
         try:
             if self._config.keeps_tokens:
                 await self.store.ensure_master_token(self._config.acl_master_token)
         except GossipError as error:
-            log.error("cannot create the master token error=%s", Value(error))
+            log.log(level, "cannot create the master token error=%s", Value(error))
+            return False
+        return True
 
     def _describe(self, cluster: Cluster) -> Peer:
         member = cluster.local_member()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import json
 import logging
 import time
@@ -254,6 +255,32 @@ async def test_a_failed_leader_is_replaced_after_force_leave(tmp_path: Path) -> 
         assert (await new.put("/v1/agent/force-leave/old")).status == 200
         await eventually(lambda: new.agent.leads, seconds=SOON)
         assert await register(new, "web") == (200, "true")
+
+
+async def test_force_leave_at_a_client_replaces_a_leader_not_seen_since_the_restart(
+    tmp_path: Path,
+) -> None:
+    async with leading("old", tmp_path) as old, leading("new", tmp_path) as new:
+        await join(new, old)
+        await noted(new, "old")
+    async with leading("new", tmp_path) as new, running("client", datacenter="dc1") as client:
+        await join(client, new)
+        assert (await client.put("/v1/agent/force-leave/old")).status == 200
+        await eventually(lambda: new.agent.leads)
+
+
+async def test_a_follower_saves_its_leader_once_the_disk_works_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    def fail(*_: object) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    async with leading("old", tmp_path) as old, leading("new", tmp_path) as new:
+        with monkeypatch.context() as full:
+            full.setattr("agent.leadership.leader.save_record", fail)
+            await join(new, old)
+            await eventually(lambda: "cannot save the leadership record" in caplog.text)
+        await noted(new, "old")
 
 
 async def test_force_leave_works_on_a_leader_not_seen_since_the_restart(

@@ -3,13 +3,16 @@
     alive          node and address, `consul` service of a server, serfHealth passing
     failed         serfHealth critical; services and other checks are unchanged
     left, reaped   the node is removed with its services and checks
+    unknown        serfHealth critical after `UNKNOWN_TIMEOUT`; removed by the second pass
 
-Member events are applied as they arrive. A pass over all members repairs any differences at
-startup, after lost events, and every `RECONCILE_INTERVAL`.
+Member events are applied as they arrive, and a write that fails is repeated every `TICK`. A pass
+over all members repairs any differences at startup, after lost events, and every
+`RECONCILE_INTERVAL`.
 
-A node unknown to gossip is removed only after two consecutive passes, and never while the leader is
-isolated, because a restarted leader finds its pool gradually. Unknown nodes without a serfHealth
-check were registered externally and are never touched.
+Gossip does not tell a restarted leader about members that failed meanwhile, and the leader finds
+the live ones gradually. An unknown node is therefore never removed while the leader is isolated,
+unless its leave was announced. Unknown nodes without a serfHealth check were registered externally
+and are never touched.
 
 If two members' names differ only in case, the catalog keeps one and ignores the other.
 """
@@ -19,7 +22,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import TYPE_CHECKING, TypeAlias
 
 from agent.catalog.definitions import CONSUL_SERVICE
 from agent.logs.lines import Value
@@ -29,7 +33,6 @@ from agent.store.entries import (
     SERF_CHECK,
     CheckEntry,
     Deregistration,
-    NameTakenError,
     NodeEntry,
     Registration,
     ServiceEntry,
@@ -48,7 +51,7 @@ from gossip.events import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterable
+    from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 
     from agent.store.catalog import Catalog
     from agent.store.entries import CatalogWrite
@@ -62,19 +65,28 @@ log = logging.getLogger(__name__)
 
 RECONCILE_INTERVAL = 60.0
 """Seconds between passes over all members."""
+TICK = 1.0
+"""Seconds between looks at unfinished work."""
+UNKNOWN_TIMEOUT = 11.0
+"""Seconds until an unknown node is critical. A rejoin may first spend 10 on a dead machine."""
+ANNOUNCE_INTERVAL = 10.0
+"""Least seconds between two calls to all agents to sync, should the disk fail again and again."""
 TOGETHER = 256
 """Members per batch of a full pass. The writes of a batch share one disk sync."""
 
 MAX_REFUSED = 256
-"""Limit on the name conflicts that are remembered so as to log each only once."""
+"""Limit on the errors that are remembered so as to log each only once."""
 
 ALIVE = "Agent alive and reachable"
 FAILED = "Agent not live or unreachable"
 
+Decision: TypeAlias = "Callable[[], CatalogWrite | None]"
+"""Returns the write that one node needs at the time of the call, if any."""
+
 
 def wanted(member: Member, catalog: Catalog, datacenter: str) -> CatalogWrite | None:
     """Return the write that brings a member's catalog entry in line with gossip, if any."""
-    if member.tags.get("role") not in {"consul", "node"} or member.tags.get("dc") != datacenter:
+    if not _is_agent(member, datacenter):
         return None
     match member.status:
         case MemberStatus.ALIVE:
@@ -85,6 +97,10 @@ def wanted(member: Member, catalog: Catalog, datacenter: str) -> CatalogWrite | 
             return _gone(member, catalog)
         case _:
             return None
+
+
+def _is_agent(member: Member, datacenter: str) -> bool:
+    return member.tags.get("role") in {"consul", "node"} and member.tags.get("dc") == datacenter
 
 
 def _alive(member: Member, catalog: Catalog) -> CatalogWrite | None:
@@ -107,6 +123,8 @@ def _alive(member: Member, catalog: Catalog) -> CatalogWrite | None:
             )
         )
         if is_right and _has_status(catalog, member.name, Status.PASSING):
+            if service is None and stored is not None:  # it was a server before
+                return Deregistration(node=member.name, service_id=CONSUL_SERVICE, node_id=node.id)
             return None
     check = _serf_check(member.name, Status.PASSING, ALIVE)
     # Keep the details that the node's own agent writes, possibly concurrently.
@@ -119,10 +137,14 @@ def _failed(member: Member, catalog: Catalog) -> CatalogWrite | None:
     known = catalog.node(member.name)
     if known is None or not _is_of(known.node, member):
         return None
-    if _has_status(catalog, member.name, Status.CRITICAL):
+    return _critical(known.node, catalog)
+
+
+def _critical(node: NodeEntry, catalog: Catalog) -> CatalogWrite | None:
+    if _has_status(catalog, node.node, Status.CRITICAL):
         return None
-    check = _serf_check(member.name, Status.CRITICAL, FAILED)
-    return Registration(node=known.node, checks=(check,), keep_node=True)
+    check = _serf_check(node.node, Status.CRITICAL, FAILED)
+    return Registration(node=node, checks=(check,), keep_node=True)
 
 
 def _gone(member: Member, catalog: Catalog) -> CatalogWrite | None:
@@ -199,20 +221,25 @@ class Reconciler:
         self._is_isolated = is_isolated
         self._interval = interval
         self._own_name = cluster.config.name
-        self._missing: set[tuple[str, str]] = set()  # names and IDs
+        self._clock = asyncio.get_running_loop().time
+        self._unfinished: dict[str, Decision] = {}  # by member name
+        self._unknown: dict[tuple[str, str], float] = {}  # since when, by name and ID
+        self._missing: set[tuple[str, str]] = set()  # unknown at the last pass, in company
         self._refused: deque[str] = deque(maxlen=MAX_REFUSED)
+        self._announced_at = 0.0
+        self._announced_recoveries = 0
 
     async def run(self) -> None:
         """Reconcile until the pool is closed."""
         events = self._cluster.subscribe(kinds=_FOLLOWED)
-        loop = asyncio.get_running_loop()
         try:
             await self._announce_leader()
             while True:
                 await self.full_pass()
-                next_pass = loop.time() + self._interval
-                while not await self._follow(events, next_pass):
-                    pass
+                next_pass = self._clock() + self._interval
+                while self._clock() < next_pass:
+                    await self._follow(events, min(self._clock() + TICK, next_pass))
+                    await self._catch_up()
         except StopAsyncIteration:
             pass
         finally:
@@ -220,6 +247,7 @@ class Reconciler:
 
     async def _announce_leader(self) -> None:
         """Fire the event that makes all agents sync with the new leader."""
+        self._announced_at, self._announced_recoveries = self._clock(), self._store.disk.recoveries
         try:
             await self._cluster.fire(
                 NEW_LEADER, self._own_name.encode("utf-8", "surrogateescape"), coalesce=False
@@ -227,21 +255,50 @@ class Reconciler:
         except GossipError as error:  # a name that is too long for an event
             log.warning("cannot announce the new leader error=%s", Value(error))
 
-    async def _follow(self, events: AsyncIterator[object], until: float) -> bool:
-        """Handle one event. Return True when a full pass is due."""
-        try:
-            async with asyncio.timeout_at(until):
-                event = await anext(events)
-        except TimeoutError:
-            return True
-        match event:
-            case MemberJoined() | MemberUpdated() | MemberFailed() | MemberLeft():
-                await self._write([self._wanted(event.member.name)])
-            case MemberReaped():
-                await self._write([self._reaped(event.member)])
-            case _:  # events were lost, as when a thousand members join at once
-                await self._compare_members()
-        return False
+    async def _follow(self, events: AsyncIterator[object], until: float) -> None:
+        """Handle events until a point in time."""
+        while self._clock() < until:
+            try:
+                async with asyncio.timeout_at(until):
+                    event = await anext(events)
+            except TimeoutError:
+                return
+            match event:
+                case MemberJoined() | MemberUpdated() | MemberFailed() | MemberLeft():
+                    await self._settle(
+                        {event.member.name: partial(self._wanted, event.member.name)}
+                    )
+                case MemberReaped():
+                    await self._settle({event.member.name: partial(self._reaped, event.member)})
+                case _:  # events were lost, as when a thousand members join at once
+                    await self._compare_members()
+
+    async def _catch_up(self) -> None:
+        """Do the work that no event triggers."""
+        await self._settle(dict(self._unfinished))
+        await self._judge_unknown()
+        # Agents whose writes failed would otherwise wait up to half a minute for their next attempt.
+        has_recovered = self._store.disk.recoveries != self._announced_recoveries
+        if has_recovered and self._clock() >= self._announced_at + ANNOUNCE_INTERVAL:
+            await self._announce_leader()
+
+    async def _settle(self, decisions: Mapping[str, Decision]) -> None:
+        """Make the writes that these members need, and remember those that need another look."""
+        names = list(decisions)
+        for at in range(0, len(names), TOGETHER):
+            writes = {name: decisions[name]() for name in names[at : at + TOGETHER]}
+            await self._write(writes.values())
+            for name, write in writes.items():
+                if (write is not None and decisions[name]() is not None) or self._is_leaving(name):
+                    self._unfinished[name] = decisions[name]
+                else:
+                    self._unfinished.pop(name, None)
+            await asyncio.sleep(0)  # keep the loop responsive in a large pool
+
+    def _is_leaving(self, name: str) -> bool:
+        """Whether a member is leaving. If it refutes that, it is alive again without an event."""
+        member = self._cluster.member(name)
+        return member is not None and member.status is MemberStatus.LEAVING
 
     def _wanted(self, name: str) -> CatalogWrite | None:
         """Return the write for a member's current state, which may be newer than the event."""
@@ -262,34 +319,47 @@ class Reconciler:
         """Compare all members and the catalog."""
         self._look_for_rivals()
         await self._compare_members()
-        missing = set() if self._is_isolated() else self._without_member()
+        missing = set() if self._is_isolated() else set(self._unknown)
         gone = sorted(missing & self._missing)
-        self._missing = missing - set(gone)
-        for at in range(0, len(gone), TOGETHER):
-            await self._write(
-                Deregistration(node=name, node_id=node_id)
-                for name, node_id in gone[at : at + TOGETHER]
-            )
+        self._missing = missing
+        await self._write(Deregistration(node=name, node_id=node_id) for name, node_id in gone)
 
     async def _compare_members(self) -> None:
-        """Write the member entries that are missing or outdated."""
-        names = [member.name for member in self._cluster.members()]
-        for at in range(0, len(names), TOGETHER):
-            await self._write(map(self._wanted, names[at : at + TOGETHER]))
-            await asyncio.sleep(0)  # keep the loop responsive in a large pool
+        """Write the member entries that are missing or outdated, and find the unknown nodes."""
+        members = self._cluster.members()
+        await self._settle({one.name: partial(self._wanted, one.name) for one in members})
+        self._find_unknown()
 
-    def _without_member(self) -> set[tuple[str, str]]:
-        """Return the name and ID of each node that has serfHealth but is no longer a member."""
+    def _find_unknown(self) -> None:
+        """List the nodes that have serfHealth but are not members."""
         members: dict[str, list[Member]] = {}
         for member in self._cluster.members():
-            members.setdefault(folded(member.name), []).append(member)
-        catalog = self._store.catalog
-        return {
-            (node.node, node.id)
+            if _is_agent(member, self._datacenter):
+                members.setdefault(folded(member.name), []).append(member)
+        catalog, now = self._store.catalog, self._clock()
+        self._unknown = {
+            (node.node, node.id): self._unknown.get((node.node, node.id), now)
             for node in catalog.nodes()
             if not any(_is_of(node, member) for member in members.get(folded(node.node), ()))
             and catalog.check(node.node, SERF_CHECK)
         }
+
+    async def _judge_unknown(self) -> None:
+        if any(map(self._verdict, self._unknown)):
+            self._find_unknown()  # some may have joined since the list was made
+            await self._write(map(self._verdict, self._unknown))
+
+    def _verdict(self, unknown: tuple[str, str]) -> CatalogWrite | None:
+        """Return the write that an unknown node needs now, if any."""
+        name, node_id = unknown
+        node = self._store.catalog.node_entry(name)
+        if node is None:
+            return None
+        if self._cluster.leave_announced(name):
+            return Deregistration(node=name, node_id=node_id)
+        if self._clock() >= self._unknown[unknown] + UNKNOWN_TIMEOUT:
+            return _critical(node, self._store.catalog)
+        return None
 
     def _look_for_rivals(self) -> None:
         """Log other leaders. Each has its own catalog, so clients would get conflicting answers."""
@@ -307,15 +377,15 @@ class Reconciler:
                 )
 
     async def _write(self, writes: Iterable[CatalogWrite | None]) -> None:
-        todo = [self._write_one(write) for write in writes if write is not None]
-        for error in filter(None, await asyncio.gather(*todo, return_exceptions=True)):
-            if not isinstance(error, GossipError):
-                raise error
-            if isinstance(error, NameTakenError):
-                if str(error) in self._refused:
-                    continue  # it recurs on every pass while both members are alive
-                self._refused.append(str(error))
-            log.warning("cannot reconcile a member error=%s", Value(error))
+        todo = [write for write in writes if write is not None]
+        for at in range(0, len(todo), TOGETHER):
+            batch = map(self._write_one, todo[at : at + TOGETHER])
+            for error in filter(None, await asyncio.gather(*batch, return_exceptions=True)):
+                if not isinstance(error, GossipError):
+                    raise error
+                if str(error) not in self._refused:  # it recurs with every attempt
+                    self._refused.append(str(error))
+                    log.warning("cannot reconcile a member, trying again error=%s", Value(error))
 
     async def _write_one(self, write: CatalogWrite) -> None:
         await self._store.write(write, as_leader=True)
@@ -323,5 +393,5 @@ class Reconciler:
             case Registration(node=node, checks=checks):
                 status = checks[0].status
                 log.info("member in the catalog node=%s status=%s", Value(node.node), status)
-            case Deregistration(node=name):
+            case Deregistration(node=name, service_id=""):
                 log.info("member gone from the catalog node=%s", Value(name))

@@ -318,6 +318,10 @@ class FakePool:
         self.table = {one.name: one for one in members}
         self.events: asyncio.Queue[MemberEvent | Gap] = asyncio.Queue()
         self.config = member("lead")
+        self.announced_leaves: set[str] = set()
+
+    def leave_announced(self, name: str) -> bool:
+        return name in self.announced_leaves
 
     def members(self) -> list[Member]:
         return list(self.table.values())
@@ -482,3 +486,49 @@ async def test_a_disk_that_fails_is_logged_and_tried_again(
         store._open = True
         await reconciler.full_pass()
         await until(store, {"a"})
+
+
+async def test_a_member_that_is_no_longer_a_server_loses_the_consul_service() -> None:
+    async with reconciling(member("a", tags=SERVER_TAGS)) as (pool, store, reconciler):
+        await reconciler.full_pass()
+        pool.table["a"] = member("a")
+        await reconciler.full_pass()
+        assert store.catalog.instances("consul") == ()
+        assert serf_check(store, "a") == ("passing", ALIVE)
+
+
+@asynccontextmanager
+async def in_background(reconciler: Reconciler) -> AsyncIterator[None]:
+    running = asyncio.ensure_future(reconciler.run())
+    try:
+        yield
+    finally:
+        running.cancel()
+        await asyncio.gather(running, return_exceptions=True)
+
+
+async def test_a_member_that_refutes_its_leave_passes_without_an_event() -> None:
+    async with reconciling(member("a", MemberStatus.LEAVING), member("b")) as (pool, store, one):
+        await follow(store, member("a"))
+        await follow(store, failed("a"))
+        async with in_background(one):
+            await until(store, {"a", "b"})
+            pool.table["a"] = member("a")
+            await eventually(lambda: serf_check(store, "a") == ("passing", ALIVE))
+
+
+async def test_only_nodes_that_stay_unknown_become_critical(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("agent.catalog.reconcile.UNKNOWN_TIMEOUT", 0.5)
+    no_agent = member("replaced", tags={"role": "web"})
+    async with reconciling(member("lead"), no_agent, isolated=True) as (pool, store, reconciler):
+        for name in ("dead", "late", "replaced"):
+            await follow(store, member(name))
+        await reconciler.full_pass()
+        pool.table["late"] = member("late")
+        index = store.catalog.check("late", "serfHealth").modify_index
+        async with in_background(reconciler):
+            await eventually(lambda: serf_check(store, "dead") == ("critical", FAILED))
+            await eventually(lambda: serf_check(store, "replaced") == ("critical", FAILED))
+        assert store.catalog.check("late", "serfHealth").modify_index == index

@@ -73,6 +73,8 @@ INTERRUPTED = 130
 def main(argv: Sequence[str] | None = None) -> int:
     """Run ``gossip`` with `argv` (default: `sys.argv`) and return its exit code."""
     args = list(sys.argv[1:] if argv is None else argv)
+    if None in (sys.stdin, sys.stdout, sys.stderr):
+        _fill_closed_streams()
     for stream in (sys.stdout, sys.stderr):
         if hasattr(stream, "reconfigure"):  # the terminal's encoding may lack some characters
             stream.reconfigure(errors="backslashreplace")
@@ -89,6 +91,19 @@ def main(argv: Sequence[str] | None = None) -> int:
     except KeyboardInterrupt:
         return INTERRUPTED
     return code
+
+
+def _fill_closed_streams() -> None:
+    """Open the null device on each standard descriptor that is closed, as after ``>&-``.
+
+    Otherwise a socket or a database would get that number, and with it any output. `sys.stdin`
+    stays None, so that commands can tell a closed input from an empty one.
+    """
+    while (null := os.open(os.devnull, os.O_RDWR)) <= 2:
+        os.set_inheritable(null, True)  # noqa: FBT003 - positional only
+    for name in ("stdout", "stderr"):
+        if getattr(sys, name) is None:
+            setattr(sys, name, os.fdopen(null, "w", encoding="utf-8", closefd=False))
 
 
 def _drop_output() -> None:

@@ -48,6 +48,8 @@ def run(context: Context) -> int:
 
 
 def _read_stdin() -> bytes:
+    if not sys.stdin:
+        raise CommandError("cannot read stdin: it is closed")
     data = sys.stdin.buffer.read(_MAX_INPUT + 1)
     if len(data) > _MAX_INPUT:
         raise CommandError(f"the input exceeds {_MAX_INPUT} bytes")

@@ -34,7 +34,8 @@ def run(context: Context) -> int:
     """Run until the user quits. Without a terminal, print one frame."""
     no_args(context)
     model = Model(filter=context.flags.text("filter"))
-    is_live = sys.stdin.isatty() and sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
+    on_terminal = bool(sys.stdin) and sys.stdin.isatty() and sys.stdout.isatty()
+    is_live = on_terminal and os.environ.get("TERM") != "dumb"
     with heading("Error reading the state of the cluster"):
         source = Source(context.client(), wan=context.flags.on("wan"))
         for message in source.snapshot(compare=context.json or not is_live):

@@ -13,6 +13,7 @@ from agent.config.schema import AgentConfigError
 from agent.flags import UsageError, parse_flags
 from agent.process.early_ports import listen_early
 from agent.process.loading import load
+from agent.process.output import queue_output
 from agent.secrets.in_flags import SecretFlags
 from gossip.errors import GossipError
 from gossip.ownership import exposure_of
@@ -38,6 +39,7 @@ def run(context: Context) -> int:
 
 
 def _run(context: Context) -> int:
+    queue_output()  # stderr may be a pipe that is already full
     argv = context.argv
     secrets = SecretFlags(SECRET_FLAGS)
     try:

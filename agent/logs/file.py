@@ -12,6 +12,7 @@ import time
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
+from agent.logs.outlet import LineWriter
 from gossip.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -21,7 +22,7 @@ __all__ = ["LogFile"]
 
 
 class LogFile:
-    """A rotating log file. Any call may block on the disk.
+    """A rotating log file. Any call may block on the disk, so an `Outlet` makes the writes.
 
     Args:
         path: the file name without the timestamp, or a directory if it ends in ``/``.
@@ -60,18 +61,26 @@ class LogFile:
             max_files=config.log_rotate_max_files,
         )
 
-    def write(self, line: str) -> None:
-        """Write a line, rotating first if due. Errors such as a full disk are ignored."""
-        data = f"{line}\n".encode("utf-8", "replace")
-        try:
-            full = self._max_bytes and self._written and self._written + len(data) > self._max_bytes
+    def write(self, *lines: str) -> int:
+        """Write lines, rotating when due. Return how many were written before an error."""
+        sizes = [len(line.encode("utf-8", "replace")) + 1 for line in lines]
+        done = 0
+        while done < len(lines):
+            full = self._written and not self._fits(self._written + sizes[done])
             if full or self._clock() - self._since >= self._max_seconds or self._file is None:
-                self._start()
-            assert self._file is not None  # noqa: S101 - `_start` opens one or raises
-            self._file.write(data)
-            self._written += len(data)
-        except OSError:
-            pass
+                try:
+                    self._start()
+                except OSError:
+                    break
+            end, size = done + 1, self._written + sizes[done]
+            while end < len(lines) and self._fits(size := size + sizes[end]):
+                end += 1
+            written = self._writer.write(*lines[done:end])
+            self._written += sum(sizes[done : done + written])
+            done += written
+            if done < end:
+                break
+        return done
 
     def close(self) -> None:
         """Close the current file."""
@@ -79,11 +88,15 @@ class LogFile:
             self._file.close()
             self._file = None
 
+    def _fits(self, size: int) -> bool:
+        return not self._max_bytes or size <= self._max_bytes
+
     def _start(self) -> None:
         path = self._folder / f"{self._stem}-{time.time_ns()}{self._ending}"
         file = os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o640), "ab", 0)
         self.close()
         self._file, self._written, self._since = file, 0, self._clock()
+        self._writer = LineWriter(file.fileno())
         if self._max_files:
             pattern = f"{glob.escape(self._stem)}-{'[0-9]' * 19}{glob.escape(self._ending)}"
             old = sorted(self._folder.glob(pattern))[: -1 - max(self._max_files, 0)]

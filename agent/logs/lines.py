@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from agent.logs.file import LogFile
+    from agent.logs.outlet import Outlet
 
 __all__ = ["TRACE", "LogHandler", "RepeatFilter", "Value", "level_of", "quiet_loop", "set_up"]
 
@@ -34,7 +35,8 @@ LEVELS = {
 }
 HIDDEN = "<hidden>"
 MIN_SECRET = 4  # characters; anything shorter would blank out half of the log
-MAX_BUFFERED = 512
+MAX_BUFFERED = 4096
+"""Lines that wait for the banner. One more, and they are written ahead of it."""
 
 
 def level_of(name: str) -> int:
@@ -101,6 +103,8 @@ class RepeatFilter(logging.Filter):
 class LogHandler(logging.Handler):
     """Writes records to a stream. Buffers them until `open`, so that the banner comes first.
 
+    The stream and the file are written on the caller's thread. The agent's process passes queues.
+
     Attributes:
         watched: receives every record, including those below the configured level.
         as_json: write one JSON object per line.
@@ -114,7 +118,7 @@ class LogHandler(logging.Handler):
         self._buffered: list[str] | None = []
         self.watched = LogStream()
         self.as_json = False
-        self.file: LogFile | None = None
+        self.file: LogFile | Outlet | None = None
 
     def hide(self, secrets: Iterable[str]) -> None:
         """Replace the set of secrets to redact."""
@@ -127,25 +131,39 @@ class LogHandler(logging.Handler):
         logging.getLogger().setLevel(level_of(level))
         self.watched.adjust()
 
+    def report_drops(self, outlet: Outlet) -> None:
+        """Give the outlet's notices the format of the log, and its count to the metrics."""
+        outlet.show = lambda message: self._line(LogEntry.warning("agent.logs", message))
+        self.watched.outlets.append(outlet)
+
     def emit(self, record: logging.LogRecord) -> None:
         """Write one record. Errors such as a closed pipe are ignored."""
         entry = self._entry(record)
         self.watched.publish(entry)
         if record.levelno < logging.getLogger().level:
             return  # only a watcher wants it
-        line = entry.json_line() if self.as_json else entry.line()
+        line = self._line(entry)
         if self.file is not None:
             self.file.write(line)
         if self._buffered is None:
             self._write(line)
-        elif len(self._buffered) < MAX_BUFFERED:
+        else:
             self._buffered.append(line)
+            if len(self._buffered) > MAX_BUFFERED:
+                self.open()
 
     def open(self, banner: Iterable[str] = ()) -> None:
         """Write the banner and the buffered lines, and stop buffering."""
-        buffered, self._buffered = self._buffered or [], None
-        for line in (*banner, *buffered):
-            self._write(line)
+        self.acquire()  # another thread's line must not overtake these
+        try:
+            buffered, self._buffered = self._buffered or [], None
+            for line in (*banner, *buffered):
+                self._write(line)
+        finally:
+            self.release()
+
+    def _line(self, entry: LogEntry) -> str:
+        return entry.json_line() if self.as_json else entry.line()
 
     def _write(self, line: str) -> None:
         try:

@@ -21,6 +21,7 @@ from gossip.subscriptions import Subscription
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from agent.logs.outlet import Outlet
     from gossip.events import Gap
 
 __all__ = ["TRACE", "LogEntry", "LogStream", "lost"]
@@ -56,6 +57,11 @@ class LogEntry:
     name: str
     message: str
     trace: str = ""
+
+    @classmethod
+    def warning(cls, name: str, message: str) -> LogEntry:
+        """Make a warning about the log itself, for one reader."""
+        return cls(time.time(), logging.WARNING, name, message)
 
     @property
     def level_name(self) -> str:
@@ -97,9 +103,13 @@ class LogStream:
     """Recent log entries and the queues of their watchers.
 
     `publish` may be called from any thread. Other methods must run on an event loop.
+
+    Attributes:
+        outlets: the log's other destinations, whose dropped lines the metrics count.
     """
 
     def __init__(self) -> None:
+        self.outlets: list[Outlet] = []
         self._recent: deque[LogEntry] = deque(maxlen=KEPT)
         self._watchers: dict[
             Subscription[LogEntry], tuple[int, asyncio.AbstractEventLoop]
@@ -158,4 +168,4 @@ class LogStream:
 def lost(gap: Gap, show: Callable[[LogEntry], str]) -> str:
     """Format the line that reports lost entries to a watcher."""
     message = f"the watcher is too slow lines_lost={gap.missed}"
-    return show(LogEntry(time.time(), logging.WARNING, __name__, message))
+    return show(LogEntry.warning(__name__, message))

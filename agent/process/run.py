@@ -15,7 +15,6 @@ import errno
 import logging
 import os
 import signal
-import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -27,9 +26,11 @@ from agent.config.node_id import ensure_node_id
 from agent.config.reload import Reloader
 from agent.http.app import HttpServer
 from agent.logs.lines import LogHandler, Value, set_up
+from agent.logs.outlet import Outlet
 from agent.process.data_dir import data_dir
 from agent.process.file_limit import FileWatch, raise_file_limit
 from agent.process.inherited import reap_inherited
+from agent.process.output import drain_at_exit, drain_output, queue_output
 from agent.version import PRODUCT, VERSION
 from agent.watches.watcher import Watches
 from gossip.errors import ConfigError, GossipError, JoinError
@@ -68,14 +69,18 @@ def run(
     Raises:
         GossipError: the agent could not start.
     """
+    outlets = queue_output()
     handler = set_up(config.log_level, secrets=config.secrets)
     handler.as_json = config.log_json
+    for outlet in outlets:
+        handler.report_drops(outlet)
     raise_file_limit()
     try:
         if config.log_file:
             from agent.logs.file import LogFile  # noqa: PLC0415 - rarely needed
 
-            handler.file = LogFile.of(config)
+            handler.file = drain_at_exit(Outlet("file", LogFile.of(config).write))
+            handler.report_drops(handler.file)
         with data_dir(config.data_dir), _pid_file(config.pid_file):
             node_id = ensure_node_id(config)
             with asyncio.Runner(loop_factory=_loop_factory()) as runner:
@@ -340,8 +345,7 @@ def _exit_if_threads_hang(code: int) -> None:
             stuck.append(thread.name)
     if stuck:
         log.warning("not waiting for threads=%s", Value(",".join(stuck)))
-        logging.shutdown()
-        sys.stdout.flush()
+        drain_output()
         os._exit(code)
 
 

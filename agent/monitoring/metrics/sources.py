@@ -118,6 +118,9 @@ def _agent_series(agent: Agent) -> Iterator[Series]:
     failed = forwarded["failed_attempts"] + forwarded["timeouts"]
     yield counter("consul.client.rpc", forwarded["sent"] + failed)
     yield counter("consul.client.rpc.failed", failed)
+    dropped = {"stdout": 0} | {outlet.name: outlet.dropped for outlet in agent.logs.outlets}
+    for name, count in dropped.items():
+        yield counter("gossip.log_lines_dropped_total", count, destination=name)
     if agent.config.server:
         yield gauge("consul.server.isLeader", agent.leads)
     yield gauge("consul.runtime.num_goroutines", len(asyncio.all_tasks()))

@@ -51,6 +51,12 @@ def test_files_rotate_by_size(tmp_path: Path, log_file: MakeLogFile) -> None:
     assert contents(tmp_path) == ["one\ntwo\n", "three\n", "longer than a file\n", "4\n"]
 
 
+def test_files_rotate_within_a_batch(tmp_path: Path, log_file: MakeLogFile) -> None:
+    file = log_file(f"{tmp_path}/a.log", max_bytes=8)
+    assert file.write("one", "two", "three", "longer than a file", "4") == 5
+    assert contents(tmp_path) == ["one\ntwo\n", "three\n", "longer than a file\n", "4\n"]
+
+
 def test_files_rotate_by_age(tmp_path: Path, log_file: MakeLogFile) -> None:
     file = log_file(f"{tmp_path}/a.log", max_seconds=10)
     now = file._clock()

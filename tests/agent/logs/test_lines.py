@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.logs.lines import TRACE, LogHandler, RepeatFilter, Value, level_of, set_up
+from agent.logs.lines import MAX_BUFFERED, TRACE, LogHandler, RepeatFilter, Value, level_of, set_up
 from gossip.notices import NoticeLog
 from gossip.swim.outbox import Routine
 
@@ -131,12 +131,13 @@ def test_early_lines_follow_the_banner(stream: io.StringIO) -> None:
     assert [line.rpartition(" ")[2] for line in lines[1:]] == ["early", "late"]
 
 
-def test_the_startup_buffer_is_bounded(stream: io.StringIO) -> None:
-    handler = set_up("INFO", stream=stream)
-    for number in range(2000):
+def test_the_startup_buffer_is_bounded_and_loses_nothing(stream: io.StringIO) -> None:
+    set_up("INFO", stream=stream)
+    for number in range(MAX_BUFFERED + 1):
+        assert stream.tell() == 0
         logging.getLogger("agent").info("%d", number)
-    handler.open()
-    assert len(stream.getvalue().splitlines()) == 512
+    written = [int(line.split()[-1]) for line in stream.getvalue().splitlines()]
+    assert written == list(range(MAX_BUFFERED + 1))
 
 
 def test_level_names_match_consul() -> None:

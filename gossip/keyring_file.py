@@ -28,6 +28,8 @@ logger = logging.getLogger(__name__)
 
 MAX_SIZE = 64 * 1024
 """Largest keyring file, in bytes."""
+CLOSE_TIMEOUT = 3.0
+"""Seconds that closing waits for the disk."""
 
 
 def read_keyring(path: Path) -> tuple[bytes, ...] | None:
@@ -133,9 +135,13 @@ class KeyringFile:
         self._tasks.spawn(self._save(change))
 
     async def close(self) -> None:
-        """Wait for a write in progress, so that the next start reads its result."""
+        """Wait up to `CLOSE_TIMEOUT` for a write, so that the next start reads its result."""
         if self._write is not None:
-            await asyncio.wait([self._write])
+            _, pending = await asyncio.wait([self._write], timeout=CLOSE_TIMEOUT)
+            if pending:
+                logger.warning(
+                    "timed out writing keyring file %s; a change may be lost", self._path
+                )
         await self._tasks.cancel()
 
     async def _create(self, keys: Sequence[bytes]) -> None:

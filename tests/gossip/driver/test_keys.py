@@ -440,6 +440,23 @@ async def test_r40_slow_disk_does_not_block_the_driver_but_delays_close(
     changing.cancel()
 
 
+async def test_a_hung_disk_does_not_prevent_close(
+    start: Start, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    cluster = await start("one")
+    writing, go = threading.Event(), threading.Event()
+    monkeypatch.setattr(keyring_file, "write_keyring", lambda *_: (writing.set(), go.wait(60)))
+    monkeypatch.setattr(keyring_file, "CLOSE_TIMEOUT", 0.05)
+    changing = asyncio.create_task(cluster.keys.install(NEW))
+    await asyncio.to_thread(writing.wait, 20)
+    closed, _ = await asyncio.wait([asyncio.create_task(cluster.close())], timeout=20)
+    go.set()
+    changing.cancel()
+
+    assert closed
+    assert "timed out writing keyring file" in caplog.text
+
+
 async def test_a_link_to_the_file_stays_a_link(tmp_path: Path) -> None:
     target, link = tmp_path / "secrets" / "keys", tmp_path / "link"
     write_keyring(target, [OLD])

@@ -24,6 +24,10 @@ __all__ = ["Body", "DecodeError"]
 _SURROGATES = re.compile("[\ud800-\udfff]")
 _MAX_NUMBER = 1 << 63
 _ZERO: tuple[Any, ...] = (None, False, 0, "", "0s", [], {})
+_DEFAULTS = {"namespace": "default", "partition": "default", "outputmaxsize": 4096}
+"""Consul's defaults that are not zero values, by folded key."""
+_MAX_NAMES = 200
+"""Characters of unknown keys that one warning lists."""
 
 
 class DecodeError(GossipError, ValueError):
@@ -34,7 +38,7 @@ class Body:
     """One JSON object.
 
     Each getter takes a CamelCase key and returns its default if the key is missing or null. It
-    raises `DecodeError` if the value has the wrong type.
+    raises `DecodeError` if the value has the wrong type. As in Go, a null among strings is "".
     """
 
     def __init__(self, values: Mapping[str, Any], path: str = "") -> None:
@@ -43,6 +47,7 @@ class Body:
         self._values = {_folded(key): value for key, value in values.items()}
         self._asked: set[str] = set()
         self._inside: list[Body] = []
+        self._warnings: list[str] = []
 
     @classmethod
     def parse(cls, data: bytes) -> Body:
@@ -75,16 +80,29 @@ class Body:
         return any(value not in _ZERO for value in self._values.values())
 
     def is_set(self, key: str) -> bool:
-        """Whether a key, or any key nested in it, differs from Go's zero values."""
-        return not _is_zero(self._get(key, None))
+        """Whether a key, or any key nested in it, differs from its zero value or default."""
+        return _is_set(_folded(key), self._get(key, None))
 
     def known(self, *keys: str) -> None:
         """Accept and ignore these keys."""
         self._asked.update(map(_folded, keys))
 
-    def known_all(self) -> None:
-        """Accept all keys."""
-        self._asked.update(self._names)
+    def ignore(self, fields: Mapping[str, str]) -> None:
+        """Accept these keys. Each key that is set and maps to a reason adds to `warnings`."""
+        for key, reason in fields.items():
+            if self.is_set(key) and reason:
+                self._warnings.append(f"{key} is ignored: {reason}")
+
+    def ignore_unknown(self) -> None:
+        """Accept all keys that were not read. Those that are set add to `warnings`."""
+        unread = [name for key, name in self._names.items() if key not in self._asked]
+        if names := ", ".join(self._name(name) for name in unread if self.is_set(name)):
+            self._warnings.append(f"unknown fields are ignored: {_clean(names[:_MAX_NAMES])}")
+
+    def warnings(self) -> tuple[str, ...]:
+        """Describe the ignored keys, including those of opened nested objects, without values."""
+        inside = [warning for body in self._inside for warning in body.warnings()]
+        return tuple(dict.fromkeys(self._warnings + inside))
 
     def refuse_unknown(self) -> None:
         """Raise `DecodeError` for the first unknown key, as Consul does, to expose typos."""
@@ -107,13 +125,15 @@ class Body:
     def texts(self, key: str) -> tuple[str, ...]:
         """A list of strings."""
         value = self._get(key, [])
-        if not isinstance(value, list) or not all(isinstance(one, str) for one in value):
+        if not isinstance(value, list) or not all(map(_is_text, value)):
             raise self._wrong(key, "a list of strings")
         return tuple(map(_clean, value))
 
     def number(self, key: str, default: int = 0) -> int:
-        """A signed 64-bit integer."""
+        """A signed 64-bit integer. Generated files may write it as ``8080.0``."""
         value = self._get(key, default)
+        if isinstance(value, float) and value.is_integer():
+            value = int(value)
         if type(value) is not int or not -_MAX_NUMBER <= value < _MAX_NUMBER:
             raise self._wrong(key, "a whole number")
         return value
@@ -177,7 +197,7 @@ class Body:
     def mapping(self, key: str) -> dict[str, str]:
         """An object of strings, sorted by key as in Go's output."""
         value = self._get(key, {})
-        if not isinstance(value, dict) or not all(isinstance(v, str) for v in value.values()):
+        if not isinstance(value, dict) or not all(map(_is_text, value.values())):
             raise self._wrong(key, "an object of strings")
         return {_clean(name): _clean(text) for name, text in sorted(value.items())}
 
@@ -185,11 +205,11 @@ class Body:
         """An object of string lists, such as HTTP headers, sorted by key."""
         value = self._get(key, {})
         if not isinstance(value, dict) or not all(
-            isinstance(texts, list) and all(isinstance(text, str) for text in texts)
+            isinstance(texts, list | None) and all(map(_is_text, texts or ()))
             for texts in value.values()
         ):
             raise self._wrong(key, "an object of lists of strings")
-        return {_clean(name): list(map(_clean, texts)) for name, texts in sorted(value.items())}
+        return {_clean(name): list(map(_clean, value[name] or ())) for name in sorted(value)}
 
     def object(self, key: str) -> Body | None:
         """An object; None when there is none."""
@@ -248,10 +268,21 @@ def _is_real(value: Any) -> bool:
     return type(value) in {int, float} and abs(value) <= sys.float_info.max
 
 
-def _is_zero(value: Any) -> bool:
-    if isinstance(value, dict):
-        return all(map(_is_zero, value.values()))
-    return value in _ZERO
+def _is_text(value: Any) -> bool:
+    return isinstance(value, str | None)
+
+
+def _is_set(key: str, value: Any) -> bool:
+    pending = [(key, value)]  # no recursion: the client chooses the depth
+    while pending:
+        key, value = pending.pop()
+        if key == "sidecarservice" and value is not None:
+            return True  # even an empty one asks for a sidecar, with default settings
+        if isinstance(value, dict):
+            pending += [(_folded(name), inner) for name, inner in value.items()]
+        elif value not in _ZERO and value != _DEFAULTS.get(key):
+            return True
+    return False
 
 
 def _failed(detail: str) -> DecodeError:
@@ -262,5 +293,5 @@ def _folded(key: str) -> str:
     return key.replace("_", "").lower()
 
 
-def _clean(text: str) -> str:
-    return _SURROGATES.sub("\ufffd", text)
+def _clean(text: str | None) -> str:
+    return _SURROGATES.sub("\ufffd", text or "")

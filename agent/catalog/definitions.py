@@ -1,7 +1,7 @@
 """Parses service and check definitions from requests, configuration files and saved files.
 
 All three use `service_definition` and `check_definition`. Values that are accepted but worth
-logging are listed in the definition's `warnings`.
+logging are listed in the definition's `warnings`, and fields without effect in `ignored`.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+from agent.catalog.consul_fields import CHECK, SERVICE
 from agent.catalog.metadata import meta_problem
 from agent.durations import format_duration
 from agent.store.entries import SERF_CHECK, ServiceEntry, Status
@@ -32,7 +33,6 @@ __all__ = [
     "ServiceDefinition",
     "check_definition",
     "check_service",
-    "refuse_unsupported",
     "service_definition",
     "service_entry",
     "status_of",
@@ -53,15 +53,20 @@ CONSUL_SERVICE = "consul"
 """The service by which gossip registers servers in the catalog."""
 _DNS_LABEL = re.compile(r"[a-zA-Z0-9-]{1,63}")
 _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
-_UNSUPPORTED_CHECK = (
-    *("DockerContainerID", "GRPC", "GRPCUseTLS", "UDP", "H2PING", "H2PingUseTLS", "OSService"),
-    *("Shell", "OutputMaxSize", "Namespace", "Partition", "EnterpriseMeta"),
-)
-_UNSUPPORTED_SERVICE = (
-    *("Kind", "Proxy", "Connect", "SocketPath", "Ports", "Locality"),
-    *("Namespace", "Partition", "EnterpriseMeta"),
-)
-"""Consul keys that are rejected by name, so that users do not assume they work."""
+_KINDS = {
+    "TTL": "ttl",
+    "HTTP": "http",
+    "TCP": "tcp",
+    "UDP": "",
+    "GRPC": "",
+    "DockerContainerID": "",
+    "OSService": "",
+    "Args": "script",
+    "H2PING": "",
+    "AliasService": "alias",
+}
+"""The keys that select the kind of a check, or "" for a kind that this agent cannot run. Of
+several keys, Consul uses the first in this order."""
 _SETTLED = (Status.PASSING, Status.WARNING, Status.CRITICAL)
 
 
@@ -96,6 +101,7 @@ class CheckDefinition:
         critical_after: consecutive failures before the check is critical.
         token: replaces the agent's token for catalog writes.
         warnings: messages to log on registration.
+        ignored: the same for fields without effect. They are compared, so a reload logs new ones.
     """
 
     id: str
@@ -125,20 +131,22 @@ class CheckDefinition:
     critical_after: int = 0
     token: str = field(default="", repr=False)
     warnings: tuple[str, ...] = field(default=(), compare=False)
+    ignored: tuple[str, ...] = ()
 
 
 @dataclass(slots=True, frozen=True, kw_only=True)
 class ServiceDefinition:
     """A service and its checks.
 
-    `service` is the catalog entry, with an empty node name. `token` and `warnings` are as in
-    `CheckDefinition`.
+    `service` is the catalog entry, with an empty node name. `token`, `warnings` and `ignored` are
+    as in `CheckDefinition`.
     """
 
     service: ServiceEntry
     checks: tuple[CheckDefinition, ...] = ()
     token: str = field(default="", repr=False)
     warnings: tuple[str, ...] = field(default=(), compare=False)
+    ignored: tuple[str, ...] = ()
 
 
 def service_definition(body: Body) -> ServiceDefinition:
@@ -155,9 +163,11 @@ def service_definition(body: Body) -> ServiceDefinition:
         tagged = both | dict(service.tagged_addresses)
         service = replace(service, tagged_addresses=dict(sorted(tagged.items())))
     _check_own_service(service, body)
+    body.ignore(SERVICE)
+    ignored = body.warnings()  # before the checks are opened, which have their own
     single = body.object("Check")
     if single is not None and not single.filled:  # some clients send an empty check
-        single.known_all()
+        single.ignore_unknown()
         single = None
     bodies = [*([] if single is None else [single]), *body.objects("Checks")]
     checks = []
@@ -176,7 +186,8 @@ def service_definition(body: Body) -> ServiceDefinition:
         service=service,
         checks=tuple(checks),
         token=body.text("Token"),
-        warnings=tuple(_unlike_dns(service)),
+        warnings=(*_unlike_dns(service), *_unlike_url(service.id)),
+        ignored=ignored,
     )
 
 
@@ -248,7 +259,8 @@ def _check_own_service(service: ServiceEntry, body: Body) -> None:
         raise DefinitionError(f'Service ID "{CONSUL_SERVICE}" is reserved for servers')
     if problem := weights_problem(service.weights):
         raise DefinitionError(f"Invalid Weights: {problem}")
-    refuse_unsupported(body, "service")
+    if body.is_set("Kind"):
+        raise DefinitionError("Invalid service: Kind is not supported")
 
 
 def _ip(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
@@ -266,16 +278,32 @@ def _unlike_dns(service: ServiceEntry) -> Iterator[str]:
         yield "a tag of the service cannot be part of a DNS name"
 
 
-def refuse_unsupported(body: Body, what: str) -> None:
-    """Raise `DefinitionError` for an unsupported key. `what` is ``service`` or ``check``."""
-    for key in _UNSUPPORTED_SERVICE if what == "service" else _UNSUPPORTED_CHECK:
-        if body.is_set(key):
-            raise DefinitionError(f"Invalid {what}: {key} is not supported")
-    # An empty SidecarService is not a zero value: it asks for a sidecar with default settings.
-    if what == "service" and (connect := body.object("Connect")) is not None:
-        connect.known_all()
-        if "SidecarService" in connect:
-            raise DefinitionError("Invalid service: Connect is not supported")
+def _unlike_url(id_: str) -> Iterator[str]:
+    if id_ in {".", ".."} or not id_.isprintable():
+        yield "the ID cannot be used in a URL, so no request can update or deregister it"
+
+
+def _kind(body: Body, supported: Mapping[str, object]) -> str:
+    """Select the kind that Consul would run, or "". `supported` has the values of our kinds."""
+    keys = [key for key, kind in _KINDS.items() if (supported[key] if kind else body.is_set(key))]
+    if not keys:
+        return MAINTENANCE if body.truth("Maintenance") else ""
+    first, *others = keys
+    kind = _KINDS[first]
+    if not kind:
+        raise DefinitionError(f"Invalid check: {first} is not supported")
+    if kind == "ttl" and body.duration("Interval") > 0:
+        raise DefinitionError("Invalid check: Interval and TTL cannot both be specified")
+    # Consul allows several kinds only if all have an interval. A container alone is no kind.
+    if kind == "ttl" and (both := [key for key in others if key != "DockerContainerID"]):
+        raise DefinitionError(f"Invalid check: {both[0]} and TTL cannot both be specified")
+    if "AliasService" in others:
+        raise DefinitionError(f"Invalid check: {first} and AliasService cannot both be specified")
+    unused = [key for key in others if _KINDS[key]]
+    if "Args" in unused:
+        unused += ["ScriptArgs", "Script"]
+    body.ignore(dict.fromkeys(unused, f"only the {first} check is run"))
+    return kind
 
 
 def _definition(
@@ -283,38 +311,26 @@ def _definition(
 ) -> CheckDefinition:
     if check_id == SERF_CHECK:
         raise DefinitionError(f'CheckID "{SERF_CHECK}" is reserved for gossip')
-    body.known("ID", "CheckID")
-    refuse_unsupported(body, "check")
-    shell, args = body.text("Script"), body.texts("Args") + body.texts("ScriptArgs")
-    args = args or (("sh", "-c", shell) if shell else ())
-    url, tcp = body.text("HTTP"), body.text("TCP")
+    body.known("Maintenance")
+    body.ignore(CHECK)
+    shell, args, script_args = body.text("Script"), body.texts("Args"), body.texts("ScriptArgs")
+    args = args or script_args or (("sh", "-c", shell) if shell else ())
+    ttl, url, tcp = max(body.duration("TTL"), 0.0), body.text("HTTP"), body.text("TCP")
     alias_service, alias_node = body.text("AliasService"), body.text("AliasNode")
-    maintenance = body.truth("Maintenance")
-    given = {
-        "Args": ("script", bool(args)),
-        "HTTP": ("http", bool(url)),
-        "TCP": ("tcp", bool(tcp)),
-        "AliasService": ("alias", bool(alias_service or alias_node)),
-        "TTL": ("ttl", body.duration("TTL") > 0),
-    }
-    ways = [key for key, (_, is_given) in given.items() if is_given]
-    if ways[-1:] == ["TTL"] and body.duration("Interval") > 0:
-        ways = ["Interval", "TTL"]
-    if len(ways) > 1:
-        raise DefinitionError(f"Invalid check: {ways[0]} and {ways[1]} cannot both be specified")
-    kind = given[ways[0]][0] if ways else MAINTENANCE if maintenance else ""
+    alias = alias_service or alias_node
+    kind = _kind(body, {"TTL": ttl, "HTTP": url, "TCP": tcp, "Args": args, "AliasService": alias})
     runs = kind in {"script", "http", "tcp"}
-    warnings: list[str] = []
+    warnings = list(_unlike_url(check_id))
     check = CheckDefinition(
         id=check_id,
         name=name,
         kind=kind,
         notes=body.text("Notes"),
         service_id=service_id,
-        ttl=max(body.duration("TTL"), 0.0),
+        ttl=ttl,
         interval=_raised(body, "Interval", MIN_INTERVAL, warnings) if runs else 0.0,
         timeout=max(body.duration("Timeout"), 0.0),
-        args=args,
+        args=args if kind == "script" else (),
         url=url,
         method=body.text("Method") or "GET",
         headers=body.lists("Header"),
@@ -322,7 +338,7 @@ def _definition(
         follow_redirects=not body.truth("DisableRedirects"),
         skip_verify=body.truth("TLSSkipVerify"),
         tls_server_name=body.text("TLSServerName"),
-        tcp=tcp,
+        tcp=tcp if kind == "tcp" else "",
         tcp_tls=body.truth("TCPUseTLS"),
         alias_service=alias_service,
         alias_node=alias_node,
@@ -336,7 +352,7 @@ def _definition(
     )
     _check_kind(check)
     status = status_of(body.text("Status") or Status.CRITICAL, bad_status)
-    return replace(check, status=status, warnings=tuple(warnings))
+    return replace(check, status=status, warnings=tuple(warnings), ignored=body.warnings())
 
 
 def _raised(body: Body, key: str, least: float, warnings: list[str]) -> float:

@@ -8,10 +8,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from agent.catalog.consul_fields import CATALOG_CHECK, CATALOG_DEFINITION, SERVICE
 from agent.catalog.definitions import (
     DefinitionError,
     check_service,
-    refuse_unsupported,
     service_entry,
     weights_problem,
 )
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from agent.store.entries import Deregistration, Registration, ServiceEntry
 
 __all__ = [
-    "INDEXES",
     "check_of",
     "deregistration_data",
     "node_of",
@@ -31,10 +30,6 @@ __all__ = [
     "service_fields",
     "service_of",
 ]
-
-
-INDEXES = ("CreateIndex", "ModifyIndex")
-"""Keys that appear when a client sends back an entry it has read."""
 
 
 # Reading
@@ -55,8 +50,7 @@ def service_of(body: Body, node: str) -> ServiceEntry:
     """Parse a service. Invalid weights are replaced with the defaults."""
     entry = service_entry(body, node, "Service")
     check_service(entry)
-    refuse_unsupported(body, "service")
-    body.known(*INDEXES)
+    body.ignore(SERVICE)
     return replace(entry, weights=(1, 1)) if weights_problem(entry.weights) else entry
 
 
@@ -70,7 +64,7 @@ def check_of(body: Body, node: str) -> CheckEntry:
     status = body.text("Status") or Status.CRITICAL
     if status not in set(Status):
         raise DefinitionError(f'Bad check status "{status[:60]}"')
-    body.known("Node", "ServiceName", "ServiceTags", *INDEXES)
+    body.ignore(CATALOG_CHECK)
     definition = body.object("Definition")
     defined = {} if definition is None else _definition(definition)
     return CheckEntry(
@@ -96,6 +90,8 @@ def _definition(body: Body) -> dict[str, Any]:
     texts = {key: text for key in ("HTTP", "Method", "Body", "TCP") if (text := body.text(key))}
     flags = {"TLSSkipVerify": True} if body.truth("TLSSkipVerify") else {}
     headers = {"Header": headers} if (headers := body.lists("Header")) else {}
+    body.ignore(CATALOG_DEFINITION)
+    body.ignore_unknown()  # Consul accepts any field here
     return durations | texts | flags | headers
 
 

@@ -16,6 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from agent.catalog.consul_fields import log_warnings
 from agent.catalog.definitions import (
     MAINTENANCE,
     MAX_CHECKS,
@@ -345,8 +346,7 @@ class LocalState:
 
     def _add_service(self, definition: ServiceDefinition, source: Source) -> None:
         entry = replace(definition.service, node=self._config.node_name)
-        for warning in definition.warnings:
-            log.warning("%s service=%s", warning, Value(entry.id))
+        log_warnings(definition.warnings + definition.ignored, "service", entry.id)
         old = self.services.get(entry.id)
         self.services[entry.id] = LocalService(definition, entry, source)
         self.checks.rebind(entry)
@@ -356,8 +356,7 @@ class LocalState:
     def _add_check(
         self, definition: CheckDefinition, source: Source, state: State | None = None
     ) -> None:
-        for warning in definition.warnings:
-            log.warning("%s check=%s", warning, Value(definition.id))
+        log_warnings(definition.warnings + definition.ignored, "check", definition.id)
         service = self.services.get(definition.service_id)
         self.checks.add(definition, service.entry if service else None, source, state)
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from agent.acl.resolver import RESOLVE_PATH
 from agent.acl.rights import ANONYMOUS, DENIED, AclError
 from agent.acl.rules import parse_rules
-from agent.catalog.registrations import INDEXES
+from agent.catalog.consul_fields import INDEXES
 from agent.config.acl_rules import ROOT_IDS
 from agent.decode import Body
 from agent.http.access import MANAGEMENT, OPEN
@@ -184,7 +184,7 @@ async def _requested(call: Call) -> TokenEntry:
         management=kind == "management",
         rules=body.text("Rules"),
     )
-    body.known(*INDEXES)
+    body.ignore(INDEXES)
     body.refuse_unknown()
     if kind not in {"client", "management"}:
         raise HttpError(500, "Invalid ACL Type")

@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from agent.acl.needs import to_deregister, to_register
+from agent.catalog.consul_fields import DEREGISTRATION, REGISTRATION, log_warnings
 from agent.catalog.registrations import check_of, node_of, service_of
 from agent.decode import Body
 from agent.http.access import OPEN, READABLE, Access, lists
@@ -131,16 +132,17 @@ def _datacenter(body: bytes) -> str:
 
 async def register(call: Call) -> Reply:
     """Create or update a node, optionally with a service and checks."""
-    await store_of(call).register(await _registration(call))
+    body = await _body(call)
+    await store_of(call).register(_registration(body))
+    log_warnings(body.warnings(), "node", body.text("Node"))
     return Reply(data=True)
 
 
 async def _to_register(call: Call, _rights: Rights) -> Iterable[Need]:
-    return to_register(store_of(call).catalog, await _registration(call))
+    return to_register(store_of(call).catalog, _registration(await _body(call)))
 
 
-async def _registration(call: Call) -> Registration:
-    body = await _body(call)
+def _registration(body: Body) -> Registration:
     name = body.text("Node")
     service, one = body.object("Service"), body.object("Check")
     many = ([] if one is None else [one]) + body.objects("Checks")
@@ -153,30 +155,31 @@ async def _registration(call: Call) -> Registration:
         checks=tuple(check_of(check, name) for check in many),
         keep_node=body.truth("SkipNodeUpdate"),
     )
-    body.known("Datacenter", "WriteRequest")
+    body.ignore(REGISTRATION)
     body.refuse_unknown()
     return write
 
 
 async def deregister(call: Call) -> Reply:
     """Remove a node, a check, or a service with its checks. A missing one is not an error."""
-    await store_of(call).deregister(await _deregistration(call))
+    body = await _body(call)
+    await store_of(call).deregister(_deregistration(body))
+    log_warnings(body.warnings(), "node", body.text("Node"))
     return Reply(data=True)
 
 
 async def _to_deregister(call: Call, rights: Rights) -> list[Need]:
-    return [to_deregister(store_of(call).catalog, await _deregistration(call), rights)]
+    return [to_deregister(store_of(call).catalog, _deregistration(await _body(call)), rights)]
 
 
-async def _deregistration(call: Call) -> Deregistration:
-    body = await _body(call)
+def _deregistration(body: Body) -> Deregistration:
     write = Deregistration(
         node=body.text("Node"),
         service_id=body.text("ServiceID"),
         check_id=body.text("CheckID"),
         node_id=body.text("NodeID"),  # agents send it, Consul's clients do not
     )
-    body.known("Datacenter", "WriteRequest")
+    body.ignore(DEREGISTRATION)
     body.refuse_unknown()
     return write
 

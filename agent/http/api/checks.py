@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from agent.catalog.definitions import CheckDefinition
 
-__all__ = ["check_id", "check_scripts", "parse_enable", "reason_of", "routes"]
+__all__ = ["check_scripts", "parse_enable", "reason_of", "routes"]
 
 MAX_UPDATE = 512 * 1024
 """Maximum size of an update in bytes. It is generous so that long output is truncated instead of
@@ -63,22 +63,11 @@ async def register(call: Call) -> Reply:
     body = Body.parse(await call.read_body(MAX_BODY))
     definition = check_definition(body)
     body.refuse_unknown()
-    check_id("check", definition.id)
     check_scripts(call, [definition])
     token = definition.token or token_of(call.parameters, call.headers)
     await call.agent.local.register_check(replace(definition, token=token))
     await call.agent.sync.wait_synced()
     return Reply()
-
-
-def check_id(kind: str, id_: str) -> None:
-    """Reject a service or check ID that cannot be used in a URL.
-
-    Raises:
-        HttpError: 400.
-    """
-    if id_ in {".", ".."} or not id_.isprintable():
-        raise HttpError(400, f"Invalid {kind} ID: it cannot be used in a URL")
 
 
 async def deregister(call: Call) -> Reply:

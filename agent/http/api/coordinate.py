@@ -7,6 +7,7 @@ from typing import Any
 
 from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
+from agent.catalog.consul_fields import WRITE, log_warnings
 from agent.decode import Body, DecodeError
 from agent.http.access import OPEN, Access, in_path, lists, reads
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
@@ -109,7 +110,7 @@ async def update(call: Call) -> Reply:
         coord.reals("Vec"), coord.real("Error"), coord.real("Adjustment"), coord.real("Height")
     )
     entry = NodeCoordinate(body.text("Node"), body.text("Segment"), coordinate)
-    body.known("Datacenter", "Token")
+    body.ignore(WRITE)
     body.refuse_unknown()
     if len(coordinate.vec) != DIMENSIONS:
         raise HttpError(500, "incompatible coordinate")
@@ -117,6 +118,7 @@ async def update(call: Call) -> Reply:
         raise HttpError(500, "invalid coordinate")
     assert call.agent.coordinate_table is not None  # noqa: S101 - see `Forwards.LEADER`
     call.agent.coordinate_table.update(entry)
+    log_warnings(body.warnings(), "node", entry.node)
     return Reply()
 
 

@@ -9,7 +9,7 @@ from agent.catalog.definitions import service_definition
 from agent.decode import Body
 from agent.http.access import lists
 from agent.http.answers import json_text
-from agent.http.api.checks import check_id, check_scripts, parse_enable, reason_of
+from agent.http.api.checks import check_scripts, parse_enable, reason_of
 from agent.http.api.entries import service_shown
 from agent.http.api.local_access import (
     CHANGE_SERVICE,
@@ -54,7 +54,6 @@ async def register(call: Call) -> Reply:
     body = Body.parse(await call.read_body(MAX_BODY))
     definition = service_definition(body)
     body.refuse_unknown()
-    check_id("service", definition.service.id)
     replace_checks = _replaces_checks(call)
     check_scripts(call, definition.checks)
     if token := definition.token or token_of(call.parameters, call.headers):

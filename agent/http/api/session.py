@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
+from agent.catalog.consul_fields import SCOPE, log_warnings
 from agent.decode import Body, DecodeError
 from agent.durations import format_duration, parse_duration
 from agent.http.access import READABLE, Access
@@ -65,7 +66,7 @@ def routes() -> tuple[Route, ...]:
 
 
 async def _to_create(call: Call, _rights: Rights) -> list[Need]:
-    return [Need("session", Policy.WRITE, (await _requested(call)).node)]
+    return [Need("session", Policy.WRITE, _requested(call, await _body(call)).node)]
 
 
 async def _to_change(call: Call, _rights: Rights) -> list[Need]:
@@ -82,7 +83,7 @@ async def _find(call: Call) -> SessionEntry | None:
 
 async def create(call: Call) -> Reply:
     """Create a session, by default on the node of the agent that the client asked."""
-    session = await _requested(call)
+    session = await _accepted(call)
     if not session.node:
         raise HttpError(500, "Must provide Node")
     if session.behavior not in {"release", "delete"}:
@@ -156,13 +157,25 @@ def _render(session: SessionEntry) -> dict[str, Any]:
 
 async def _forwarded_body(call: Call) -> bytes:
     """Fill in the defaults before forwarding, because the server would use its own node."""
-    session = await _requested(call)
+    session = await _accepted(call)
     return json_text(_render(session) | {"LockDelay": f"{session.lock_delay_ns}ns"}).encode()
 
 
-async def _requested(call: Call) -> SessionEntry:
+async def _body(call: Call) -> Body:
+    return Body.parse(await call.read_body(MAX_BODY) or b"{}")
+
+
+async def _accepted(call: Call) -> SessionEntry:
+    """Parse the body, and log the fields that have no effect."""
+    body = await _body(call)
+    session = _requested(call, body)
+    body.ignore(SCOPE)
+    log_warnings(body.warnings(), "session", session.name)
+    return session
+
+
+def _requested(call: Call, body: Body) -> SessionEntry:
     """Parse the body. Unknown fields are ignored, as in Consul."""
-    body = Body.parse(await call.read_body(MAX_BODY) or b"{}")
     checks = tuple(dict.fromkeys(body.texts("NodeChecks") + body.texts("Checks")))
     has_checks = body.mentions("Checks") or body.mentions("NodeChecks")
     return SessionEntry(

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 from agent.acl.needs import may_read, to_run
 from agent.acl.rights import DENIED, Need, Rights
-from agent.catalog.registrations import INDEXES, check_of, node_of, service_of
+from agent.catalog.consul_fields import NODE, SCOPE, log_warnings
+from agent.catalog.registrations import check_of, node_of, service_of
 from agent.decode import Body, DecodeError
 from agent.http.access import Access
 from agent.http.answers import json_text, to_json
@@ -49,7 +50,7 @@ def routes() -> tuple[Route, ...]:
 
 async def _to_run(call: Call, rights: Rights) -> list[Need]:
     """Check each operation. Denied ones are listed in a 409, where other routes answer 403."""
-    operations, catalog = await _operations(call), store_of(call).catalog
+    (operations, _), catalog = await _operations(call), store_of(call).catalog
     denied = {
         position: DENIED
         for position, op in enumerate(operations)
@@ -62,11 +63,12 @@ async def _to_run(call: Call, rights: Rights) -> list[Need]:
 
 async def run(call: Call) -> Reply:
     """Apply all operations at one index, or answer 409 with every one that failed."""
-    operations = await _operations(call)
+    operations, warnings = await _operations(call)
     try:
         committed = await store_of(call).write(Txn(operations))
     except TxnError as error:
         raise _conflict(call, operations, error.failures) from None
+    log_warnings(warnings, "path", "/v1/txn")
     members, headers = _read_meta(operations, known_leader=True)
 
     def render() -> bytes:
@@ -123,13 +125,14 @@ async def _body(call: Call) -> bytes:
     return await read_limited(call, limit, "limits.txn_max_req_len")
 
 
-async def _operations(call: Call) -> tuple[Operation, ...]:
+async def _operations(call: Call) -> tuple[tuple[Operation, ...], list[str]]:
+    """Return the operations, and the warnings about their ignored fields."""
     try:
-        bodies = Body.parse_list(await _body(call))
+        bodies = list(map(Body, Body.parse_list(await _body(call))))
         if len(bodies) > MAX_OPERATIONS:
             counts = f"{len(bodies)} > {MAX_OPERATIONS}"
             raise HttpError(413, f"Transaction contains too many operations ({counts})")
-        operations = tuple(_operation(Body(values)) for values in bodies)
+        operations = tuple(map(_operation, bodies))
     except DecodeError as error:
         raise HttpError(400, f"Failed to parse body: {error}") from None
     limit = call.agent.config.limits.kv_max_value_size
@@ -138,7 +141,7 @@ async def _operations(call: Call) -> tuple[Operation, ...]:
             raise HttpError(
                 413, f'Value for key "{op.key}" is too large ({len(op.value)} > {limit} bytes)'
             )
-    return operations
+    return operations, sorted({warning for body in bodies for warning in body.warnings()})
 
 
 def _operation(outer: Body) -> Operation:
@@ -152,6 +155,7 @@ def _operation(outer: Body) -> Operation:
 
 
 def _key_operation(body: Body) -> KeyOperation:
+    body.ignore(SCOPE)
     return KeyOperation(
         body.text("Verb"),
         body.text("Key"),
@@ -164,9 +168,10 @@ def _key_operation(body: Body) -> KeyOperation:
 
 def _catalog_operation(kind: str, body: Body) -> CatalogOperation:
     fields = body.object(kind) or Body({})
-    fields.known("Datacenter", "ContentHash", *INDEXES)
+    fields.known("Datacenter", "ContentHash")
     entry: Entry
     if kind == "Node":
+        fields.ignore(NODE)
         entry = replace(node_of(fields), meta=fields.mapping("Meta"))
     elif kind == "Service":
         entry = service_of(fields, body.text("Node"))

@@ -51,6 +51,8 @@ def test_a_ttl_check_has_its_name_for_an_id_and_begins_critical() -> None:
         ({"AliasService": "web"}, "alias"),
         ({"AliasNode": "n1"}, "alias"),
         ({"HTTP": "http://x/", "GRPC": "", "GRPCUseTLS": False} | RUN, "http"),
+        ({"HTTP": "http://x/", "TCP": "x:1"} | RUN, "http"),
+        ({"TCP": "x:1", "Args": ["true"]} | RUN, "tcp"),
     ],
 )
 def test_the_kind_of_a_check_follows_from_its_keys(values: dict[str, Any], kind: str) -> None:
@@ -64,34 +66,26 @@ def test_the_kind_of_a_check_follows_from_its_keys(values: dict[str, Any], kind:
         ({"HTTP": "http://x/", "TTL": "15s"} | RUN, "Interval and TTL"),
         ({"TTL": "15s"} | RUN, "Interval and TTL"),
         ({"HTTP": "http://x/", "TTL": "15s"}, "HTTP and TTL"),
-        ({"HTTP": "http://x/", "TCP": "x:1"} | RUN, "HTTP and TCP"),
-        ({"TCP": "x:1", "Args": ["true"]} | RUN, "Args and TCP"),
+        ({"GRPC": "x:1", "TTL": "15s"}, "GRPC and TTL"),
         ({"AliasService": "web", "TCP": "x:1"} | RUN, "TCP and AliasService"),
         ({"AliasService": "web", "TTL": "1s"}, "AliasService and TTL"),
     ],
 )
-def test_a_check_with_two_kinds_is_rejected(values: dict[str, Any], both: str) -> None:
+def test_a_ttl_or_alias_check_with_another_kind_is_rejected(
+    values: dict[str, Any], both: str
+) -> None:
     with pytest.raises(DefinitionError) as caught:
         check(**values)
     assert str(caught.value) == f"Invalid check: {both} cannot both be specified"
 
 
 @pytest.mark.parametrize(
-    "key",
-    [
-        "GRPC",
-        "UDP",
-        "H2PING",
-        "OSService",
-        "DockerContainerID",
-        "Shell",
-        "OutputMaxSize",
-        "Namespace",
-    ],
+    ("key", "args"),
+    [("GRPC", []), ("UDP", []), ("H2PING", []), ("OSService", []), ("DockerContainerID", ["true"])],
 )
-def test_unsupported_consul_keys_are_rejected_by_name(key: str) -> None:
+def test_a_check_that_cannot_be_run_is_rejected(key: str, args: list[str]) -> None:
     with pytest.raises(DefinitionError, match=f"^Invalid check: {key} is not supported$"):
-        check(HTTP="http://x/", **{key: "x"}, **RUN)
+        check(Args=args, Status="passing", **{key: "x"}, **RUN)
 
 
 def test_a_legacy_script_is_run_by_a_shell() -> None:
@@ -242,13 +236,6 @@ def test_an_empty_check_is_ignored(values: dict[str, Any]) -> None:
         ({"Address": "[::]"}, "Invalid service address"),
         ({"ID": "consul"}, 'Service ID "consul" is reserved for servers'),
         ({"Kind": "connect-proxy"}, "Invalid service: Kind is not supported"),
-        ({"Connect": {"Native": True}}, "Invalid service: Connect is not supported"),
-        ({"Connect": {"SidecarService": {}}}, "Invalid service: Connect is not supported"),
-        (
-            {"connect": {"sidecar_service": {"port": 0}}},
-            "Invalid service: Connect is not supported",
-        ),
-        ({"Proxy": {"Config": {"a": 1}}}, "Invalid service: Proxy is not supported"),
         ({"Weights": {"Passing": 0}}, "Invalid Weights: Passing must be greater than 0"),
         (
             {"Weights": {"Passing": 1, "Warning": -1}},

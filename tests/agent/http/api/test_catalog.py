@@ -554,11 +554,9 @@ async def test_keys_come_in_any_case_and_with_underscores(leader: TestAgent) -> 
         ({"what is this": {"a": [None]}}, 'json: unknown field "what is this"'),
         ({"Service": {"Service": "web", "prot": 80}}, 'json: unknown field "prot"'),
         ({"Check": {"Name": "c", "Kind": 1}}, 'json: unknown field "Kind"'),
-        ({"Service": {"Service": "web", "Kind": "mesh-gateway"}}, "Kind is not supported"),
-        ({"Service": {"Service": "web", "Connect": {"Native": True}}}, "Connect is not supported"),
     ],
 )
-async def test_unsupported_registration_fields_are_rejected(
+async def test_unknown_registration_fields_are_rejected(
     leader: TestAgent, body: Any, problem: str
 ) -> None:
     answer = await register(leader, {"Node": "n1", "Address": "10.0.0.1"} | body)

@@ -171,10 +171,12 @@ async def test_unusual_ids_can_be_used_in_urls(one: TestAgent) -> None:
 
 
 @pytest.mark.parametrize("id_", [".", "..", "a\tb", "\0", "\u2028"])
-async def test_an_id_that_no_url_can_name_is_refused(one: TestAgent, id_: str) -> None:
+async def test_an_id_that_no_url_can_name_is_taken_with_a_warning(
+    one: TestAgent, id_: str, caplog: pytest.LogCaptureFixture
+) -> None:
     for kind, body in (("service", {}), ("check", {"TTL": "9s"})):
-        status, text = await put(one, f"{kind}/register", {"Name": "x", "ID": id_, **body})
-        assert (status, text) == (400, f"Invalid {kind} ID: it cannot be used in a URL")
+        assert await put(one, f"{kind}/register", {"Name": "x", "ID": id_, **body}) == OK
+    assert caplog.text.count("the ID cannot be used in a URL") == 2
 
 
 async def test_an_alias_check_mirrors_its_service(one: TestAgent) -> None:

@@ -272,6 +272,8 @@ async def test_force_leave_at_a_client_replaces_a_leader_not_seen_since_the_rest
 async def test_a_follower_saves_its_leader_once_the_disk_works_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
+    monkeypatch.setattr("agent.leadership.leader.SAVE_INTERVAL", 0.05)
+
     def fail(*_: object) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 

@@ -24,6 +24,7 @@ from agent.logs.lines import Value
 from agent.logs.stream import LogStream
 from agent.monitoring.agreement import Agreement
 from agent.monitoring.metrics.measurements import Measurements
+from agent.monitoring.survey import Survey
 from agent.overload import BusyError
 from agent.pools.coordinate_table import CoordinateTable
 from agent.pools.coordinates import datacenter_coordinates
@@ -185,6 +186,14 @@ class Agent:
         self._tasks = Tasks(log)
         self.metrics = Measurements(self._tasks)
         self.agreements = {pool.name: Agreement(pool.cluster, self._tasks) for pool in self._pools}
+        self.survey = Survey(
+            lambda: self.config,
+            self.forwarder,
+            self._tasks,
+            wan=self.wan,
+            store=lambda: self.serving_store,
+            leader=self.leader,
+        )
         self.feeds: dict[str, Feed] = {}  # by pool name, created for the first stream
 
     # Lifecycle
@@ -468,6 +477,7 @@ class Agent:
         """Handle a server that joined or changed its tags."""
         if server is None:
             return
+        self.survey.had_server = True
         self.sync.compare_soon()
         if self.config.server and not server.ours:
             log.warning(

@@ -18,7 +18,17 @@ if TYPE_CHECKING:
 
     from gossip.swim.evidence import Change
 
-__all__ = ["NOTABLE_STALL", "TCP", "Story", "blame", "duration", "listing", "redact", "tell"]
+__all__ = [
+    "NOTABLE_STALL",
+    "TCP",
+    "Story",
+    "blame",
+    "duration",
+    "flapping",
+    "listing",
+    "redact",
+    "tell",
+]
 
 HIDDEN = "(hidden)"
 NOTABLE_STALL = 0.5
@@ -120,6 +130,15 @@ def blame(accuser: str, mistakes: int) -> Story:
         f"{accuser} made {mistakes} false accusations within {duration(WINDOW)}, "
         f"so the trouble is probably at {accuser}.",
         f"On {accuser}, check CPU load, packet loss and `gossip info` (health_score, stalls).",
+    )
+
+
+def flapping(name: str, count: int, seconds: float, steady: float) -> Story:
+    """Explain that a member keeps failing and returning. It must be `steady` for so many seconds."""
+    return Story(
+        f"{name} is flapping: it failed and returned {count} times within {duration(seconds)}. "
+        f"It counts as flapping until it has been steady for {duration(steady)}.",
+        f"On {name}, look for a crash loop, pauses, a lack of memory or CPU, or a bad link.",
     )
 
 

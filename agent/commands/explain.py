@@ -71,6 +71,8 @@ def _lines(found: dict[str, Any]) -> Iterator[str]:
         yield _line(f"  {change['Time'][11:21]}  ", change["Text"])
     for note in found["Notes"]:
         yield _line("  ", note)
+    for problem in found.get("Problems", ()):  # older agents report none
+        yield _line("  In the cluster: ", problem)
     # Never wrapped, so that a command in it can be copied.
     yield printable(f"  Next: {found['Next'] or 'Nothing to do.'}")
 

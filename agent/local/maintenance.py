@@ -12,7 +12,13 @@ from gossip.errors import GossipError
 if TYPE_CHECKING:
     from agent.local.state import LocalState
 
-__all__ = ["UnknownServiceError", "maintain_node", "maintain_service"]
+__all__ = [
+    "NODE_CHECK",
+    "SERVICE_CHECK",
+    "UnknownServiceError",
+    "maintain_node",
+    "maintain_service",
+]
 
 log = logging.getLogger(__name__)
 

@@ -19,6 +19,7 @@ from agent.version import REVISION
 from gossip.errors import GossipError
 from gossip.events import MemberStatus, QueryAnswer
 from gossip.serf.views import ANSWER, COUNTED, MARK, VIEW_QUERY, Views, ticket
+from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -37,7 +38,9 @@ MIN_INTERVAL = 10.0
 REPEAT_INTERVAL = 60.0
 """Seconds until a comparison is repeated, if it is being watched or found a difference."""
 MAX_AGE = 150.0
-"""Seconds after which a comparison is no longer shown."""
+"""Seconds after which a difference is no longer shown."""
+MAX_AGE_AGREED = 80.0
+"""The same for a comparison without a difference. A watcher has its successor by then."""
 SETTLE_ROUNDS = 10
 """Gossip rounds that our newest change gets to reach the others before they are asked."""
 MAX_TIMEOUT = 10.0
@@ -50,6 +53,7 @@ class Comparison(NamedTuple):
     Attributes:
         digest: our own view when the query was sent.
         asked_at: the loop's time then.
+        number: that of the journal's newest change then.
         agree: includes this agent.
         differ: how many members of each status those members see.
         unable: alive members that run other software, and were not asked.
@@ -57,6 +61,7 @@ class Comparison(NamedTuple):
 
     digest: bytes
     asked_at: float
+    number: int
     agree: list[str]
     differ: dict[str, dict[str, int]]
     silent: list[str]
@@ -101,7 +106,7 @@ class Agreement:
     @property
     def current(self) -> Comparison | None:
         """The last comparison, unless it is too old or our own view has changed since."""
-        return self._recent(MAX_AGE)
+        return self._recent(MAX_AGE if self._last and self._last.differ else MAX_AGE_AGREED)
 
     @property
     def differing(self) -> int:
@@ -123,9 +128,11 @@ class Agreement:
 
     def _recent(self, seconds: float) -> Comparison | None:
         last = self._last
-        if last and _now() - last.asked_at < seconds and last.digest == self._digest():
-            return last
-        return None
+        if not last or _now() - last.asked_at >= seconds or last.digest != self._digest():
+            return None
+        # A member that failed and returned restores our digest, but perhaps not that of the others.
+        changes = self._cluster.changes(last.number)
+        return None if any(one.after in {State.FAILED, State.LEFT} for one in changes) else last
 
     def _digest(self) -> bytes:
         # Not the node's own instance: only recorded inputs may change the node's state.
@@ -159,7 +166,7 @@ class Agreement:
 
     async def _ask(self) -> Comparison:
         cluster, own = self._cluster, self._cluster.config.name
-        result = Comparison(self._digest(), _now(), [own], {}, [], [])
+        result = Comparison(self._digest(), _now(), cluster.changes_version, [own], {}, [], [])
         able: list[str] = []
         for member in cluster.members():
             if member.status is MemberStatus.ALIVE and member.name != own:

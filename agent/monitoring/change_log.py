@@ -27,10 +27,11 @@ _TITLES = {
 
 
 async def log_changes(cluster: Cluster, history: History, log: logging.Logger) -> None:
-    """Date and log every change until the cluster closes."""
+    """Date, count and log every change until the cluster closes."""
     seen = 0
     while (newest := await cluster.changed(seen)) != seen:
         history.date()
+        history.count_flaps()
         changes = cluster.changes(seen)
         if lost := newest - seen - len(changes):
             log.warning(

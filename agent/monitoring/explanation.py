@@ -7,12 +7,14 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from agent.monitoring import witnesses
+from agent.monitoring.outages import check_story
 from gossip.stories import NOTABLE_STALL, TCP, Story, blame, duration, listing, redact, tell
 from gossip.swim.evidence import Path, Probe, State
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
+    from agent.monitoring.outages import Outages
     from agent.monitoring.witnesses import Testimony
     from agent.pools.pool import Pool
     from gossip.swim.evidence import Change
@@ -21,6 +23,8 @@ __all__ = ["explain"]
 
 MAX_CHANGES = 12
 """Changes shown. The member's history has the earlier ones."""
+MAX_CHECKS = 5
+"""Critical checks of the member that are shown."""
 MAX_WITNESSES = 4
 """Agents asked. Their names must fit into one query."""
 LEAD = 2.0
@@ -29,7 +33,12 @@ _PATHS = {Path.RELAYED: "through a relay", Path.TCP: "over TCP"}
 
 
 async def explain(
-    pool: Pool, changes: Sequence[Change], visible: Callable[[str], bool] | None, *, ask: bool
+    pool: Pool,
+    changes: Sequence[Change],
+    visible: Callable[[str], bool] | None,
+    outages: Outages,
+    *,
+    ask: bool,
 ) -> dict[str, Any]:
     """Return the explanation of a member's `changes`, newest first, as JSON data."""
     history, last = pool.history, changes[0]
@@ -40,6 +49,13 @@ async def explain(
         notes += await _inquire(pool, changes, visible)
         if "explain -ask" in step:
             step = f"Read the log of {last.member}, and check its machine and network."
+    step = next((note.next for note in reversed(notes) if note.next), step)
+    if episode := history.flapping().get(last.member):
+        notes.insert(0, story := episode.story(last.member))
+        step = step if last.after is State.FAILED else story.next
+    own = [check for check in outages.checks.listed if check.node == last.member]
+    notes += [Story(check_story(check)) for check in own[:MAX_CHECKS]]
+    problems = [finding.summary for finding in (*outages.severe(), *outages.lesser())]
     return {
         "Member": last.member,
         "Observer": name if _shows(visible, name := pool.cluster.config.name) else "",
@@ -49,7 +65,9 @@ async def explain(
         "Earlier": len(changes) - len(shown),
         "Changes": shown,
         "Notes": [note.text for note in notes],
-        "Next": next((note.next for note in reversed(notes) if note.next), step),
+        "Flaps": episode.count if episode else 0,
+        "Problems": problems,
+        "Next": step or ("Run `gossip top` for the problems of the cluster." if problems else ""),
     }
 
 

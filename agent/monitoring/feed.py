@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from agent.agent import Agent
+    from agent.monitoring.survey import Report
     from agent.pools.pool import Pool
     from gossip.events import Member
 
@@ -43,7 +44,7 @@ class Feed:
         self._agent = agent
         self._listeners: set[asyncio.Event] = set()
         self._updates: dict[str, _Update] = {}  # one per member, oldest first
-        self._overview: dict[str, Any] | None = None
+        self._overviews: dict[Report, dict[str, Any]] = {}  # since the last scan
 
     @contextmanager
     def waking(self, listener: asyncio.Event) -> Iterator[None]:
@@ -65,13 +66,12 @@ class Feed:
         new = takewhile(lambda one: one.scan > scan and one.journal_index >= index, updates)
         return [one.member.name for one in new if self.pool.cluster.member(one.member.name)]
 
-    def overview(self, shows: Shows) -> dict[str, Any]:
-        """Return the overview, and keep its agreement current."""
+    def overview(self, shows: Shows, report: Report) -> dict[str, Any]:
+        """Return the overview, and keep its agreement current. Streams of one token share it."""
         self._agent.agreements[self.pool.name].refresh()
-        if shows is not None:
-            return Overview(self._agent, self.pool, shows).render()
-        self._overview = self._overview or Overview(self._agent, self.pool, None).render()
-        return self._overview
+        if report not in self._overviews:
+            self._overviews[report] = Overview(self._agent, self.pool, shows, report).render()
+        return self._overviews[report]
 
     async def _follow(self, index: int) -> None:
         while True:
@@ -85,7 +85,7 @@ class Feed:
         cluster, updates = self.pool.cluster, self._updates
         index = self.pool.history.index if self.scans else 0  # the first scan finds no news
         self.scans += 1
-        self._overview = None
+        self._overviews.clear()
         members, paths = {one.name: one for one in cluster.members()}, cluster.paths()
         for name in updates.keys() - members.keys():
             del updates[name]

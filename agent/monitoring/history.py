@@ -9,7 +9,9 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from agent.monitoring.flaps import Episode, Flaps
 from gossip.stories import redact, tell
+from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -33,6 +35,7 @@ class History:
         self._cluster = cluster
         self._base = base
         self._dated = 0
+        self._flaps, self._counted = Flaps(), 0
         self._offsets = deque([(0, time.time() - time.monotonic())], MAX_CLOCK_STEPS)
 
     @property
@@ -56,6 +59,19 @@ class History:
     def troubled_accusers(self) -> dict[str, int]:
         """Return the members that keep accusing healthy ones, with their counts, worst first."""
         return self._cluster.node.journal.accusers.troubled(time.monotonic())
+
+    def flapping(self) -> dict[str, Episode]:
+        """Return the members that keep failing and returning, without those that have left."""
+        self.count_flaps()
+        state, gone = self._cluster.node.journal.state, {State.LEFT, State.NONE}
+        found = self._flaps.flapping(time.monotonic())
+        return {name: episode for name, episode in found.items() if state(name) not in gone}
+
+    def count_flaps(self) -> None:
+        """Count the new changes. This must happen before the journal loses them."""
+        for change in self._cluster.changes(self._counted):
+            self._flaps.add(change)
+        self._counted = self._cluster.changes_version
 
     async def wait(self, index: int, seconds: float | None) -> int:
         """Return the index once it differs from `index`, after `seconds`, or at shutdown."""

@@ -7,8 +7,10 @@ from bisect import bisect_right
 from collections import Counter
 from functools import cached_property
 from math import ceil, isfinite
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
+from agent.monitoring.critical import render_check
+from agent.monitoring.outages import MAX_NAMED, Finding, Outages
 from agent.monitoring.phrases import counted, members_that, roughly, some_names
 from gossip.serf.coordinates import distance
 from gossip.stories import blame
@@ -19,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from agent.agent import Agent
+    from agent.monitoring.survey import Report
     from agent.pools.pool import Pool
     from gossip.aio import Cluster
     from gossip.swim.evidence import Change
@@ -37,13 +40,6 @@ PARTITION_SHARE = 0.1
 _COUNTED = (State.ALIVE, State.SUSPECT, State.LEAVING, State.LEFT, State.FAILED)
 
 
-class _Finding(NamedTuple):
-    state: str
-    headline: str
-    reason: str = ""
-    next: str = ""
-
-
 def round_trip(cluster: Cluster, name: str) -> float | None:
     """Return the estimated seconds to another live member and back, if they are known."""
     own, other = cluster.coordinate, cluster.coordinate_of(name)
@@ -57,7 +53,7 @@ def round_trip(cluster: Cluster, name: str) -> float | None:
 class Overview:
     """A pool at one moment. Members that `shows` hides are neither named nor counted."""
 
-    def __init__(self, agent: Agent, pool: Pool, shows: Shows) -> None:
+    def __init__(self, agent: Agent, pool: Pool, shows: Shows, report: Report) -> None:
         self._agent, self._pool, self._shows = agent, pool, shows
         self._cluster = pool.cluster
         self._own = pool.cluster.config.name
@@ -67,12 +63,17 @@ class Overview:
         self._size = len(self._last) - self._counts[State.LEFT]
         comparison = agent.agreements[pool.name].current
         self._agreement = comparison.render(shows) if comparison else None
+        self._outages = Outages(agent, pool, report)
+        self._datacenters = report.federation.datacenters
+        flapping = pool.history.flapping()
+        self._flaps = {name: flapping[name] for name in sorted(filter(shows, flapping))}
 
     def render(self) -> dict[str, Any]:
-        """Return the JSON. The most serious finding is the headline, and the others are counted."""
-        losses = self._isolated() or self._partition() or self._failed()
-        findings = (losses, self._suspect(), self._accuser(), self._path(), self._differ())
-        first, *more = [one for one in findings if one] or [self._alone() or self._well()]
+        """Return the JSON. The most serious finding is the headline, and `Reason` names the rest."""
+        problems, alone, checks = self._problems(), self._alone(), self._outages.checks
+        first, *more = problems or [alone or self._well()]
+        if alone and first.state == "leaderless":  # it may only lack a join
+            first = first._replace(next=f"{first.next} {alone.next}")
         return {
             "Node": self._own,
             "Datacenter": self._agent.config.datacenter,
@@ -81,15 +82,41 @@ class Overview:
             "Address": join_host_port(*self._cluster.local_address),
             "State": first.state,
             "Headline": first.headline,
-            "Reason": first.reason,
+            "Reason": " Also: ".join([first.reason, *(one.summary for one in more)]),
             "Next": first.next,
             "More": len(more),
+            "Problems": [
+                {"State": one.state, "Summary": one.summary, "Reason": one.reason, "Next": one.next}
+                for one in problems
+            ],
+            "Checks": [render_check(check) for check in checks.listed],
+            "ChecksOmitted": checks.failing + checks.maintenance - len(checks.listed),
+            "Datacenters": [one.render() for one in self._datacenters],
+            "Flapping": [{"Name": name, "Count": one.count} for name, one in self._flaps.items()],
             "Counts": {state.value: self._counts[state] for state in _COUNTED},
             "Parts": self._parts if first.state == "partition" else [],
             "Agreement": self._agreement,
             "Health": self._health(),
             "Started": f"{self._agent.started:%Y-%m-%dT%H:%M:%SZ}",
         }
+
+    def _problems(self) -> list[Finding]:
+        """Return all findings, the most serious first."""
+        cut = self._isolated() or self._partition()
+        findings = (
+            cut,
+            *self._outages.severe(),
+            None if cut else self._failed(),
+            *self._outages.lesser(),
+            self._flapping(),
+            self._flapping_abroad(),
+            self._suspect(),
+            self._accuser(),
+            self._path(),
+            self._differ(),
+            *self._outages.deliberate(),
+        )
+        return [one for one in findings if one]
 
     def _health(self) -> dict[str, Any]:
         telemetry = self._cluster.telemetry()
@@ -128,24 +155,24 @@ class Overview:
 
     # Findings
 
-    def _isolated(self) -> _Finding | None:
+    def _isolated(self) -> Finding | None:
         seeds, failed = self._pool.seeds, self._changes_to(State.FAILED)
         if not seeds.isolated or (len(failed) == 1 and _machine_answers(failed[0])):
             return None
         loss = f"has lost {counted(len(failed), 'member')}" if failed else "cannot reach its pool"
         trying = f" Trying {counted(len(seeds.addresses), 'seed')}." if seeds.addresses else ""
-        return _Finding(
+        return Finding(
             "isolated",
             f"{self._own} is alone: it {loss}",
             f"Either its network is gone, or it is the only one left.{trying}",
             f"Check the network of {self._own}, then whether the other agents run.",
         )
 
-    def _partition(self) -> _Finding | None:
+    def _partition(self) -> Finding | None:
         if not self._parts:
             return None
         here, lost = self._parts
-        return _Finding(
+        return Finding(
             "partition",
             f"The pool is in 2 parts: {len(here)} and {len(lost)} members",
             f"{some_names(min(lost, here, key=len))} lost contact with the rest at once. "
@@ -153,14 +180,14 @@ class Overview:
             f"Check the network between {self._own} and {lost[0]}. The parts rejoin by themselves.",
         )
 
-    def _failed(self) -> _Finding | None:
+    def _failed(self) -> Finding | None:
         changes = self._changes_to(State.FAILED)
         if not changes:
             return None
         agreement = self._agreement["Text"] if self._agreement else ""
         return self._story(changes, "has failed" if len(changes) == 1 else "have failed", agreement)
 
-    def _suspect(self) -> _Finding | None:
+    def _suspect(self) -> Finding | None:
         changes = self._changes_to(State.SUSPECT)
         if not changes:
             return None
@@ -168,26 +195,50 @@ class Overview:
         left = f"It has at most {ceil(case.remaining)} s left to object." if case else ""
         return self._story(changes, "is in doubt" if len(changes) == 1 else "are in doubt", left)
 
-    def _story(self, changes: list[Change], predicate: str, addition: str) -> _Finding:
+    def _story(self, changes: list[Change], predicate: str, addition: str) -> Finding:
         newest = self._pool.history.render(changes[-1], self._shows)
         headline = f"{len(changes)} of {counted(self._size, 'member')} {predicate}"
         reason = f"{newest['Text']} {addition}".rstrip()
-        return _Finding(newest["After"], headline, reason, newest["Next"])
+        names = some_names([change.member for change in reversed(changes)], MAX_NAMED)
+        return Finding(newest["After"], headline, reason, newest["Next"], names)
 
-    def _accuser(self) -> _Finding | None:
+    def _flapping(self) -> Finding | None:
+        if not self._flaps:
+            return None
+        name, worst = max(self._flaps.items(), key=lambda item: item[1].count)
+        if len(self._flaps) == 1:
+            headline = f"{name} is flapping: it failed and returned {worst.count} times"
+            return Finding("flapping", headline, *worst.story(name))
+        story, counts = worst.story(name), self._flaps.items()
+        names = some_names([f"{one} ({flaps.count} times)" for one, flaps in counts], MAX_NAMED)
+        headline = f"{len(self._flaps)} members are flapping"
+        return Finding("flapping", headline, f"They are {names}. {story.text}", story.next, names)
+
+    def _flapping_abroad(self) -> Finding | None:
+        names = [f"{one.name} ({one.flaps} times)" for one in self._datacenters if one.flaps]
+        if not names or self._pool.history.wan:
+            return None
+        return Finding(
+            "flapping",
+            f"A server is flapping in {some_names(names, MAX_NAMED)}",
+            "It keeps failing and returning in the WAN pool.",
+            "On a server, `gossip top -wan` names it.",
+        )
+
+    def _accuser(self) -> Finding | None:
         for name, count in self._pool.history.troubled_accusers().items():
             if name in self._last and self._last[name].after is State.ALIVE:
-                return _Finding(
+                return Finding(
                     "accuser", f"{name} accuses members that are well", *blame(name, count)
                 )
         return None
 
-    def _path(self) -> _Finding | None:
+    def _path(self) -> Finding | None:
         paths = self._cluster.paths()
         for path, how in ((Path.TCP, "over TCP"), (Path.RELAYED, "through other members")):
             names = sorted(name for name in paths if paths[name] is path and name in self._last)
             if names and (member := self._cluster.member(names[0])):
-                return _Finding(
+                return Finding(
                     "path",
                     f"{members_that(len(names), 'answers', 'answer')} only {how}",
                     f"The last UDP ping from {self._own} to {some_names(names)} had no answer.",
@@ -195,32 +246,33 @@ class Overview:
                 )
         return None
 
-    def _differ(self) -> _Finding | None:
+    def _differ(self) -> Finding | None:
         if not self._agreement or not (differ := self._agreement["Differ"]):
             return None
-        return _Finding(
+        return Finding(
             "differ",
             f"{members_that(len(differ), 'sees', 'see')} something else",
             self._agreement["Text"],
             f"If it lasts for a minute, compare the members here and on {differ[0]['Name']}.",
         )
 
-    def _alone(self) -> _Finding | None:
+    def _alone(self) -> Finding | None:
         if self._size > 1 or self._shows is not None:
             return None
         join = "gossip join -wan" if self._pool.name == "wan" else "gossip join"
         left = self._counts[State.LEFT]
-        return _Finding(
+        return Finding(
             "alone",
             f"{self._own} is the only member{'' if left else ' so far'}",
             f"{members_that(left, 'has', 'have')} left." if left else "",
             f"On another agent, run `{join} {join_host_port(*self._cluster.local_address)}`.",
         )
 
-    def _well(self) -> _Finding:
+    def _well(self) -> Finding:
         alive, leaving = self._counts[State.ALIVE], self._counts[State.LEAVING]
         headline = members_that(alive, "is alive", "are alive")
         reasons = [] if self._shows is None else ["Only members that the token may read count."]
+        reasons += self._outages.limits()
         if leaving:
             headline += f", and {leaving} leaving"
         elif alive > 1:
@@ -232,7 +284,7 @@ class Overview:
         if self._last:
             newest = max(change.at for change in self._last.values())
             reasons.append(f"Last change {roughly(time.monotonic() - newest)} ago.")
-        return _Finding("well", headline, " ".join(reasons))
+        return Finding("well", headline, " ".join(reasons))
 
 
 def _machine_answers(change: Change) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from gossip.stories import listing
 
-__all__ = ["counted", "members_that", "roughly", "some_names"]
+__all__ = ["counted", "members_that", "roughly", "shorten", "some_names"]
 
 MAX_NAMES = 3
 """Names listed in one sentence. The rest are counted."""
@@ -20,10 +20,15 @@ def members_that(count: int, singular: str, plural: str) -> str:
     return f"{counted(count, 'member')} {singular if count == 1 else plural}"
 
 
-def some_names(names: list[str]) -> str:
+def some_names(names: list[str], limit: int = MAX_NAMES) -> str:
     """Return, for example, "a and b" or "a, b, c and 4 more"."""
-    more = len(names) - MAX_NAMES
-    return listing([*names[:MAX_NAMES], f"{more} more"] if more > 0 else names)
+    more = len(names) - limit
+    return listing([*names[:limit], f"{more} more"] if more > 0 else names)
+
+
+def shorten(text: str, limit: int) -> str:
+    """Cut text visibly to `limit` characters."""
+    return text if len(text) <= limit else f"{text[: limit - 1]}…"
 
 
 def roughly(seconds: float) -> str:

@@ -14,6 +14,7 @@ from tests import ROOT
 from tests.support.agents import WAN, eventually, running
 from tests.support.browser import chromium
 from tests.support.clients import ours
+from tests.support.invented import invented
 from tests.support.peers import missing
 from tests.support.staged_pool import staged
 
@@ -185,6 +186,28 @@ async def test_hostile_names_stay_text_and_keep_the_layout(page):
         await shows(page, "#member-name", names[2])
 
 
+async def test_checks_datacenters_and_flaps_are_shown_as_text(page):
+    output = "<img src=x onerror=alert(1)>\u202e\n" + "W" * 2000
+    async with invented("restless", dev=True, **WAN) as (agent, others):
+        await page.set_viewport_size({"width": 390, "height": 800})
+        await page.goto(url_of(agent))
+        await shows(page, "h1", "All 2 members are alive")
+        async with running("far", datacenter="dc2", dev=True, **WAN) as far:
+            await far.agent.join(agent.wan_gossip, wan=True)
+            await shows(page, "#datacenters", "alive dc2")
+        await agent.put("/v1/agent/service/register", b'{"Name":"db","Check":{"TTL":"1h"}}')
+        update = json.dumps({"Status": "critical", "Output": output}).encode()
+        await agent.put("/v1/agent/check/update/service:db", update)
+        others.flap("restless")
+        await shows(page, "#checks", "<img src=x onerror=alert(1)>U+202EWWW")
+        await shows(page, "#verdict", "restless is flapping: it failed and returned 3 times")
+        await shows(page, row("restless"), "flapping 3")
+        assert (await page.title()).startswith("✕ 1 check is critical: db on one")
+        assert not await page.evaluate(OVERFLOWS)
+        await page.click(f"{row('restless')} button")
+        await shows(page, "#findings", "restless is flapping")
+
+
 async def test_a_large_pool_is_capped_but_no_failure_is_hidden(page):
     async with staged(2010) as pool:
         pool.change("web-2009", "failed", *list(pool.rows)[:90])
@@ -237,6 +260,8 @@ async def test_a_hidden_tab_closes_its_stream_and_catches_up(page):
         await counts(page, "#feed li", 2)
         await page.evaluate(set_hidden, True)
         await eventually(lambda: not pool.streams, seconds=45)
+        pool.overview |= {"State": "failed", "Headline": "Bad news"}
+        await expect(page).to_have_title("✕ Bad news · dc1")
         pool.change("web-1", "left")
         await page.evaluate(set_hidden, False)
         await shows(page, row("web-1"), "left")
@@ -251,6 +276,12 @@ async def test_axe_finds_no_violation(page, theme, width):
     async with staged(5) as pool:
         for number, state in enumerate(["failed", "suspect", "leaving", "left"], 1):
             pool.change(f"web-{number}", state, "web-0")
+        pool.overview |= {
+            "Problems": [{"State": "critical", "Summary": "Bad.", "Next": "Look."}] * 2,
+            "Checks": [{"Node": "web-0", "Name": "disk", "Output": "full"}],
+            "Datacenters": [{"Name": "dc2", "State": "lost", "Failed": 1}],
+            "Flapping": [{"Name": "web-2", "Count": 3}],
+        }
         await page.emulate_media(color_scheme=theme)
         await page.set_viewport_size({"width": width, "height": 1400})
         await page.goto(pool.url)

@@ -28,6 +28,11 @@ class Invented:
             self.node.journal.cases[name] = Case(by, tcp and Probe(1.0, tcp))
             self.node.members.gone(*self._record(name))
 
+    def flap(self, name, times=3):
+        for _ in range(times):
+            self.fail(name)
+            self.join(name)
+
     def _record(self, name):
         now = self.node.enter(time.monotonic())
         return Record(replace(self.node.membership.own.info, name=name, meta=b""), now), now

@@ -16,12 +16,15 @@ __all__ = ["Line", "plain_frame", "screen"]
 
 PLAIN_WIDTH = 80
 PLAIN_NEWS = 10
+PLAIN_CHECKS = 50
 BOLD, DIM, REVERSE, RED, GREEN, YELLOW = "1", "2", "7", "31", "32", "33"
 _MARKS = {"alive": "●", "suspect": "?", "failed": "✕", "leaving": "→", "event": "◆"}
 _STYLES = {"failed": RED, "suspect": YELLOW, "leaving": YELLOW, "left": DIM, "forgotten": DIM}
 _HEADLINES = {
     **dict.fromkeys(("well", "alone"), ("●", GREEN)),
     **dict.fromkeys(("isolated", "partition", "failed"), ("✕", RED)),
+    **dict.fromkeys(("leaderless", "datacenter", "critical"), ("✕", RED)),
+    "maintenance": ("-", YELLOW),
 }
 
 
@@ -36,7 +39,8 @@ def plain_frame(model: Model) -> str:
     """Return all members and the latest changes without control sequences."""
     lines = [
         *_head(model, PLAIN_WIDTH, 12),
-        *_table(model.listed(), PLAIN_WIDTH),
+        *_beyond(model, PLAIN_CHECKS),
+        *_table(model, model.listed(), PLAIN_WIDTH),
         *_latest(model, PLAIN_NEWS),
         Line(),
         _health(model),
@@ -48,6 +52,7 @@ def screen(model: Model, width: int, height: int) -> list[Line]:
     """Return exactly `height` lines of `width` cells. This also limits `model.scroll`."""
     is_page = bool(model.opened) or model.shows_news
     head = _head(model, width, 0 if is_page else height // 8)
+    head += _beyond(model, height // 8) if not is_page and height >= 20 else []
     room = max(height - len(head) - 2, 2)
     if is_page:
         body = _why(model, width) if model.opened else _entries(list(model.news), width)
@@ -63,13 +68,15 @@ def screen(model: Model, width: int, height: int) -> list[Line]:
 
 
 def _head(model: Model, width: int, limit: int) -> list[Line]:
-    """Return title and headline, then reason and next step in up to `limit` lines each."""
+    """Return title and headline, then reason, next step and other problems in `limit` lines each."""
     view = model.overview
     title = f"{view['Datacenter']} · as {view['Node']} sees it · {view['Pool'].upper()}"
     counts = ", ".join(f"{count} {state}" for state, count in view["Counts"].items() if count)
     mark, colour = _HEADLINES.get(view["State"], ("?", YELLOW))
     headline = view["Headline"] + (f" (and {view['More']} more)" if view["More"] else "")
-    texts = [view["Reason"], view["Next"] and f"Next: {view['Next']}"]
+    first, *others = view.get("Problems") or [view]  # older agents list none
+    texts = [first["Reason"], view["Next"] and f"Next: {view['Next']}"]
+    texts += [f"Also: {other['Summary']}" for other in others]
     if model.error:
         mark, colour = "✕", RED
         problem = "Refused by" if model.error.status else "No answer from"
@@ -79,13 +86,37 @@ def _head(model: Model, width: int, limit: int) -> list[Line]:
         texts = [f"What you see is from then. Trying again {when}.", str(model.error)]
     lines = [
         Line(f"{fit(title, max(width - len(counts) - 1, 20))} {counts}", DIM),
-        Line(f"{mark} {headline}", f"{BOLD};{colour}"),
+        *(Line(part, f"{BOLD};{colour}") for part in _lines(f"{mark} {headline}", width, limit)),
     ]
     for text in texts if limit else ():
-        parts = wrap(text, width - 2)
-        parts[limit - 1 :] = [" ".join(parts[limit - 1 :])]  # cut visibly by `fit`
-        lines += [Line(f"  {part}") for part in parts if part]
+        lines += [Line(f"  {part}") for part in _lines(text, width - 2, limit) if part]
     return [*lines, Line()]
+
+
+def _lines(text: str, width: int, limit: int) -> list[str]:
+    """Wrap text into `limit` lines, or one. The last takes the rest, which `fit` cuts visibly."""
+    parts, last = wrap(text, width), max(limit - 1, 0)
+    return [*parts[:last], " ".join(parts[last:])] if parts[last:] else parts
+
+
+def _beyond(model: Model, limit: int) -> list[Line]:
+    """Return up to `limit` critical checks, and the other datacenters."""
+    view, lines = model.overview, []
+    checks = view.get("Checks", [])
+    for check in checks[:limit]:
+        what = f"{check['ServiceName'] or check['Name']} on {check['Node']}"
+        if check["Maintenance"]:
+            lines.append(Line(f"- maintenance  {what}: {check['Notes']}", YELLOW))
+        else:
+            lines.append(Line(f"✕ critical  {what}: {check['Output']}".removesuffix(": "), RED))
+    if more := len(checks[limit:]) + view.get("ChecksOmitted", 0):
+        lines.append(Line(f"  and {more} more"))
+    if datacenters := sorted(view.get("Datacenters", []), key=lambda dc: dc["State"] == "alive"):
+        states = ", ".join(f"{one['Name']} {one['State']}" for one in datacenters)
+        lines.append(Line(f"Other datacenters: {states}"))
+    if model.error:
+        lines = [Line(line.text, DIM) for line in lines]
+    return [*lines, Line()] if lines else []
 
 
 def _members(model: Model, width: int, room: int) -> tuple[list[Line], str]:
@@ -94,7 +125,7 @@ def _members(model: Model, width: int, room: int) -> tuple[list[Line], str]:
     news = _latest(model, max(room // 4, room - max(len(rows), 1) - 4) if room >= 10 else 0)
     size, cursor = room - len(news) - 1, model.cursor(rows)
     first = max(min(cursor - size // 2, len(rows) - size), 0)
-    table = _table(rows[first : first + size], width)
+    table = _table(model, rows[first : first + size], width)
     if rows:
         table[cursor - first + 1] = Line(table[cursor - first + 1].text, REVERSE)
     keys = "j/k move  Enter why  / filter  c changes  q quit"
@@ -106,14 +137,16 @@ def _members(model: Model, width: int, room: int) -> tuple[list[Line], str]:
     return table + news, fit(keys, width - len(place)) + place
 
 
-def _table(rows: list[Json], width: int) -> list[Line]:
-    table = [["  Status", "Name", "Address", "Since", "Round trip", "Path"], *map(_cells, rows)]
+def _table(model: Model, rows: list[Json], width: int) -> list[Line]:
+    flaps = model.flaps()
+    table = [["  Status", "Name", "Address", "Since", "Round trip", "Path"]]
+    table += [_cells(row, flaps.get(row["Name"], 0)) for row in rows]
     widths = [max(map(width_of, column)) for column in zip(*table, strict=True)]
-    widths[0], widths[3], widths[5] = 9, 6, 7  # fixed, so that columns do not jump
+    widths[0], widths[3], widths[5] = 22 if flaps else 9, 6, 7  # fixed, so that columns do not jump
     for column in (1, 2):  # names give way first, then addresses
         excess = max(sum(widths) + 2 * (len(widths) - 1) - width, 0)
         widths[column] = max(widths[column] - excess, min(widths[column], 14))
-    styles = [BOLD, *(_STYLES.get(row["State"], "") for row in rows)]
+    styles = [BOLD, *(_STYLES.get(r["State"], YELLOW if r["Name"] in flaps else "") for r in rows)]
     lines = [
         Line("  ".join(map(fit, cells, widths)), style)
         for cells, style in zip(table, styles, strict=True)
@@ -121,9 +154,10 @@ def _table(rows: list[Json], width: int) -> list[Line]:
     return lines if rows else [*lines, Line("  No member matches.")]
 
 
-def _cells(row: Json) -> list[str]:
+def _cells(row: Json, flaps: int) -> list[str]:
     return [
-        f"{_MARKS.get(row['State'], '-')} {row['State']}",
+        f"{_MARKS.get(row['State'], '-')} {row['State']}"
+        + (f" flapping {flaps}x" if flaps else ""),
         row["Name"],
         host_port(row["Addr"], row["Port"]),
         _age(row["Change"]["Time"]) if row["Change"] else "-",
@@ -143,6 +177,8 @@ def _latest(model: Model, count: int) -> list[Line]:
 def _why(model: Model, width: int) -> list[Line]:
     row = model.rows.get(model.opened)
     title = f"{model.opened} is {row['State'].upper() if row else 'FORGOTTEN'}"
+    if flaps := model.flaps().get(model.opened):
+        title += f", and flapping: it failed and returned {flaps} times"
     lines = [Line(part, BOLD) for part in wrap(title, width)]
     if model.history and (step := model.history[0]["Next"]):
         lines += map(Line, wrap(f"Next: {step}", width))

@@ -93,7 +93,12 @@ class Model:
         """Return the members that match the filter, troubled ones first."""
         words = self.filter.lower().split()
         rows = [row for row in self.rows.values() if all(w in _searched(row) for w in words)]
-        return sorted(rows, key=_order)
+        flaps = self.flaps()
+        return sorted(rows, key=lambda row: _order(row, is_flapping=row["Name"] in flaps))
+
+    def flaps(self) -> dict[str, int]:
+        """Return the count of each flapping member."""
+        return {one["Name"]: one["Count"] for one in self.overview.get("Flapping", ())}
 
     def cursor(self, rows: list[Json]) -> int:
         """Return the position of the selected member, or 0."""
@@ -142,5 +147,6 @@ def _searched(row: Json) -> str:
     return text.lower()
 
 
-def _order(row: Json) -> tuple[int, bool, str]:
-    return _RANK.get(row["State"], len(_RANK)), row["Path"] not in {"tcp", "relayed"}, row["Name"]
+def _order(row: Json, *, is_flapping: bool) -> tuple[int, bool, str]:
+    is_calm = not is_flapping and row["Path"] not in {"tcp", "relayed"}
+    return _RANK.get(row["State"], len(_RANK)), is_calm, row["Name"]

@@ -8,10 +8,12 @@ from typing import TYPE_CHECKING
 from agent.http.access import lists
 from agent.http.answers import to_json
 from agent.http.api.agent import MEMBERS_WAIT
+from agent.http.api.overview import report_for
 from agent.http.endpoint import Call, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking
 from agent.monitoring.explanation import explain
+from agent.monitoring.outages import Outages
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -67,8 +69,10 @@ async def member(call: Call) -> Reply:
         raise HttpError(404, "Unknown member")
     if view == "history":
         return Reply(_rows(call, pool, found))
+    outages = Outages(call.agent, pool, await report_for(call))
+    found = pool.history.of(name) or found  # it may have changed during the wait
     with call.agent.asking() if call.has("ask") else nullcontext():
-        return Reply(await explain(pool, found, call.shows, ask=call.has("ask")))
+        return Reply(await explain(pool, found, call.shows, outages, ask=call.has("ask")))
 
 
 def _pool(call: Call) -> Pool | None:

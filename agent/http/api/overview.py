@@ -7,31 +7,35 @@ from typing import TYPE_CHECKING
 
 from agent.acl.rights import Need
 from agent.acl.rules import Policy
-from agent.http.access import own_node, reads
-from agent.http.endpoint import Call, Methods, Reply, Route
+from agent.http.access import READABLE, own_node, reads
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
+from agent.http.reading import store_of
 from agent.monitoring.overview import Overview, Shows, round_trip
+from agent.monitoring.survey import CATALOG_PATH, WAN_PATH, Report
 
 if TYPE_CHECKING:
     from agent.pools.pool import Pool
 
-__all__ = ["pool_of", "routes", "visible_members"]
+__all__ = ["pool_of", "report_for", "routes", "visible_members"]
 
 _ALL_NODES = Need("node", Policy.READ, tree=True)
 
 
 def routes() -> tuple[Route, ...]:
-    """Return the routes. Consul has neither."""
+    """Return the routes. Consul has none of them."""
     return (
         Route("/v1/agent/overview", Methods.READ, overview, reads("agent", own_node)),
         Route("/v1/agent/agreement", Methods.READ, agreement, reads("agent", own_node)),
+        Route(CATALOG_PATH, Methods.READ, catalog_facts, READABLE, forwards=Forwards.LEADER),
+        Route(WAN_PATH, Methods.READ, federation, READABLE, forwards=Forwards.SERVER),
     )
 
 
 async def overview(call: Call) -> Reply:
     """Tell whether all is well. ``?coordinates`` adds the members' positions."""
     pool, shows = pool_of(call), visible_members(call)
-    data = Overview(call.agent, pool, shows).render()
+    data = Overview(call.agent, pool, shows, await report_for(call)).render()
     if call.has("coordinates"):
         known = pool.cluster.coordinates()
         data["Coordinates"] = {
@@ -48,6 +52,22 @@ async def agreement(call: Call) -> Reply:
     """Tell whether the members see the same."""
     comparison = await call.agent.agreements[pool_of(call).name].compare()
     return Reply(comparison.render(visible_members(call)))
+
+
+async def catalog_facts(call: Call) -> Reply:
+    """Summarize the catalog for the overview of the agent that ``?node=`` names."""
+    facts = await call.agent.survey.catalog_facts(store_of(call), call.rights, call.get("node"))
+    return Reply(facts.render())
+
+
+async def federation(call: Call) -> Reply:
+    """Describe the other datacenters for the overview of a client."""
+    return Reply(call.agent.survey.federation(call.rights).render())
+
+
+async def report_for(call: Call, *, fresh: bool = True) -> Report:
+    """Return what the token may know about leader, checks and datacenters."""
+    return await call.agent.survey.report(call.token, call.rights, fresh=fresh)
 
 
 def pool_of(call: Call) -> Pool:

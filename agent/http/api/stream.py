@@ -18,7 +18,7 @@ from agent.http.access import Access, authorize, own_node
 from agent.http.answers import to_json
 from agent.http.api.agent import render_member
 from agent.http.api.event import render_event
-from agent.http.api.overview import pool_of, visible_members
+from agent.http.api.overview import pool_of, report_for, visible_members
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.guard import Guard
@@ -135,9 +135,11 @@ class _Stream:
 
     async def _news(self) -> list[str]:
         news, shows = [], visible_members(self._call)
-        if "overview" in self._parts and (overview := self._feed.overview(shows)) != self._overview:
-            self._overview = overview
-            news.append(self._message("overview", _json(overview)))
+        if "overview" in self._parts:
+            report = await report_for(self._call, fresh=self._overview is None)
+            if (overview := self._feed.overview(shows, report)) != self._overview:
+                self._overview = overview
+                news.append(self._message("overview", _json(overview)))
         if "members" in self._parts:
             news += await self._members(shows)
         else:

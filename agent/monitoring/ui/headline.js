@@ -12,6 +12,10 @@ const LOOKS = { // state -> [tone, mark]; all others are warnings
   failed: ["failed", "✕"],
   partition: ["failed", "✕"],
   isolated: ["failed", "✕"],
+  leaderless: ["failed", "✕"],
+  datacenter: ["failed", "✕"],
+  critical: ["failed", "✕"],
+  maintenance: ["leaving", "–"],
   connecting: ["left", "·"],
   locked: ["event", "!"],
 };
@@ -39,15 +43,23 @@ function verdict({ overview, outage }) {
   };
 }
 
+function buildProblem({ State, Summary, Next }) {
+  const tone = LOOKS[State]?.[0] ?? "suspect";
+  return html("li", {}, status(tone, "Also: "), Summary, " ", muted(...nextStep(Next).slice(1)));
+}
+
 export function renderHeadline() {
   const { overview, outage } = state;
-  const { State, Headline, Reason, Next, More } = verdict(state);
+  const { State, Headline, Reason, Next, Problems = [] } = verdict(state);
+  const [first, ...others] = Problems;
   const [tone, mark] = LOOKS[State] ?? ["suspect", "!"];
-  document.title = visible(`${mark} ${Headline} · ${overview?.Datacenter ?? "gossip-agent"}`);
+  const more = others.length ? ` (and ${others.length} more)` : "";
+  document.title = visible(`${mark} ${Headline}${more} · ${overview?.Datacenter ?? "gossip-agent"}`);
   $("verdict").className = tone;
   fill($("mark"), mark);
   fill($("headline"), Headline);
-  fill($("reason"), Reason, More && muted(` And ${plural(More, "more problem")}.`));
+  fill($("reason"), first?.Reason ?? Reason);
+  fill($("problems"), others.map(buildProblem));
   fill($("next"), nextStep(Next));
   fill($("connection"), outage ? status("left", "offline") : overview && status("alive", "live"));
   $("pool").hidden = !view.wan && !(overview?.Pools.length > 1);

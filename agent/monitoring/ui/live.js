@@ -5,6 +5,7 @@ import { changed, state } from "./state.js";
 
 const KEPT = 256; // changes, and events
 const POLL_INTERVAL = 10_000;
+const HIDDEN_INTERVAL = 5000;
 const FIRST_RETRY = 1000;
 const LONGEST_RETRY = 30_000;
 
@@ -18,7 +19,7 @@ export async function connect() {
   clearTimeout(retryTimer);
   connection?.abort();
   const own = (connection = new AbortController());
-  if (document.hidden) return;
+  if (document.hidden) return glance(own);
   const poller = setInterval(() => poll(own), POLL_INTERVAL);
   let failure = {};
   try {
@@ -31,6 +32,22 @@ export async function connect() {
   clearInterval(poller);
   if (own === connection) retryLater(failure);
   own.abort();
+}
+
+/** Keep the title of a hidden tab true with single requests. */
+async function glance(own) {
+  const result = await get("agent/overview").then(
+    (overview) => ({ overview, outage: null }),
+    ({ status, message }) => {
+      const since = state.outage?.since ?? Date.now();
+      return { outage: { since, retryAt: Date.now() + HIDDEN_INTERVAL, status, message } };
+    },
+  );
+  if (own !== connection) return;
+  if (result.outage?.status === 403) clear();
+  Object.assign(state, result);
+  retryTimer = setTimeout(connect, HIDDEN_INTERVAL);
+  changed();
 }
 
 /** Drop all data, because it belongs to another token. */

@@ -9,6 +9,7 @@ import { handleKey } from "./keys.js";
 import { clear, connect } from "./live.js";
 import { renderMap } from "./map.js";
 import { renderMember } from "./member.js";
+import { renderOutages } from "./outages.js";
 import { hasData, readView, setView, state, view } from "./state.js";
 import { renderTable } from "./table.js";
 
@@ -25,6 +26,7 @@ function render() {
   renderHeadline();
   renderMember();
   if (hasData()) {
+    renderOutages();
     renderMap();
     renderAgent();
     renderFeed();

@@ -3,7 +3,7 @@
 import { get } from "./api.js";
 import { $, bdi, facts, fill, html, nextStep, status, tag } from "./dom.js";
 import { address, milliseconds, moment } from "./format.js";
-import { hasData, roundTrip, state, version, view } from "./state.js";
+import { flapCounts, hasData, roundTrip, state, version, view } from "./state.js";
 
 const PATHS = {
   direct: "Answered directly",
@@ -19,13 +19,15 @@ function entry(change) {
   return html("li", {}, html("p", {}, status(change.After), time), html("p", {}, change.Text));
 }
 
-function findings({ Notes, Next }) {
-  return [...Notes, Next && nextStep(Next)].filter(Boolean).map((line) => html("li", {}, line));
+function findings({ Notes, Problems = [], Next }) {
+  const lines = [...Notes, ...Problems.map((text) => `In the cluster: ${text}`)];
+  return [...lines, Next && nextStep(Next)].filter(Boolean).map((line) => html("li", {}, line));
 }
 
 /** Load history and findings. Accusers are asked, as often only they have probed the member. */
 function loadStory(name, last) {
-  const key = JSON.stringify([name, last, !state.outage]);
+  const problems = state.overview.Problems?.map(({ Summary }) => Summary);
+  const key = JSON.stringify([name, last, !state.outage, flapCounts().get(name), problems]);
   if (key === loaded) return;
   loaded = key;
   const load = async (element, path, known, build) => {
@@ -48,9 +50,11 @@ export function renderMember() {
     return;
   }
   const row = state.members.get(view.member);
+  const flaps = flapCounts().get(view.member);
   fill($("member-name"), bdi(view.member));
   fill($("member-facts"), facts(row ? {
     Status: status(row.State),
+    Flapping: flaps && status("suspect", `failed and returned ${flaps} times`),
     Address: address(row),
     "Round trip": roundTrip(row) && milliseconds(roundTrip(row)),
     "Last probe": row.Name !== state.overview.Node && PATHS[row.Path],

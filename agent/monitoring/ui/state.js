@@ -22,6 +22,8 @@ export const view = {}; // the filter is `find`, because the agent itself reads 
 
 export const hasData = () => Boolean(state.overview && state.members);
 export const isTroubled = (row) => row.State === "failed" || row.State === "suspect";
+export const flapCounts = () =>
+  new Map(state.overview.Flapping?.map(({ Name, Count }) => [Name, Count]));
 export const version = (row) => row.Tags.build?.split(":")[0] ?? "";
 export const ownTags = (row) =>
   Object.entries(row.Tags).filter(([key, value]) => value && !INTERNAL_TAGS.has(key));

@@ -2,7 +2,9 @@
 
 import { $, bdi, fill, html, list, memberButton, muted, status, tag } from "./dom.js";
 import { address, age, compare, milliseconds, number, plural, short } from "./format.js";
-import { STATES, isTroubled, ownTags, roundTrip, setView, state, version, view } from "./state.js";
+import {
+  STATES, flapCounts, isTroubled, ownTags, roundTrip, setView, state, version, view,
+} from "./state.js";
 
 const ROW_LIMIT = 2000; // troubled members are shown beyond it
 
@@ -39,11 +41,15 @@ function sorted(rows) {
   return rows.sort((a, b) => direction * difference(a, b) || compare(a.Name, b.Name));
 }
 
-function buildRow([row, since, rtt]) {
+function buildRow([row, since, rtt, flaps]) {
   const isDetour = row.Path === "relayed" || row.Path === "tcp";
   const cells = [
     status(row.State),
-    [memberButton(row.Name), row.Name === state.overview.Node && muted(" this agent")],
+    [
+      memberButton(row.Name),
+      row.Name === state.overview.Node && muted(" this agent"),
+      flaps && html("span", { class: "suspect toned flaps" }, `flapping ${flaps}×`),
+    ],
     address(row),
     since,
     rtt,
@@ -83,9 +89,11 @@ export function renderTable() {
 
   const terms = view.find.toLowerCase().match(/\S+/g) ?? [];
   const found = sorted(all.filter((row) => terms.every((term) => matches(row, term))));
+  const flaps = flapCounts();
+  const since = (row) => (row.Change ? age(row.Change.Time) : "–");
   const shown = found
-    .filter((row, index) => index < ROW_LIMIT || isTroubled(row))
-    .map((row) => [row, row.Change ? age(row.Change.Time) : "–", milliseconds(roundTrip(row))]);
+    .filter((row, index) => index < ROW_LIMIT || isTroubled(row) || flaps.has(row.Name))
+    .map((row) => [row, since(row), milliseconds(roundTrip(row)), flaps.get(row.Name)]);
   list($("rows"), shown, buildRow);
   fill(
     $("table-note"),

@@ -1,12 +1,14 @@
 """``gossip top``: its frames, and a real process on a pseudo-terminal."""
 
 import asyncio
+import json
 import os
 import signal
 import sys
 import termios
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
+from urllib.parse import quote
 
 import pytest
 
@@ -40,9 +42,16 @@ async def test_every_screen_fits_every_size():
     model = Model()
     async with invented(*HOSTILE, *(f"web-{n}" for n in range(300))) as (agent, others):
         others.fail(*HOSTILE, by=HOSTILE)
+        others.flap("web-7")
+        check = {"Name": "disk", "TTL": "1h"}
+        await agent.put("/v1/agent/check/register", json.dumps(check).encode())
+        await agent.put(f"/v1/agent/check/fail/disk?note={quote(''.join(HOSTILE))}")
         source = Source(Client(f"127.0.0.1:{agent.port}"), wan=False)
         for message in await asyncio.to_thread(list, source.snapshot(compare=False)):
             model.receive(*message)
+    first = "\n".join(line.text for line in screen(model, 100, 40))
+    for text in ("Also: 1 check is critical", "critical  disk on one: \\x1b", "alive flapping 3x"):
+        assert text in first
     for key in ("enter", "G", "escape", "c", "escape", "G", "/", "?", "backspace"):
         model.press(key)
         for width, height in ((80, 24), (200, 60), (30, 8), (1, 1)):

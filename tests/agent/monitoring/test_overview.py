@@ -111,6 +111,14 @@ async def test_callers_share_one_query_to_a_sample_and_no_handler_sees_it(monkey
     assert [query for queries in heard async for query in queries] == []
 
 
+async def test_a_failure_ends_a_comparison_even_if_the_member_returns():
+    async with invented("a") as (agent, others):
+        await agent.get("/v1/agent/agreement")
+        assert (await overview(agent))["Agreement"]
+        others.flap("a", 1)
+        assert (await overview(agent))["Agreement"] is None
+
+
 async def test_silent_members_are_named_and_other_software_is_counted(monkeypatch):
     monkeypatch.setattr(agreement, "MAX_TIMEOUT", 0.05)
     async with invented("serf") as (one, _), invented(name="two") as (two, _):

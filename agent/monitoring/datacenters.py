@@ -1,0 +1,103 @@
+"""The state of the other datacenters, as the WAN pool shows it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from agent.pools.servers import leader_of, server_of
+from agent.version import REVISION
+from gossip.events import MemberStatus
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from agent.decode import Body
+    from agent.pools.pool import Pool
+    from gossip.events import Member
+
+__all__ = ["Datacenter", "Federation", "federation_of", "raft_may_lead"]
+
+
+class Datacenter(NamedTuple):
+    """Another datacenter.
+
+    Attributes:
+        state: ``alive``, ``lost``, ``leaderless`` or ``left``. It is ``unreachable`` if a server
+            that does not show its WAN pool got no answer from there.
+        alive: with `failed`, the servers that the token may read; 0 if they are unknown.
+        flaps: the highest count of a flapping server among those.
+    """
+
+    name: str
+    state: str
+    alive: int = 0
+    failed: int = 0
+    flaps: int = 0
+
+    def render(self) -> dict[str, Any]:
+        """Return the JSON."""
+        return {key.capitalize(): value for key, value in self._asdict().items()}
+
+
+class Federation(NamedTuple):
+    """The other datacenters. `is_cut_off` means that a server cannot find its WAN pool."""
+
+    datacenters: tuple[Datacenter, ...] = ()
+    is_cut_off: bool = False
+
+    def render(self) -> dict[str, Any]:
+        """Return the JSON that `decode` reads."""
+        datacenters = [one.render() for one in self.datacenters]
+        return {"Datacenters": datacenters, "CutOff": self.is_cut_off}
+
+    @classmethod
+    def decode(cls, body: Body) -> Federation:
+        """Read a server's answer. Raises `DecodeError`."""
+        datacenters = tuple(
+            Datacenter(
+                one.text("Name"),
+                one.text("State"),
+                *map(one.unsigned, ("Alive", "Failed", "Flaps")),
+            )
+            for one in body.objects("Datacenters")
+        )
+        return cls(datacenters, body.truth("CutOff"))
+
+
+def federation_of(wan: Pool, own: str, shows: Callable[[str], bool]) -> Federation:
+    """Describe all datacenters but `own`. Their states are public, as in ``/v1/status/leader``."""
+    members, flapping = wan.cluster.members(), wan.history.flapping()
+    by_name: dict[str, list[Member]] = {}
+    for member in members:
+        by_name.setdefault(member.tags.get("dc", ""), []).append(member)
+    by_name.pop(own, None)
+    datacenters = []
+    for name, servers in sorted(by_name.items()):
+        shown = [one for one in servers if shows(one.name)]
+        alive, failed = _count(shown, MemberStatus.ALIVE), _count(shown, MemberStatus.FAILED)
+        flaps = max((flapping[one.name].count for one in shown if one.name in flapping), default=0)
+        datacenters.append(Datacenter(name, _state(servers), alive, failed, flaps))
+    # After a restart, the pool has no record of the servers that failed before.
+    is_cut_off = wan.seeds.isolated and not _count(members, MemberStatus.FAILED)
+    return Federation(tuple(datacenters), is_cut_off)
+
+
+def raft_may_lead(members: Iterable[Member]) -> bool:
+    """Whether Consul's servers among `members` are enough to elect. No tag names their leader."""
+    servers = [m for m in members if server_of(m) and REVISION not in m.tags.get("build", "")]
+    expected = max((int(one.tags.get("expect", "0")) for one in servers), default=0)
+    has_majority = _count(servers, MemberStatus.ALIVE) > _count(servers, MemberStatus.FAILED)
+    # A member that joined late knows only the live servers, so a majority of `expect` suffices.
+    return has_majority and 2 * len(servers) > expected
+
+
+def _state(servers: list[Member]) -> str:
+    alive = [one for one in servers if one.status is MemberStatus.ALIVE]
+    if not alive:
+        return "lost" if _count(servers, MemberStatus.FAILED) else "left"
+    is_led = leader_of(filter(None, map(server_of, alive))) or raft_may_lead(servers)
+    return "alive" if is_led else "leaderless"
+
+
+def _count(members: Iterable[Member], status: MemberStatus) -> int:
+    return sum(member.status is status for member in members)

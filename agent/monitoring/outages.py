@@ -1,0 +1,204 @@
+"""Words the problems beyond a pool's members: leader, datacenters and critical checks."""
+
+from __future__ import annotations
+
+from functools import cached_property
+from typing import TYPE_CHECKING, NamedTuple
+
+from agent.acl.needs import may_read
+from agent.acl.rights import Need
+from agent.acl.rules import Policy
+from agent.monitoring.critical import is_maintenance, subject_of
+from agent.monitoring.phrases import counted, shorten, some_names
+from agent.store.entries import Status, folded
+from gossip.stories import listing
+from gossip.swim.evidence import State
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from agent.agent import Agent
+    from agent.monitoring.critical import Critical
+    from agent.monitoring.survey import Report
+    from agent.pools.pool import Pool
+    from agent.store.entries import CheckEntry
+
+__all__ = ["MAX_NAMED", "Finding", "Outages", "check_story"]
+
+MAX_NAMED = 10
+"""Services, datacenters or members that a finding names. A headline names fewer."""
+MAX_QUOTED = 120
+"""Characters of a check's output in a sentence."""
+_ALL_SERVICES = Need("service", Policy.READ, tree=True)
+_DATACENTERS = {
+    "lost": (
+        ("is lost", "are lost"),
+        "All servers of {names} have failed in the WAN pool, so no request gets there.",
+        "Check the servers of {first} and the network to them; see `gossip members -wan`.",
+    ),
+    "unreachable": (
+        ("cannot be reached", "cannot be reached"),
+        "A server here got no answer from {names}. The servers there are down, cut off or Consul's.",
+        "On a server, run `gossip members -wan`.",
+    ),
+    "leaderless": (
+        ("has no leader", "have no leader"),
+        "The catalog and keys of {names} are down.",
+        "Look at the overview of a server in {first}.",
+    ),
+}
+
+
+class Finding(NamedTuple):
+    """One problem. `names` is for a headline that only counts its subjects."""
+
+    state: str
+    headline: str
+    reason: str = ""
+    next: str = ""
+    names: str = ""
+
+    @property
+    def summary(self) -> str:
+        """One sentence that names the problem and its subjects."""
+        return f"{self.headline}: {self.names}." if self.names else f"{self.headline}."
+
+
+class Outages:
+    """The findings of one report. `pool` is the one whose failed members are reported already."""
+
+    def __init__(self, agent: Agent, pool: Pool, report: Report) -> None:
+        self._agent, self._pool, self._report = agent, pool, report
+        self._own = agent.config.datacenter
+        self._is_leaderless = report.is_leaderless or agent.survey.lacks_leader()
+
+    @cached_property
+    def checks(self) -> Critical:
+        """The critical checks of this agent and of the catalog."""
+        rights, suffix = self._report.rights, f".{self._own}" if self._pool.history.wan else ""
+        local = (
+            check.entry
+            for check in self._agent.local.checks
+            if check.entry.status is Status.CRITICAL
+            and (rights is None or may_read(rights, check.entry))
+        )
+        gone = {
+            folded(name.removesuffix(suffix))
+            for name, change in self._pool.cluster.node.journal.latest.items()
+            if change.after in {State.FAILED, State.LEFT}
+        }
+        return self._report.catalog.critical.completed(local, gone)
+
+    def severe(self) -> list[Finding]:
+        """Return the findings that outrank a failed member, the most serious first."""
+        return [*self._leaderless(), *self._datacenters()]
+
+    def lesser(self) -> list[Finding]:
+        """Return the findings that rank just below a failed member."""
+        return [*self._critical(), *self._unknown()]
+
+    def deliberate(self) -> list[Finding]:
+        """Return the finding about maintenance mode, which ranks last."""
+        listed = [check for check in self.checks.listed if is_maintenance(check)]
+        if not (count := self.checks.maintenance):
+            return []
+        names = [f"{c.service_name} on {c.node}" if c.service_name else c.node for c in listed]
+        headline = f"{count} nodes or services are in maintenance mode"
+        if count == 1 and names:
+            headline = f"{names.pop()} is in maintenance mode"
+        reason = "This is deliberate, and takes services out of rotation."
+        reason += f" {check_story(listed[0])}" if listed else ""
+        step = "When the work is done, end it with `gossip maint -disable` on that node."
+        return [Finding("maintenance", headline, reason, step, some_names(names, MAX_NAMED))]
+
+    def limits(self) -> Iterator[str]:
+        """Yield what a calm overview does not cover."""
+        if self._report.is_foreign:
+            yield (
+                "The servers take no requests from this agent (Consul's never do), so only its "
+                "own checks are known."
+            )
+        if (rights := self._report.rights) and not rights.grants(_ALL_SERVICES):
+            yield "Only services that the token may read count."
+
+    def _leaderless(self) -> Iterator[Finding]:
+        if not self._is_leaderless:
+            return
+        if self._agent.servers.of(self._own):
+            cause = "Servers are alive, but none of them leads."
+            step = (
+                "Read the servers' logs. One must run with -bootstrap, or they must reach etcd; "
+                "Consul's need a majority. If the last leader is gone for good, force-leave it."
+            )
+        else:
+            cause = "No server is alive."
+            step = "Start a server. If the pool is to stay without one, restart this agent."
+        yield Finding(
+            "leaderless",
+            f"{self._own} has no leader: catalog and keys are down",
+            f"{cause} Gossip and events still work. The checks of other nodes are unknown.",
+            step,
+        )
+
+    def _datacenters(self) -> Iterator[Finding]:
+        federation = self._report.federation
+        for state, ((singular, plural), reason, step) in _DATACENTERS.items():
+            if names := [one.name for one in federation.datacenters if one.state == state]:
+                named = some_names(names, MAX_NAMED)
+                several = f"Datacenters {named} {plural}"
+                headline = several if names[1:] else f"Datacenter {named} {singular}"
+                yield Finding(
+                    "datacenter", headline, reason.format(names=named), step.format(first=names[0])
+                )
+        if federation.is_cut_off and not self._pool.history.wan:
+            yield Finding(
+                "datacenter",
+                f"A server of {self._own} cannot reach its WAN pool",
+                "Neither its WAN seeds nor the servers that it knew before its start answer.",
+                "Check the servers of the other datacenters, and the network to them.",
+            )
+
+    def _critical(self) -> Iterator[Finding]:
+        listed = [check for check in self.checks.listed if not is_maintenance(check)]
+        if not (count := self.checks.failing):
+            return
+        subjects = list(dict.fromkeys(map(subject_of, listed)))
+        # If no subject is listed twice, there may be more subjects than are listed.
+        is_partial = len(subjects) == len(listed) < count
+        named = some_names(subjects, MAX_NAMED)
+        if is_partial:
+            named = listing([*subjects[:MAX_NAMED], "others"])
+        headline = f"{counted(count, 'check')} {'is' if count == 1 else 'are'} critical"
+        if count == len(listed) == 1:
+            headline, named = f"{headline}: {named} on {listed[0].node}", ""
+        elif len(subjects) <= 3 and not is_partial:
+            headline, named = f"{headline}: {named}", ""
+        reason = f"They concern {named}. " if named else ""
+        reason += check_story(listed[0]) if listed else ""
+        step = f"Look at {subjects[0]} on {listed[0].node}." if listed else ""
+        yield Finding("critical", headline, reason, step, named)
+
+    def _unknown(self) -> Iterator[Finding]:
+        report, step = self._report, "Check that the servers run, and that their port is open."
+        if report.catalog_error and not self._is_leaderless:
+            yield Finding(
+                "unknown",
+                f"The health of services is unknown: the catalog of {self._own} cannot be read",
+                f"The leader may be down, and catalog and keys with it ({report.catalog_error}).",
+                step,
+            )
+        elif report.federation_error:
+            reason = f"A server was asked in vain ({report.federation_error})."
+            yield Finding("unknown", "The state of the other datacenters is unknown", reason, step)
+
+
+def check_story(check: CheckEntry) -> str:
+    """Return one sentence about a critical check, with the start of its output."""
+    if is_maintenance(check):
+        what = f"{check.service_name} on {check.node}" if check.service_name else check.node
+        start, text = f"{what} was put into maintenance mode", check.notes
+    else:
+        what = f" of {check.service_name}" if check.service_name else ""
+        start, text = f'The check "{check.name}"{what} on {check.node} is critical', check.output
+    quoted = shorten(" ".join(text.split()), MAX_QUOTED).rstrip(".")
+    return f"{start}: {quoted}." if quoted else f"{start}."

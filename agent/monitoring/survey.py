@@ -1,0 +1,303 @@
+"""Collects what a pool's member list does not show: leader, critical checks and datacenters.
+
+An agent reads its own store and WAN pool if it has them, and otherwise asks a server with the
+reader's token. Nothing runs unless somebody reads the overview. A server of release 0.2.0 lacks
+the two internal routes, and is asked through the public ones.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from dataclasses import dataclass
+from hmac import compare_digest
+from math import inf
+from typing import TYPE_CHECKING, Any, NamedTuple
+from urllib.parse import quote
+
+from agent.acl.needs import may_read
+from agent.decode import Body
+from agent.forward.forwarder import is_leaderless
+from agent.monitoring.critical import Critical, decode_check, summarize
+from agent.monitoring.datacenters import Datacenter, Federation, federation_of, raft_may_lead
+from agent.monitoring.phrases import shorten
+from agent.secrets.credentials import can_be_sent, digest
+from agent.store.engine import NoLeaderError
+from agent.store.entries import Status
+from agent.store.watch import Topic
+from gossip.errors import GossipError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from agent.acl.rights import Rights
+    from agent.config.schema import AgentConfig
+    from agent.forward.forwarder import Forwarder
+    from agent.forward.messages import Answer
+    from agent.pools.pool import Pool
+    from agent.store.entries import CheckEntry
+    from agent.store.store import Store
+    from gossip.tasks import Tasks
+
+__all__ = ["CATALOG_PATH", "WAN_PATH", "CatalogFacts", "Report", "Survey"]
+
+CATALOG_PATH = "/v1/internal/overview/catalog"
+WAN_PATH = "/v1/internal/overview/wan"
+TIMEOUT = 2.0
+"""Seconds for one report. What is missing by then is unknown."""
+MIN_INTERVAL = 0.05
+"""Seconds between two reports for one token at least. Requests in between share the next one."""
+WATCH_INTERVAL = 0.5
+"""Seconds after which a stream asks for a new report, plus the time that the last one took."""
+MAX_AGE = 8.0
+"""Seconds after which a stream waits for a new report instead of showing the last one."""
+MAX_READERS = 256
+"""Tokens whose last report is kept, and summaries of the catalog that a server keeps."""
+MAX_PROBED = 64
+"""Datacenters that are probed through a server of release 0.2.0."""
+MAX_ERROR = 200
+"""Characters of a server's error that are shown."""
+
+_CRITICAL = Topic("state", Status.CRITICAL.value)
+
+
+class CatalogFacts(NamedTuple):
+    """What the server with the catalog reports. Older servers omit newer fields."""
+
+    critical: Critical = Critical()
+
+    def render(self) -> dict[str, Any]:
+        """Return the JSON that `decode` reads."""
+        return self.critical.render()
+
+    @classmethod
+    def decode(cls, body: Body) -> CatalogFacts:
+        """Read a server's answer. Raises `DecodeError`."""
+        return cls(Critical.decode(body))
+
+
+@dataclass(slots=True, eq=False)
+class Report:
+    """What one token may know at one moment. It does not change once it is returned.
+
+    Attributes:
+        rights: those of the token; None while ACLs are off.
+        is_foreign: the servers take no requests from this agent, like Consul's.
+        catalog_error: why `catalog` is unknown, if it is.
+        federation_error: why `federation` is unknown, if it is.
+    """
+
+    rights: Rights | None
+    is_leaderless: bool = False
+    is_foreign: bool = False
+    catalog: CatalogFacts = CatalogFacts()  # noqa: RUF009 - immutable
+    catalog_error: str = ""
+    federation: Federation = Federation()  # noqa: RUF009 - immutable
+    federation_error: str = ""
+
+
+@dataclass(slots=True)
+class _Reader:
+    """The reports of one token. `waiting` has not begun yet; `newest` may have."""
+
+    last: Report | None = None
+    last_at: float = -inf
+    began_at: float = -inf
+    due_at: float = -inf
+    waiting: asyncio.Task[None] | None = None
+    newest: asyncio.Task[None] | None = None
+
+
+class Survey:
+    """Makes the reports of one agent, in `tasks`.
+
+    Args:
+        config: returns the configuration in force.
+        forwarder: reaches the servers.
+        wan: the WAN pool, if this agent is in it.
+        store: returns the store if this agent answers from one.
+        leader: returns the leader's address, or "".
+
+    Attributes:
+        had_server: a server has been in the LAN pool, so a missing leader is an outage.
+    """
+
+    def __init__(
+        self,
+        config: Callable[[], AgentConfig],
+        forwarder: Forwarder,
+        tasks: Tasks,
+        *,
+        wan: Pool | None,
+        store: Callable[[], Store | None],
+        leader: Callable[[], str],
+    ) -> None:
+        self.had_server = config().server
+        self._config, self._forwarder, self._tasks = config, forwarder, tasks
+        self._wan, self._store, self._leader = wan, store, leader
+        self._servers = forwarder.servers
+        self._readers: dict[tuple[bytes, Rights | None], _Reader] = {}
+        self._index = 0
+        self._critical: list[CheckEntry] = []
+        self._summaries: dict[tuple[Rights | None, str], Critical] = {}
+
+    async def report(self, token: str, rights: Rights | None, *, fresh: bool = True) -> Report:
+        """Return a report that was begun after this call, or without `fresh` a recent one."""
+        key = digest(token), rights
+        reader = self._readers[key] = self._readers.pop(key, _Reader())
+        if len(self._readers) > MAX_READERS:
+            del self._readers[next(iter(self._readers))]
+        must_wait = fresh or _now() - reader.last_at > MAX_AGE
+        is_due = _now() >= reader.due_at and (reader.newest is None or reader.newest.done())
+        if reader.waiting is None and (must_wait or is_due):
+            reader.waiting = reader.newest = self._tasks.spawn(self._renew(reader, token, rights))
+        if must_wait and reader.waiting is not None:
+            await asyncio.shield(reader.waiting)
+        assert reader.last is not None  # noqa: S101 - set by `_renew`
+        return reader.last
+
+    def lacks_leader(self) -> bool:
+        """Whether gossip or etcd shows that this datacenter has no leader, and should have one."""
+        self.had_server |= bool(self._servers.of(self._servers.datacenter))
+        if not self.had_server or self._leader():
+            return False
+        return not raft_may_lead(self._servers.cluster_of(self._servers.datacenter).members())
+
+    # What a server knows
+
+    async def catalog_facts(self, store: Store, rights: Rights | None, asker: str) -> CatalogFacts:
+        """Read the store for the node `asker`. It is searched only after a critical check changed."""
+        if (index := await store.index_of(_CRITICAL)) != self._index:
+            self._index, self._critical = index, store.catalog.checks(Status.CRITICAL)
+            self._summaries.clear()
+        if (rights, asker) not in self._summaries:
+            if len(self._summaries) >= MAX_READERS:
+                self._summaries.clear()
+            readable = (one for one in self._critical if rights is None or may_read(rights, one))
+            self._summaries[rights, asker] = summarize(readable, asker)
+        return CatalogFacts(self._summaries[rights, asker])
+
+    def federation(self, rights: Rights | None) -> Federation:
+        """Read this agent's WAN pool."""
+        if self._wan is None:
+            return Federation()
+        own = self._servers.datacenter
+        return federation_of(self._wan, own, lambda name: not rights or rights.reads("node", name))
+
+    # Making a report
+
+    async def _renew(self, reader: _Reader, token: str, rights: Rights | None) -> None:
+        await asyncio.sleep(max(reader.began_at + MIN_INTERVAL - _now(), 0))
+        reader.waiting = None
+        reader.began_at = began_at = _now()
+        report, deadline = Report(rights, is_leaderless=self.lacks_leader()), began_at + TIMEOUT
+        master = self._config().acl_agent_master_token
+        # The agent's master token is valid only here, and must not leave this agent.
+        stays_here = bool(master) and compare_digest(digest(token), digest(master))
+        sent = "" if stays_here or not can_be_sent(token) else token
+        await asyncio.gather(
+            self._add_catalog(report, sent, deadline, is_own_token=sent == token),
+            self._add_federation(report, sent, deadline),
+        )
+        if began_at >= reader.last_at:  # a later report may have overtaken this one
+            reader.last, reader.last_at = report, began_at
+            reader.due_at = _now() + WATCH_INTERVAL + (_now() - began_at)
+
+    async def _add_catalog(
+        self, report: Report, token: str, deadline: float, *, is_own_token: bool
+    ) -> None:
+        if report.is_leaderless or not self.had_server:
+            return
+        try:
+            if (store := self._store()) is not None:
+                async with asyncio.timeout_at(deadline):
+                    await store.confirm()
+                    own = self._config().node_name
+                    report.catalog = await self.catalog_facts(store, report.rights, own)
+            elif self._servers.has_leader_of_ours():
+                facts = await self._ask_catalog(token, deadline)
+                if report.rights and not is_own_token:
+                    facts = facts._replace(critical=_narrowed(facts.critical, report.rights))
+                report.catalog = facts
+            else:
+                report.is_foreign = True
+        except NoLeaderError:
+            report.is_leaderless = True
+        except TimeoutError:
+            report.catalog_error = "the store did not answer in time"
+        except GossipError as error:
+            report.catalog_error = shorten(str(error), MAX_ERROR)
+
+    async def _add_federation(self, report: Report, token: str, deadline: float) -> None:
+        try:
+            if self._config().server:
+                report.federation = self.federation(report.rights)
+            elif any(server.ours for server in self._servers.of(self._servers.datacenter)):
+                report.federation = await self._ask_federation(token, deadline)
+        except GossipError as error:
+            report.federation_error = shorten(str(error), MAX_ERROR)
+
+    async def _ask_catalog(self, token: str, deadline: float) -> CatalogFacts:
+        own = self._config().node_name
+        answer = await self._get(f"{CATALOG_PATH}?node={quote(own, safe='')}", deadline, token)
+        if answer.status != 404:
+            return CatalogFacts.decode(Body.parse(_content(answer)))
+        rows = _content(await self._get("/v1/health/state/critical", deadline, token))
+        checks = (decode_check(Body(row)) for row in Body.parse_list(rows))
+        return CatalogFacts(await asyncio.to_thread(summarize, checks, own))
+
+    async def _ask_federation(self, token: str, deadline: float) -> Federation:
+        answer = await self._get(WAN_PATH, deadline, token)
+        # With 403, the lost datacenter may be the one that checks tokens.
+        if answer.status not in {403, 404}:
+            return Federation.decode(Body.parse(_content(answer)))
+        names = _names(_content(await self._get("/v1/catalog/datacenters", deadline)))
+        others = [name for name in names if name != self._servers.datacenter]
+        probed = await asyncio.gather(*(self._probe(dc, deadline) for dc in others[:MAX_PROBED]))
+        return Federation((*probed, *(Datacenter(dc, "unknown") for dc in others[MAX_PROBED:])))
+
+    async def _probe(self, name: str, deadline: float) -> Datacenter:
+        target = f"/v1/status/leader?dc={quote(name, safe='')}"
+        try:
+            leader = _content(await self._get(target, deadline))
+        except GossipError:
+            return Datacenter(name, "unreachable")
+        return Datacenter(name, "leaderless" if leader.strip() == b'""' else "alive")
+
+    async def _get(self, target: str, deadline: float, token: str = "") -> Answer:
+        return await self._forwarder.request(
+            self._servers.datacenter,
+            "GET",
+            target,
+            token=token,
+            deadline=deadline,
+            leader=True,
+            from_client=False,
+            bare_errors=True,
+        )
+
+
+def _narrowed(critical: Critical, rights: Rights) -> Critical:
+    """Reduce a summary that was made for the anonymous token to what `rights` may read too."""
+    down = tuple(node for node in critical.down if rights.reads("node", node))
+    readable = (check for check in critical.listed if may_read(rights, check))
+    return summarize(readable, "")._replace(down=down)
+
+
+def _content(answer: Answer) -> bytes:
+    if answer.status == 200:
+        return answer.body
+    if is_leaderless(answer):
+        raise NoLeaderError
+    raise GossipError(answer.body[: 4 * MAX_ERROR].decode("utf-8", "replace"))
+
+
+def _names(data: bytes) -> tuple[str, ...]:
+    try:
+        return Body({"Datacenters": json.loads(data)}).texts("Datacenters")
+    except (ValueError, RecursionError):
+        raise GossipError("the list of datacenters is malformed") from None
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()

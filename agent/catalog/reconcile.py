@@ -86,7 +86,7 @@ Decision: TypeAlias = "Callable[[], CatalogWrite | None]"
 
 def wanted(member: Member, catalog: Catalog, datacenter: str) -> CatalogWrite | None:
     """Return the write that brings a member's catalog entry in line with gossip, if any."""
-    if not _is_agent(member, datacenter):
+    if not _is_agent(member, catalog, datacenter):
         return None
     match member.status:
         case MemberStatus.ALIVE:
@@ -99,8 +99,14 @@ def wanted(member: Member, catalog: Catalog, datacenter: str) -> CatalogWrite | 
             return None
 
 
-def _is_agent(member: Member, datacenter: str) -> bool:
-    return member.tags.get("role") in {"consul", "node"} and member.tags.get("dc") == datacenter
+def _is_agent(member: Member, catalog: Catalog, datacenter: str) -> bool:
+    """Whether a member belongs in the catalog. With a custom role, it must have registered itself."""
+    if member.tags.get("dc") != datacenter:
+        return False
+    if member.tags.get("role") in {"consul", "node"}:
+        return True
+    node = catalog.node_entry(member.name)
+    return node is not None and bool(node.id) and node.id == member.tags.get("id")
 
 
 def _alive(member: Member, catalog: Catalog) -> CatalogWrite | None:
@@ -289,16 +295,23 @@ class Reconciler:
             writes = {name: decisions[name]() for name in names[at : at + TOGETHER]}
             await self._write(writes.values())
             for name, write in writes.items():
-                if (write is not None and decisions[name]() is not None) or self._is_leaving(name):
+                if (write is not None and decisions[name]() is not None) or self._is_undecided(
+                    name
+                ):
                     self._unfinished[name] = decisions[name]
                 else:
                     self._unfinished.pop(name, None)
             await asyncio.sleep(0)  # keep the loop responsive in a large pool
 
-    def _is_leaving(self, name: str) -> bool:
-        """Whether a member is leaving. If it refutes that, it is alive again without an event."""
-        member = self._cluster.member(name)
-        return member is not None and member.status is MemberStatus.LEAVING
+    def _is_undecided(self, name: str) -> bool:
+        """Whether a member may come to need a write without any event.
+
+        A leaving member may refute its leave, and an agent with a custom role may register itself.
+        """
+        member, catalog = self._cluster.member(name), self._store.catalog
+        if member is None or member.status is not MemberStatus.ALIVE:
+            return member is not None and member.status is MemberStatus.LEAVING
+        return "id" in member.tags and not _is_agent(member, catalog, self._datacenter)
 
     def _wanted(self, name: str) -> CatalogWrite | None:
         """Return the write for a member's current state, which may be newer than the event."""
@@ -334,7 +347,7 @@ class Reconciler:
         """List the nodes that have serfHealth but are not members."""
         members: dict[str, list[Member]] = {}
         for member in self._cluster.members():
-            if _is_agent(member, self._datacenter):
+            if _is_agent(member, self._store.catalog, self._datacenter):
                 members.setdefault(folded(member.name), []).append(member)
         catalog, now = self._store.catalog, self._clock()
         self._unknown = {

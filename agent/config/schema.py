@@ -150,7 +150,7 @@ class AgentConfig:
     )
     role: str = setting(
         "",
-        "Role that a client announces to Serf agents. Catalogs omit members with a custom role.",
+        "Role that a client announces to Serf agents. Only a server of ours lists a member with a custom role, and only if it can register.",
         default_text="node",
     )
     node_meta: Mapping[str, str] = setting(

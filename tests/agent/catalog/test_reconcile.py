@@ -532,3 +532,15 @@ async def test_only_nodes_that_stay_unknown_become_critical(
             await eventually(lambda: serf_check(store, "dead") == ("critical", FAILED))
             await eventually(lambda: serf_check(store, "replaced") == ("critical", FAILED))
         assert store.catalog.check("late", "serfHealth").modify_index == index
+
+
+async def test_an_agent_with_a_custom_role_gets_serf_health_once_it_has_registered() -> None:
+    tags = HOLDER | {"role": "web"}
+    async with reconciling(member("lead"), member(tags=tags)) as (pool, store, reconciler):
+        async with in_background(reconciler):
+            await until(store, {"lead"})
+            await store.register(Registration(node=NodeEntry(node="web", address="x", id=NODE_ID)))
+            await eventually(lambda: serf_check(store) == ("passing", ALIVE))
+        pool.table["web"] = failed(tags=tags)
+        await reconciler.full_pass()
+        assert serf_check(store) == ("critical", FAILED)

@@ -1,4 +1,4 @@
-"""Words the problems beyond a pool's members: leader, datacenters and critical checks."""
+"""Words the problems beyond a pool's members: leader, disk, datacenters and critical checks."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class Outages:
 
     def severe(self) -> list[Finding]:
         """Return the findings that outrank a failed member, the most serious first."""
-        return [*self._leaderless(), *self._datacenters()]
+        return [*self._leaderless(), *self._disk(), *self._datacenters()]
 
     def lesser(self) -> list[Finding]:
         """Return the findings that rank just below a failed member."""
@@ -113,6 +113,8 @@ class Outages:
 
     def limits(self) -> Iterator[str]:
         """Yield what a calm overview does not cover."""
+        if not self._agent.survey.had_server and not self._agent.config.role:
+            yield "This agent has seen no server, so there is no leader, catalog or key store."
         if self._report.is_foreign:
             yield (
                 "The servers take no requests from this agent (Consul's never do), so only its "
@@ -139,6 +141,15 @@ class Outages:
             f"{cause} Gossip and events still work. The checks of other nodes are unknown.",
             step,
         )
+
+    def _disk(self) -> Iterator[Finding]:
+        if problem := self._report.catalog.disk_problem:
+            yield Finding(
+                "disk",
+                f"The leader of {self._own} cannot write to its disk",
+                f"Writes fail, and the catalog may call dead nodes healthy ({problem}).",
+                "Free space on that disk, or repair it. The catalog then catches up by itself.",
+            )
 
     def _datacenters(self) -> Iterator[Finding]:
         federation = self._report.federation

@@ -65,15 +65,16 @@ class CatalogFacts(NamedTuple):
     """What the server with the catalog reports. Older servers omit newer fields."""
 
     critical: Critical = Critical()
+    disk_problem: str = ""
 
     def render(self) -> dict[str, Any]:
         """Return the JSON that `decode` reads."""
-        return self.critical.render()
+        return self.critical.render() | {"DiskProblem": self.disk_problem}
 
     @classmethod
     def decode(cls, body: Body) -> CatalogFacts:
         """Read a server's answer. Raises `DecodeError`."""
-        return cls(Critical.decode(body))
+        return cls(Critical.decode(body), shorten(body.text("DiskProblem"), MAX_ERROR))
 
 
 @dataclass(slots=True, eq=False)
@@ -175,7 +176,7 @@ class Survey:
                 self._summaries.clear()
             readable = (one for one in self._critical if rights is None or may_read(rights, one))
             self._summaries[rights, asker] = summarize(readable, asker)
-        return CatalogFacts(self._summaries[rights, asker])
+        return CatalogFacts(self._summaries[rights, asker], store.disk.problem)
 
     def federation(self, rights: Rights | None) -> Federation:
         """Read this agent's WAN pool."""

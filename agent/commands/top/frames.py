@@ -23,7 +23,7 @@ _STYLES = {"failed": RED, "suspect": YELLOW, "leaving": YELLOW, "left": DIM, "fo
 _HEADLINES = {
     **dict.fromkeys(("well", "alone"), ("●", GREEN)),
     **dict.fromkeys(("isolated", "partition", "failed"), ("✕", RED)),
-    **dict.fromkeys(("leaderless", "datacenter", "critical"), ("✕", RED)),
+    **dict.fromkeys(("leaderless", "disk", "datacenter", "critical"), ("✕", RED)),
     "maintenance": ("-", YELLOW),
 }
 

@@ -13,6 +13,7 @@ const LOOKS = { // state -> [tone, mark]; all others are warnings
   partition: ["failed", "✕"],
   isolated: ["failed", "✕"],
   leaderless: ["failed", "✕"],
+  disk: ["failed", "✕"],
   datacenter: ["failed", "✕"],
   critical: ["failed", "✕"],
   maintenance: ["leaving", "–"],

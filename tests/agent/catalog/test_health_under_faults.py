@@ -165,6 +165,8 @@ async def test_a_disk_error_is_named_and_its_writes_are_repeated_within_seconds(
         status, problem = await autopilot()
         assert status == 429
         assert "disk" in problem
+        for one in (server, sick):
+            assert "disk" in (await one.call("GET", "/v1/agent/overview")).json()["Headline"]
 
         set_disk(server, works=True)
         await healthy_are(server, [server], within=10)

@@ -29,6 +29,7 @@ from agent.pools.coordinate_table import CoordinateTable
 from agent.pools.coordinates import datacenter_coordinates
 from agent.pools.events import EventBuffer, UserEvent, new_event
 from agent.pools.merge import address_problem, lan_problem
+from agent.pools.merged_events import BACKLOG
 from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings
 from agent.pools.servers import Servers, server_of
@@ -203,13 +204,13 @@ class Agent:
             await self.leading.open()
         await self.local.start()
         before_bind()
+        events = self.cluster.subscribe(limit=BACKLOG)  # a rejoin may deliver events at once
         for pool in self._pools:
             await pool.start()
         if self.wan and not self.config.ports.serf_wan:  # the port is known only after binding
             await self.announce(self.config)
         self._syncing = self._tasks.spawn(self.sync.run())
-        # Subscribe before the task first runs, so that no event is missed.
-        self._tasks.spawn(self._follow_events(self.cluster.subscribe()))
+        self._tasks.spawn(self._follow_events(events))
         if self.leading is not None:
             work = self.leading.run(self.cluster, is_isolated=lambda: self.seeds.isolated)
             self._tasks.spawn(work)

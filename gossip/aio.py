@@ -20,6 +20,7 @@ from gossip.config import Config
 from gossip.driver import Driver
 from gossip.errors import GossipError, JoinError, LimitError, RecordError, config_error, listed
 from gossip.events import MemberStatus, QueryReceived
+from gossip.history import History
 from gossip.keyring_file import KeyringFile
 from gossip.keys import KeyManager
 from gossip.machine import machine_of
@@ -68,7 +69,7 @@ class Cluster(PoolView):
         admit: returns a reason to reject members, or None; see `gossip.events.Admit`. It is a plain
             function, called on the event loop. If it raises, the members are rejected.
         snapshot: file that stores members and clocks, in Serf's format. After a restart the node
-            rejoins its pool and skips events that it has already delivered.
+            rejoins its pool and delivers the events that it missed, but not the earlier ones.
         keyring_file: file that stores the keys, as in Serf and Consul. An existing file overrides
             the configured keys; a missing one is created from them. None keeps keys in memory only.
         rng: random choices; None seeds one from the system.
@@ -95,6 +96,7 @@ class Cluster(PoolView):
         self._own_address = OwnAddress(self._machine, config.bind, self._driver.wake)
         self._snapshot_path = None if snapshot is None else Path(snapshot)
         self._snapshot: SnapshotWriter | None = None
+        self._history = History()
         self._keyring_file = (
             KeyringFile(Path(keyring_file), self._clock, self._driver.wake)
             if keyring_file
@@ -147,6 +149,7 @@ class Cluster(PoolView):
                     path, self._stats, rejoin_after_leave=rejoin, machine=machine
                 )
                 self._snapshot.meter = self._meter
+                self._history = self._snapshot.history
             port = await self._driver.bind(machine, normal_ip(self.config.bind), self.config.port)
             if self._closed:
                 raise GossipError("the cluster was closed while it started")
@@ -175,6 +178,7 @@ class Cluster(PoolView):
         except BaseException:
             await self.close()
             raise
+        self._history.resume(self._node)
         if self._recorder is not None:
             self._recorder.attach(self._node, self._clock())
         self._driver.run(self._node)
@@ -219,7 +223,9 @@ class Cluster(PoolView):
         Args:
             addresses: ``host``, ``host:port``, ``[v6]:port`` or ``name/host:port``; every address
                 that a name resolves to is tried. A link-local one needs its zone: ``fe80::1%eth0``.
-            ignore_old_events: do not deliver the events from before the join.
+            ignore_old_events: as a newcomer, do not deliver the events from before the join. A
+                member that has met others, in this run or according to its snapshot, always gets
+                the events that it missed.
 
         Returns:
             How many nodes were reached.
@@ -228,6 +234,18 @@ class Cluster(PoolView):
             JoinError: no node was reached (one line per address), or this node has left.
             GossipError: the cluster is closed.
         """
+        self._history.look(self._usable())
+        return await self._join(addresses, ignore_old=ignore_old_events and not self._history.known)
+
+    async def join_at_start(self, addresses: Sequence[str]) -> int:
+        """`join` as the last step of a program's start.
+
+        A newcomer skips old events even if another node has joined it since `start`, which happens
+        when several start together with one list of seeds.
+        """
+        return await self._join(addresses, ignore_old=not self._history.returned)
+
+    async def _join(self, addresses: Sequence[str], *, ignore_old: bool) -> int:
         node = self._usable()
         seeds = checked_names("addresses", addresses)
         if not seeds:
@@ -237,7 +255,7 @@ class Cluster(PoolView):
         self._usable()  # the cluster may have closed during the lookup
         if node.lifecycle is not Lifecycle.ALIVE:
             raise JoinError("the node has left and cannot join again; start another one")
-        exchanges = node.join(targets, self._clock(), ignore_old=ignore_old_events)
+        exchanges = node.join(targets, self._clock(), ignore_old=ignore_old)
         self._driver.wake()
         await asyncio.gather(*(_finished(exchange) for exchange in exchanges))
         joined = 0
@@ -543,6 +561,7 @@ class Cluster(PoolView):
             self._left.set_result(None)
         if node.lifecycle is Lifecycle.LOST_NAME and self._closing is None:
             self._closing = asyncio.create_task(self.close())
+        self._history.look(node)
         if self._snapshot is not None:
             self._snapshot.look()
 

@@ -5,7 +5,8 @@
 
 One write is in flight at a time. Meanwhile changes collect in the snapshot's bounded buffer, and an
 overflow forces a rewrite. A failed write may leave a partial line, so after an error the whole file
-is rewritten, with retries until that succeeds.
+is rewritten, with retries until that succeeds. It is also rewritten when its header changes, and at
+the end, so that the header counts all lines of a closed file; see `gossip.history`.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError
 from gossip.files import create_private, make_private_folder, sync_folder
+from gossip.history import History
 from gossip.machine import Machine
 from gossip.ownership import problem_with, problem_with_file
 from gossip.serf.snapshot import OPENED, Snapshot
@@ -166,15 +168,22 @@ class SnapshotWriter:
     Args:
         file: open; this object closes it.
         snapshot: what to write; touched on the loop only.
+        history: supplies the file's header.
         stats: counts ``snapshot_writes``, ``snapshot_rewrites`` and ``snapshot_errors``.
         worker: runs the disk I/O; this object stops it.
     """
 
     def __init__(
-        self, file: SnapshotFile, snapshot: Snapshot, stats: Counter[str], worker: Worker
+        self,
+        file: SnapshotFile,
+        snapshot: Snapshot,
+        history: History,
+        stats: Counter[str],
+        worker: Worker,
     ) -> None:
         self._file = file
         self.snapshot = snapshot
+        self.history = history
         self._stats = stats
         self.meter = Meter()
         self._append_began: float | None = None
@@ -204,10 +213,12 @@ class SnapshotWriter:
         Raises:
             ConfigError: the file cannot be used, or another node uses it.
         """
-        file = SnapshotFile(path)
+        file, history = SnapshotFile(path), History()
 
         def read() -> Snapshot:
-            snapshot = Snapshot.replay(file.open(), rejoin_after_leave=rejoin_after_leave)
+            data = file.open()
+            snapshot = Snapshot.replay(data, rejoin_after_leave=rejoin_after_leave)
+            history.read(data, snapshot)
             if snapshot.closed:
                 with contextlib.suppress(OSError):  # the first rewriting will report it
                     file.append(OPENED, sync=False)
@@ -219,13 +230,18 @@ class SnapshotWriter:
         except asyncio.CancelledError:
             reading.add_done_callback(lambda _: file.close())
             raise
-        return cls(file, snapshot, stats, (machine or Machine()).worker("snapshot"))
+        if history.damaged:
+            logger.warning(
+                "snapshot %s is damaged: events may repeat or be missed, and a join may be needed",
+                path,
+            )
+        return cls(file, snapshot, history, stats, (machine or Machine()).worker("snapshot"))
 
     def look(self) -> None:
         """Schedule a write if there are unsaved changes."""
         if self._busy or self._closing or self._timer is not None:
             return
-        if not (self._whole or self.snapshot.unsaved):
+        if not (self._whole or self.history.unsaved or self.snapshot.unsaved):
             return
         delay = self._next_write - self._loop.time()
         if delay > 0 and not self._sync:
@@ -262,8 +278,12 @@ class SnapshotWriter:
                 await self._until_idle()
                 self.snapshot.close()
                 self._sync = True
-                self._write()
+                self._write()  # an append may still fit on a disk that has no room for a new file
                 await self._until_idle()
+                if not self._failed and self._file.size != self._file.image_size:
+                    self._whole = True
+                    self._write()
+                    await self._until_idle()
                 self._submit(self._file.close)
                 await self._until_idle()
         except TimeoutError:
@@ -284,9 +304,10 @@ class SnapshotWriter:
         """Hand the next piece of work to the thread, which is idle."""
         snapshot, file = self.snapshot, self._file
         sync, self._sync = self._sync, False
-        if self._whole or snapshot.must_be_rewritten(file.size, file.image_size):
+        whole = self._whole or self.history.unsaved
+        if whole or snapshot.must_be_rewritten(file.size, file.image_size):
             self._whole = False
-            data = snapshot.image()
+            data = self.history.image(snapshot)
             self._stats["snapshot_rewrites"] += 1
             self._submit(lambda: file.rewrite(data))
         else:

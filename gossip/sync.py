@@ -364,7 +364,13 @@ class SyncCluster:
     def subscribe(
         self, *, limit: int = 1024, kinds: tuple[type[Any], ...] | None = None
     ) -> SyncSubscription[Any]:
-        """Subscribe to member events, user events and queries; see `gossip.Cluster.subscribe`."""
+        """Subscribe to member events, user events and queries; see `gossip.Cluster.subscribe`.
+
+        With a snapshot, subscribe before `start`: the missed events may arrive before it returns.
+        """
+        with self._lock:
+            if self._thread is None and not self._closed:
+                return SyncSubscription(self, self._cluster.subscribe(limit=limit, kinds=kinds))
         return SyncSubscription(self, self._get(lambda c: c.subscribe(limit=limit, kinds=kinds)))
 
 

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
     from gossip.aio import Cluster
 
-__all__ = ["MEMBER_KINDS", "MemberChange", "MergedEvents", "Shown"]
+__all__ = ["BACKLOG", "MEMBER_KINDS", "MemberChange", "MergedEvents", "Shown"]
 
 PERIOD = 3.0
 """The maximum delay in seconds, as in Serf."""
@@ -72,11 +72,20 @@ class MergedEvents:
         cluster: a started cluster.
         on_missed: called for every event dropped before it is merged.
         known: existing members to report as joined first.
+        early: an older subscription to user events. It is closed, and its events come first.
     """
 
     def __init__(
-        self, cluster: Cluster, on_missed: Callable[[], None], *, known: Iterable[Member] = ()
+        self,
+        cluster: Cluster,
+        on_missed: Callable[[], None],
+        *,
+        known: Iterable[Member] = (),
+        early: Subscription[UserEvent] | None = None,
     ) -> None:
+        self._early = early
+        if early is not None:
+            early.close()
         self._source = cluster.subscribe(limit=BACKLOG, on_missed=on_missed)
         self._subscriptions: list[Subscription[Shown]] = []
         self._ready: list[Event] = []
@@ -98,9 +107,16 @@ class MergedEvents:
         self._subscriptions.append(subscription)
         return subscription
 
+    def delayed(self) -> list[UserEvent]:
+        """Return the user events that wait for the end of a burst."""
+        return self._user.user_events()
+
     async def run(self) -> None:
         """Merge until the cluster is closed; then the subscriptions end."""
         try:
+            if self._early is not None:
+                async for early in self._early:
+                    self._take(early)
             async for event in self._source:
                 self._take(event)
         finally:

@@ -99,7 +99,7 @@ class Pool:
             JoinError: no `start_join` address answered.
         """
         if addresses := self.seeds.settings.start_join:
-            count = await self.cluster.join(addresses)
+            count = await self.cluster.join_at_start(addresses)
             self.log.info("joined at start nodes=%d", count)
         if self.seeds.addresses:
             self._restart_join(self._find_and_stay())

@@ -71,6 +71,7 @@ class Seeds:
         self._log = log
         self._pause = FIRST_PAUSE
         self._seeking = False
+        self._starting = not settings.start_join and bool(settings.retry_join)
 
     @property
     def addresses(self) -> tuple[str, ...]:
@@ -94,8 +95,10 @@ class Seeds:
         attempt = 0
         while True:
             attempt += 1
+            join = self._cluster.join_at_start if self._starting else self._cluster.join
+            self._starting = False
             try:
-                count = await self._cluster.join(settings.retry_join)
+                count = await join(settings.retry_join)
             except JoinError as error:
                 self._seeking = True
                 self._log.warning("join failed attempt=%d error=%s", attempt, Value(error))
@@ -138,8 +141,7 @@ class Seeds:
         if alone:
             self._log.warning("no other member is alive, trying seeds=%s", ",".join(seeds))
         try:
-            # This is a rejoin, so deliver the events fired during the partition.
-            count = await self._cluster.join(seeds, ignore_old_events=False)
+            count = await self._cluster.join(seeds)
         except JoinError as error:
             level = logging.WARNING if alone else logging.DEBUG
             self._log.log(level, "seeds do not answer error=%s", Value(error))

@@ -144,6 +144,10 @@ class SerfDelegate:
             (node.query_clock, state.query_ltime),
         )
         if all(seen <= 0 or node.witness(clock, seen - 1) for clock, seen in clocks):
+            if any(name != node.config.name for name in state.status_ltimes):
+                node.stats["states_merged"] += (
+                    1  # a join that reached only this node is not counted
+                )
             node.intents.merge(state, now)
             node.user_events.merge(state, now, ignore_old=join and ignore_old)
 

@@ -11,6 +11,8 @@ from enum import Enum
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from gossip.wire.serf import UserEvent
 
 __all__ = ["EventRing", "Verdict"]
@@ -61,11 +63,14 @@ class EventRing:
 
     def first_hole(self, start: int, end: int, clock: int) -> int | None:
         """Return the first time from `start` to `end` that is in ring range but has no event."""
+        return next(self.holes(start, end, clock), None)
+
+    def holes(self, start: int, end: int, clock: int) -> Iterator[int]:
+        """Yield all such times."""
         for ltime in range(max(start, self.min_time, clock - self._size), end + 1):
             slot = self._slots[ltime % self._size]
             if slot is None or slot[0] < ltime:
-                return ltime
-        return None
+                yield ltime
 
     def snapshot(self) -> list[tuple[int, list[tuple[str, bytes]]]]:
         """All events held, by Lamport time, in slot order."""

@@ -12,6 +12,7 @@ Our extensions are comments, which Serf skips:
   only the last survivors.
 * ``#reserved: N``: event times up to N may have been used without being recorded.
 * ``#closed``: as the last line, marks a clean shutdown. Reopening appends ``#opened``.
+* ``#image: ...``: the first line; see `gossip.history`.
 * ``#crc32: HEX``: checksum of the bytes since the previous checksum. A block that fails it is
   ignored, so corruption cannot invent addresses.
 
@@ -37,13 +38,13 @@ from gossip.wire.address import is_usable, join_host_port, parse_ip
 from gossip.wire.serf import UserEvent
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable
 
     from gossip.events import Event, Member
     from gossip.serf.lamport import LamportClock
     from gossip.wire.address import Address
 
-__all__ = ["OPENED", "Snapshot"]
+__all__ = ["OPENED", "Snapshot", "checksummed", "is_torn_line"]
 
 OPENED = b"#opened\n"
 """Appended on reopening, so that the file no longer ends in ``#closed``."""
@@ -273,7 +274,7 @@ class Snapshot:
         """Return and clear the lines to append."""
         lines = [*self._pending, *self._clock_lines(self._written), *self._last_line()]
         self._saved()
-        return b"".join(_block(lines)) if lines else b""
+        return checksummed(lines) if lines else b""
 
     def image(self) -> bytes:
         """Return a complete file for the current state, and clear the pending lines.
@@ -290,7 +291,7 @@ class Snapshot:
         blocks = [lines[at : at + BLOCK_LINES] for at in range(0, len(lines), BLOCK_LINES)]
         reserved = [b"#reserved: %d" % self._reserved] if self._reserved > self.event_clock else []
         blocks.append([*clocks, *reserved, *self._last_line()])
-        return b"".join(part for block in blocks if block for part in _block(block))
+        return b"".join(checksummed(block) for block in blocks if block)
 
     def _last_line(self) -> list[bytes]:
         return [_CLOSED] if self.closed else []
@@ -361,12 +362,21 @@ class Snapshot:
 
 _CRC = b"#crc32: "
 _CLOSED = b"#closed"
+_STARTS = (
+    b"alive: ", b"not-alive: ", b"leave", b"clock: ", b"event-clock: ", b"query-clock: ",
+    b"coordinate: ", b"#",
+)  # fmt: skip
 
 
-def _block(lines: list[bytes]) -> Iterator[bytes]:
+def checksummed(lines: list[bytes]) -> bytes:
+    """Return a block of lines, followed by its checksum."""
     data = b"\n".join(lines) + b"\n"
-    yield data
-    yield b"%s%08x\n" % (_CRC, crc32(data))
+    return b"%s%s%08x\n" % (data, _CRC, crc32(data))
+
+
+def is_torn_line(text: bytes) -> bool:
+    """Whether `text` can be the beginning of a line, as an interrupted write leaves it."""
+    return b"\0" not in text and any(start.startswith(text[: len(start)]) for start in _STARTS)
 
 
 def _peer_line(prefix: bytes, name: str, address: Address) -> bytes:

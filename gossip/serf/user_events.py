@@ -6,6 +6,7 @@ the rate and `repair` requests missed events.
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import TYPE_CHECKING
 from zlib import crc32
 
@@ -60,27 +61,35 @@ class UserEvents:
                 f"user event of {len(encoded)} bytes, encoded, exceeds the limit of {limit} bytes"
             )
         node.event_clock.increment()
-        self._accept(event, now)
+        if self._store(event, now):
+            node.notify(event, now)
         node.broadcast(self._queue, encoded, None, now)
         return event.ltime
 
     def receive(self, event: UserEvent, data: bytes, source: Address | None, now: float) -> None:
         """Deliver a gossiped event and rebroadcast its encoding `data`, if it is new."""
-        if self._node.witness(self._node.event_clock, event.ltime) and self._accept(event, now):
-            self._node.broadcast(self._queue, data, source, now)
+        node = self._node
+        if node.witness(node.event_clock, event.ltime) and self._store(event, now):
+            node.stats["events_received"] += 1
+            node.notify(event, now)
+            node.broadcast(self._queue, data, source, now)
 
     def merge(self, state: StateSync, now: float, *, ignore_old: bool) -> None:
-        """Merge a peer's recent events without rebroadcasting them.
+        """Deliver a peer's recent events in Lamport order, without rebroadcasting them.
 
         `ignore_old` skips the events fired before this exchange.
         """
         node = self._node
         if ignore_old:
             self.forget_before(state.event_ltime)
-        for ltime, events in state.events:
+        new = []
+        for ltime, events in state.events:  # in the order of the peer's slots
             for name, payload in events:
-                if node.witness(node.event_clock, ltime):
-                    self._accept(UserEvent(ltime, name, payload, coalesce=False), now)
+                event = UserEvent(ltime, name, payload, coalesce=False)
+                if node.witness(node.event_clock, ltime) and self._store(event, now):
+                    new.append(event)
+        for event in sorted(new, key=attrgetter("ltime")):
+            node.notify(event, now)
 
     def forget_before(self, ltime: int) -> None:
         """Ignore events before this time."""
@@ -88,12 +97,12 @@ class UserEvents:
         ring.min_time = max(ring.min_time, ltime)
         self._repair.forget_before(ltime)
 
-    def _accept(self, event: UserEvent, now: float) -> bool:
+    def _store(self, event: UserEvent, now: float) -> bool:
+        """Offer an event to the ring. Return whether it is new and must be delivered."""
         verdict = self._node.ring.offer(event, self._node.event_clock.time)
         if verdict is Verdict.NEW:
             self._repair.received(event.ltime, now)
             self._node.membership.meter.count_event(event.name)
-            self._node.notify(event, now)
             return True
         self._count(event, verdict)
         return False

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError, LimitError
@@ -19,6 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from random import Random
 
+    from gossip.wire.address import Address
     from simulations.campaign.plan import Plan, Step
     from simulations.world.host import Host
     from simulations.world.world import World
@@ -77,7 +77,7 @@ class Faults:
         for step in self.plan.steps:
             self.world.at(self.world.now + step.at, self.do, step)
 
-    def stay_joined(self, host: Host, *, again: bool = False) -> None:
+    def stay_joined(self, host: Host) -> None:
         """Keep joining missing seeds for as long as the host runs.
 
         This mimics the agent's ``retry_join`` (agent/pools/seeds.py), which retries more often
@@ -92,13 +92,12 @@ class Faults:
             if seed is not host and (record is None or record.status is not Status.ALIVE):
                 missing.append(seed.address)
         if missing:
-            self.world.give(
-                host,
-                lambda: host.node.join(missing, self.world.time_of(host), ignore_old=not again),
-            )
+            self.world.give(host, self._join, host, missing)
         pause = JOIN_RETRY if table.alive <= 1 else SEED_CHECK
-        again = again or table.alive > 1
-        self.world.at(self.world.now + pause, partial(self.stay_joined, again=again), host)
+        self.world.at(self.world.now + pause, self.stay_joined, host)
+
+    def _join(self, host: Host, addresses: list[Address]) -> None:
+        host.node.join(addresses, self.world.time_of(host), ignore_old=_is_newcomer(host))
 
     def do(self, step: Step) -> None:
         """Carry out one step now."""
@@ -152,7 +151,8 @@ class Faults:
             if name not in known:
                 self.stay_joined(self.start_node(name))
             elif peers := self._chosen_running(step.to or "random:1"):
-                self.world.join(self.world.hosts[name], *peers)
+                host = self.world.hosts[name]
+                self.world.join(host, *peers, ignore_old=_is_newcomer(host))
 
     def _do_leave(self, step: Step) -> None:
         for host in self._chosen_running(step.nodes):
@@ -337,3 +337,8 @@ def stranger_packet(victim: str, reader: str, rng: Random) -> bytes:
     if rng.random() < 0.5:
         message = Ping(rng.getrandbits(32), reader)
     return message.encode()
+
+
+def _is_newcomer(host: Host) -> bool:
+    """Whether a join skips old events, as `gossip.Cluster.join` decides it."""
+    return host.disk is None or not host.disk.history.known

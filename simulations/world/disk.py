@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from gossip.history import History
 from gossip.serf.snapshot import Snapshot
 from gossip.snapshot_file import FLUSH_INTERVAL, RETRY_INTERVAL
 
@@ -22,12 +23,14 @@ class Disk:
         data: the file.
         full: nothing can be written.
         sound: no byte of it was ever damaged, and no write failed.
+        history: that of the process that has the file open.
     """
 
     def __init__(self) -> None:
         self.data = b""
         self.full = False
         self.sound = True
+        self.history = History()
         self._snapshot: Snapshot | None = None
         self._whole = True
         self._image_size = 0
@@ -36,6 +39,8 @@ class Disk:
     def open(self) -> Snapshot:
         """Load the snapshot left by the previous process."""
         self._snapshot = Snapshot.replay(self.data)
+        self.history = History()
+        self.history.read(self.data, self._snapshot)
         self._whole = True
         self._booked = False
         return self._snapshot
@@ -43,6 +48,7 @@ class Disk:
     def look(self, world: World) -> None:
         """Schedule a write if the snapshot has unsaved changes."""
         snapshot = self._snapshot
+        self._whole |= self.history.unsaved
         if snapshot is not None and not self._booked and (self._whole or snapshot.unsaved):
             self._booked = True
             world.at(world.now + FLUSH_INTERVAL, self._write, world, snapshot)
@@ -54,7 +60,7 @@ class Disk:
             return
         if clean:
             snapshot.close()
-            self.data = snapshot.image()
+            self.data = self.history.image(snapshot)
         elif snapshot.unsaved and not self._whole:
             lines = snapshot.take()
             self.data += lines[: rng.randrange(len(lines) + 1)]
@@ -77,7 +83,7 @@ class Disk:
             return
         if self._whole or snapshot.must_be_rewritten(len(self.data), self._image_size):
             self._whole = False
-            self.data = snapshot.image()
+            self.data = self.history.image(snapshot)
             self._image_size = len(self.data)
         else:
             self.data += snapshot.take()

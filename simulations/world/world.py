@@ -171,6 +171,8 @@ class World:
         )
         host = Host(node, (ip, port), life, pool)
         host.disk = disk
+        if disk is not None:
+            disk.history.resume(node)
         if snapshot is not None:
             host.resumed = (snapshot.clock, snapshot.event_clock, snapshot.query_clock)
         self.hosts[name] = host
@@ -388,6 +390,7 @@ class World:
         if self.watch is not None:
             self.watch.drained(host)
         if host.disk is not None:
+            host.disk.history.look(node)
             host.disk.look(self)
         lifecycle = node.lifecycle
         if lifecycle is Lifecycle.LEFT or lifecycle is Lifecycle.LOST_NAME:

@@ -115,16 +115,14 @@ class Pool:
     def __init__(self, *alive: str) -> None:
         self.alive = ["10.0.0.1", *alive]
         self.tried: list[list[str]] = []
-        self.ignored_old: list[bool] = []
         self.config = self
         self.name = "10.0.0.1"
 
     def members(self) -> list[Member]:
         return [Member(ip, ip, 8301, {}, MemberStatus.ALIVE, 1, 5, 2, 2, 5, 4) for ip in self.alive]
 
-    async def join(self, addresses: Sequence[str], *, ignore_old_events: bool = True) -> int:
+    async def join(self, addresses: Sequence[str]) -> int:
         self.tried.append(list(addresses))
-        self.ignored_old.append(ignore_old_events)
         raise JoinError("nobody")
 
     async def members_changed(self, version: int) -> int:
@@ -155,16 +153,39 @@ async def test_r16_missing_seeds_are_retried_while_other_members_are_alive(
     assert not keeper.isolated
 
 
-async def test_rejoining_delivers_events_fired_during_the_partition(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.parametrize("has_history", [False, True])
+async def test_a_late_seed_gives_its_earlier_events_only_to_a_member_with_history(
+    monkeypatch: pytest.MonkeyPatch, has_history: bool
 ) -> None:
-    monkeypatch.setattr(seeds, "CHECK_INTERVAL", 0.02)
-    pool = Pool("10.0.0.2")
-    keeper = keeper_of(pool, "10.0.0.9")
-    task = asyncio.ensure_future(keeper.stay_joined())
-    await eventually(lambda: bool(pool.ignored_old))
-    task.cancel()
-    assert not pool.ignored_old[0]
+    monkeypatch.setattr(seeds, "FIRST_PAUSE", 0.02)
+    async with running("pool") as pool, running("late") as late:
+        if has_history:
+            async with running("friend") as friend:
+                await late.agent.join(friend.gossip)
+                await friend.agent.leave()
+        await late.agent.join(late.gossip)  # a shared list of seeds, of which only its own answers
+        await pool.agent.fire("earlier")
+        settings = seeds.SeedSettings(retry_join=(pool.gossip,))
+        keeper = seeds.Seeds(late.agent.cluster, settings, log=LOG)
+        task = asyncio.ensure_future(keeper.stay_joined())
+        await eventually(lambda: late.agent.cluster.member("pool") is not None)
+        task.cancel()
+        await pool.agent.fire("later")
+        await eventually(lambda: bool(late.agent.events.recent("later")))
+
+        assert bool(late.agent.events.recent("earlier")) == has_history
+
+
+async def test_a_newcomer_that_is_joined_while_it_starts_still_skips_old_events() -> None:
+    async with running("pool") as pool, running("other") as other:
+        await pool.agent.fire("old")
+        async with running("new", start_join=(pool.gossip,)) as new:
+            await other.agent.join(new.gossip)
+            await new.agent.join_configured()
+            await pool.agent.fire("later")
+            await eventually(lambda: bool(new.agent.events.recent("later")))
+
+            assert not new.agent.events.recent("old")
 
 
 async def test_r17_attempts_in_isolation_back_off(monkeypatch: pytest.MonkeyPatch) -> None:

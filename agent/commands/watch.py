@@ -7,6 +7,7 @@ import json
 import os
 import signal
 import subprocess
+import threading
 import time
 
 from agent.commands.support.arguments import command_line
@@ -17,7 +18,7 @@ from agent.commands.support.requests import ANSWER_TIMEOUT, WAIT, heading, is_tr
 from agent.decode import Body
 from agent.flags import Flag, UsageError, parse_bool
 from agent.watches.plan import KV_TYPES, TYPES, PlanError, watch_plan
-from agent.watches.progress import Progress
+from agent.watches.progress import PEEK_INTERVAL, Progress
 from gossip.errors import GossipError
 
 TYPE_CHECKING = False
@@ -39,16 +40,21 @@ def run(context: Context) -> int:
     """Watch until interrupted or the handler fails. Without a handler, print one result."""
     plan = _plan(context)
     with heading("Error querying the agent"):
-        changes = _changes(context, context.client(), plan)
+        client, progress = context.client(), Progress(plan, wait=WAIT)
+        changes = _changes(context, client, plan, progress)
         if not context.args:
             # ASCII only, so that network data cannot control the terminal.
             context.print(json.dumps(next(changes).value, indent=4))
             return 0
         args = command_line(context, context.args)
         context.following = True
-        with Interrupts(signal.SIGINT, signal.SIGTERM) as ending:
-            for news in changes:
-                _handle(args, news, ending)
+        try:
+            with Interrupts(signal.SIGINT, signal.SIGTERM) as ending:
+                for news in changes:
+                    with _peeking(client, progress):
+                        _handle(args, news, ending)
+        finally:
+            _report(context, progress.waiting, "the watch ended before it handled them")
     return 0
 
 
@@ -73,13 +79,12 @@ def _plan(context: Context) -> Plan:
         raise UsageError([str(error)]) from None
 
 
-def _changes(context: Context, client: Client, plan: Plan) -> Iterator[News]:
+def _changes(context: Context, client: Client, plan: Plan, progress: Progress) -> Iterator[News]:
     """Yield changes forever. Only requests after the first are retried.
 
     Raises:
         ApiError: the first request failed, or the agent refuses a later one.
     """
-    progress = Progress(plan, wait=WAIT)
     first = True
     while True:
         started = time.monotonic()
@@ -87,7 +92,8 @@ def _changes(context: Context, client: Client, plan: Plan) -> Iterator[News]:
             response = client.request(
                 "GET", progress.target(), timeout=ANSWER_TIMEOUT, missing_ok=plan.kind in KV_TYPES
             )
-            news = progress.answered(response.index, response.body, time.monotonic() - started)
+            elapsed = time.monotonic() - started
+            news = progress.answered(response.index, response.body, elapsed, response.headers.get)
         except (ApiError, GossipError) as error:
             if first or (isinstance(error, ApiError) and not is_transient(error)):
                 raise error if isinstance(error, ApiError) else ApiError(str(error)) from None
@@ -96,9 +102,37 @@ def _changes(context: Context, client: Client, plan: Plan) -> Iterator[News]:
             time.sleep(delay)
             continue
         first = False
+        _report(context, progress.take_missed(), "the agent no longer holds them")
         if news is not None:
             yield news
         time.sleep(progress.pause)
+
+
+def _report(context: Context, missed: int, reason: str) -> None:
+    if missed:
+        context.note(f"missed {missed} event{'s' * (missed > 1)}: {reason}")
+
+
+@contextlib.contextmanager
+def _peeking(client: Client, progress: Progress) -> Iterator[None]:
+    """Count the events that arrive during the block, in case the agent or this command stops."""
+    done, lock = threading.Event(), threading.Lock()
+
+    def peek() -> None:
+        while not done.wait(PEEK_INTERVAL):
+            with contextlib.suppress(ApiError, GossipError):  # the next request reports it
+                response = client.request("GET", progress.target(peek=True))
+                with lock:
+                    if not done.is_set():
+                        progress.peeked(response.body, response.headers.get)
+
+    if progress.can_peek:
+        threading.Thread(target=peek, daemon=True).start()
+    try:
+        yield
+    finally:
+        with lock:
+            done.set()
 
 
 def _handle(args: Sequence[str], news: News, ending: Interrupts) -> None:
@@ -142,7 +176,8 @@ COMMAND = Command(
     "afterwards. A failing handler ends the watch with exit code 1. Without a handler, the "
     "result is printed once.\n\n"
     "An event watch first delivers the agent's buffered events, possibly none, and then each "
-    "new event once. Catalog and health watches need a leader in the datacenter.\n\n"
+    "new event once. A line on stderr counts the events that it misses. Catalog and health "
+    "watches need a leader in the datacenter.\n\n"
     "The handler's words are joined by spaces and run by $SHELL or /bin/sh; -shell=false runs "
     "it directly. All arguments after its first word belong to the handler.",
     flags=(

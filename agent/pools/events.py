@@ -19,10 +19,12 @@ The index of an event list is derived from the newest event's UUID. Indexes ther
 from __future__ import annotations
 
 import re
+import sys
 import uuid
 from collections import deque
 from dataclasses import dataclass, field
 from hashlib import blake2b
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from agent.patterns import PatternError, compile_pattern, searches
@@ -32,13 +34,14 @@ from gossip.wire import codec
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from agent.patterns import Pattern
     from agent.store.entries import ServiceEntry
 
 __all__ = [
     "EVENT_PREFIX",
+    "RING_SIZE",
     "EventBuffer",
     "EventError",
     "UserEvent",
@@ -60,6 +63,8 @@ SERF_VERSION = 0
 SERF_ID = bytes.fromhex("00005e7f")
 """The prefix that identifies the ID of a plain Serf event."""
 RING_SIZE = 256
+MAX_DROPPED = 16384
+"""Dropped events whose names are kept, to count those that a watch has missed."""
 SIZE_LIMIT = 512
 """Bytes of prefixed name and encoded event together (Consul's limit, Serf's default)."""
 REMOTE_EXEC = "_rexec"
@@ -239,6 +244,8 @@ class EventBuffer:
 
     def __init__(self, size: int = RING_SIZE) -> None:
         self._ring: deque[UserEvent] = deque(maxlen=size)
+        self._dropped: deque[str] = deque(maxlen=MAX_DROPPED)
+        self._run = uuid.uuid4().hex[:12]
         self._waiters: Waiters[str] = Waiters()
         self.count = 0
         self.listeners: set[asyncio.Event] = set()
@@ -256,6 +263,7 @@ class EventBuffer:
         changed = {event.name, ""}
         if len(self._ring) == self._ring.maxlen:
             changed.add(self._ring[0].name)  # its list may be empty now
+            self._dropped.append(sys.intern(self._ring[0].name))
         self._ring.append(event)
         for name in changed:
             self._waiters.wake(name)
@@ -267,6 +275,23 @@ class EventBuffer:
         """Return the events after the first `count`, or None if some have been dropped."""
         new = self.count - count
         return None if new > len(self._ring) else [self._ring[i] for i in range(-new, 0)]
+
+    @property
+    def position(self) -> str:
+        """The end of the list as ``RUN-COUNT``. RUN differs after a restart."""
+        return f"{self._run}-{self.count}"
+
+    def missed(self, position: str, wanted: Callable[[str], bool] | None) -> int:
+        """Count the events that came after a position and have been dropped already.
+
+        Any other text than a position of this run stands for its start. `wanted` selects events by
+        name, among the last `MAX_DROPPED`; None counts all.
+        """
+        found = re.fullmatch(f"{self._run}-([0-9]{{1,18}})", position)
+        dropped = max(self.count - len(self._ring) - (int(found[1]) if found else 0), 0)
+        if wanted is None:
+            return dropped
+        return sum(map(wanted, islice(reversed(self._dropped), dropped)))
 
     def count_at(self, index: int) -> int | None:
         """Return `count` as it was when the list had this index, or None if that is unknown."""
@@ -285,14 +310,20 @@ class EventBuffer:
         return _index_of(next(newest, None))
 
     async def query(
-        self, name: str = "", *, index: int = 0, wait: float = 0.0
+        self,
+        name: str = "",
+        *,
+        index: int = 0,
+        wait: float = 0.0,
+        missed: Callable[[], int] = lambda: 0,
     ) -> tuple[list[UserEvent], int]:
         """Return the events called `name` and their index, once it differs from `index`.
 
         Returns the unchanged list after `wait` seconds, or immediately if `index` is 0. Events with
-        other names neither end nor extend the wait.
+        other names neither end nor extend the wait. It also ends if `missed` counts an event: a
+        burst can add and drop one without changing the index.
         """
         if index:
-            await self._waiters.until(name, lambda: self.index(name) != index, wait)
+            await self._waiters.until(name, lambda: self.index(name) != index or missed() > 0, wait)
         events = self.recent(name)
         return events, event_index(events)

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
+from functools import partial
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
@@ -10,6 +13,7 @@ from agent.overload import BusyError
 from agent.pools.events import (
     EVENT_PREFIX,
     REMOTE_EXEC,
+    RING_SIZE,
     VERSION,
     EventError,
     UserEvent,
@@ -38,6 +42,10 @@ NEW_LEADER = "consul:new-leader"
 """The event that a server fires when it becomes leader. The payload is its name."""
 MAX_FIRING = 256
 """Limit on events waiting to be sent. Further clients get a `BusyError`."""
+HOLD_TIMEOUT = 2.0
+"""Seconds that an event waits for a long run of earlier ones, which the node is requesting."""
+HOLD_INTERVAL = 0.05
+"""Seconds between checks whether those have arrived."""
 
 
 class UserEvents:
@@ -58,6 +66,8 @@ class UserEvents:
         self._node_name = node_name
         self._services = services
         self._firing = 0
+        self._newest = 0
+        self._held: list[UserEvent] = []
 
     async def fire(self, event: UserEvent) -> None:
         """Fire an event in our datacenter.
@@ -118,6 +128,39 @@ class UserEvents:
                 "event has a newer version; some fields may be ignored version=%d", event.version
             )
         log.debug("event name=%s id=%s", Value(event.name), event.id)
+        self._list(event)
+
+    def _list(self, event: UserEvent) -> None:
+        """Add an event to the list. If it is a whole list ahead, wait for the earlier ones first.
+
+        After a partition, gossip may bring a new event before a push/pull brings the missed ones,
+        which would push it out of the list.
+        """
+        if self._held:
+            self._held.append(event)
+        elif event.ltime - max(self._newest, self._cluster.node.ring.min_time) > RING_SIZE:
+            self._held.append(event)
+            self._release(asyncio.get_running_loop().time() + HOLD_TIMEOUT, complete=False)
+        else:
+            self._append(event)
+
+    def _is_far_ahead(self, event: UserEvent) -> bool:
+        node = self._cluster.node
+        holes = node.ring.holes(self._newest + 1, event.ltime, node.event_clock.time)
+        return sum(1 for _ in holes) >= RING_SIZE
+
+    def _release(self, deadline: float, *, complete: bool) -> None:
+        loop = asyncio.get_running_loop()
+        if complete or loop.time() >= deadline:
+            held, self._held = self._held, []
+            for event in sorted(held, key=attrgetter("ltime")):
+                self._append(event)
+        else:  # events that are in the ring now reach `receive` before the next check
+            complete = not self._is_far_ahead(self._held[0])
+            loop.call_later(HOLD_INTERVAL, partial(self._release, deadline, complete=complete))
+
+    def _append(self, event: UserEvent) -> None:
+        self._newest = max(self._newest, event.ltime)
         self._kept.append(event)
 
     def read(self, received: SerfEvent) -> UserEvent | None:

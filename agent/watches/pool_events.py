@@ -9,12 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import deque
 from typing import TYPE_CHECKING
 
 from agent.check_runners.output import MAX_OUTPUT, Tail
 from agent.logs.lines import Value
 from agent.monitoring import witnesses
-from agent.pools.merged_events import MEMBER_KINDS, MergedEvents
+from agent.pools.event_filters import USER
+from agent.pools.merged_events import BACKLOG, MEMBER_KINDS, MergedEvents
 from agent.process.programs import run_program
 from agent.watches.plan import QUERY, ScriptHandler
 from agent.watches.serf_handlers import member_event, query, user_event
@@ -27,15 +29,17 @@ if TYPE_CHECKING:
 
     from agent.agent import Agent
     from agent.pools.merged_events import Shown
+    from agent.watches.missed import MissedEvents
     from agent.watches.plan import Plan
     from agent.watches.serf_handlers import Invocation
+    from gossip.subscriptions import Subscription
 
 __all__ = ["PoolEvents"]
 
 log = logging.getLogger(__name__)
 
 QUEUE = 4096
-"""Limit on queued events per plan."""
+"""Limit on queued events per plan. A full queue drops its oldest event."""
 MAX_ANSWERING = 8
 """Limit on concurrent queries per plan. Further queries wait."""
 
@@ -43,18 +47,34 @@ MAX_ANSWERING = 8
 class PoolEvents:
     """Runs the programs that handle the events and queries of an agent's pool.
 
-    The agent must be started before the first plan runs. `count` awaits a handler and records
-    whether it succeeded.
+    The agent must be started before the first plan runs. User events that arrive earlier, such as
+    those of a rejoin, are kept for the first plans. `count` awaits a handler and records whether it
+    succeeded.
     """
 
-    def __init__(self, agent: Agent, count: Callable[[Awaitable[bool]], Awaitable[None]]) -> None:
+    def __init__(
+        self,
+        agent: Agent,
+        count: Callable[[Awaitable[bool]], Awaitable[None]],
+        missed: MissedEvents,
+    ) -> None:
         self._agent = agent
         self._count = count
         self._merged: MergedEvents | None = None
+        self._missed = missed
+        self._early: Subscription[UserEvent] | None
+        self._early = agent.cluster.subscribe(limit=BACKLOG, kinds=(UserEvent,))
         self._tasks = Tasks(log)
+
+    def forget_early_events(self) -> None:
+        """Stop keeping events for the first plans, because there are none."""
+        if self._early is not None:
+            self._early.close()
+            self._early = None
 
     async def close(self) -> None:
         """Stop merging events. Idempotent."""
+        self.forget_early_events()
         await self._tasks.cancel()
 
     async def run(self, plan: Plan) -> None:
@@ -65,19 +85,45 @@ class PoolEvents:
             await self._handle_all(plan)
 
     async def _handle_all(self, plan: Plan) -> None:
-        async with self._events().subscribe(QUEUE, lambda: None) as events:
-            async for event in events:
-                if isinstance(event, Gap):
-                    log.warning("event handler is too slow missed=%d", event.missed)
-                elif (call := self._invocation(event)) and _wants(plan, call):
-                    await self._count(self._run(plan, call, Tail()))
+        merged, queue = self._events(), _Queue()
+
+        def waiting() -> int:
+            calls = [*queue.calls, *(self._wanted(plan, event) for event in merged.delayed())]
+            return queue.dropped + sum(call is not None and call.kind == USER for call in calls)
+
+        with self._missed.counting(plan, waiting):
+            async with (
+                asyncio.TaskGroup() as group,
+                merged.subscribe(BACKLOG, lambda: None) as events,
+            ):
+                handling = group.create_task(self._handle_queued(plan, queue))
+                async for event in events:
+                    if isinstance(event, Gap):
+                        queue.dropped += event.missed
+                    elif call := self._wanted(plan, event):
+                        queue.put(call)
+                handling.cancel()
+
+    async def _handle_queued(self, plan: Plan, queue: _Queue) -> None:
+        while True:
+            call = await queue.get()
+            dropped, queue.dropped = queue.dropped, 0
+            self._missed.report(plan, dropped, "the handler is too slow")
+            self._missed.wake.set()
+            await self._count(self._run(plan, call, Tail()))
+
+    def _wanted(self, plan: Plan, event: Shown) -> Invocation | None:
+        call = self._invocation(event)
+        return call if call and _wants(plan, call) else None
 
     def _events(self) -> MergedEvents:
         if self._merged is None:
             # As in Serf, handlers first see a join for every member, starting with this node.
             cluster = self._agent.cluster
             alive = [one for one in cluster.members() if one.status is MemberStatus.ALIVE]
-            self._merged = MergedEvents(cluster, lambda: None, known=alive)
+            self._merged = MergedEvents(cluster, lambda: None, known=alive, early=self._early)
+            self._early = None
+            self._agent.events.listeners.add(self._missed.wake)
             self._tasks.spawn(self._merged.run())
         return self._merged
 
@@ -150,6 +196,26 @@ class PoolEvents:
 
 def _wants(plan: Plan, call: Invocation) -> bool:
     return any(one.takes(call.kind, call.name) for one in plan.filters)
+
+
+class _Queue:
+    """The events that wait for one handler."""
+
+    def __init__(self) -> None:
+        self.calls: deque[Invocation] = deque(maxlen=QUEUE)
+        self.dropped = 0
+        self._filled = asyncio.Event()
+
+    def put(self, call: Invocation) -> None:
+        self.dropped += len(self.calls) == self.calls.maxlen
+        self.calls.append(call)
+        self._filled.set()
+
+    async def get(self) -> Invocation:
+        while not self.calls:
+            self._filled.clear()
+            await self._filled.wait()
+        return self.calls.popleft()
 
 
 class _Answer(Tail):

@@ -8,15 +8,20 @@ The index of an event list is unordered and only identifies the last event. The 
 after the last event seen, or the whole list if that event is gone. No event is delivered twice,
 whereas Consul repeats the whole list after a failure.
 
+An event watch also sends the position of its last answer, and the agent counts the events that
+have left the list since. A restart empties the list, so a driver *peeks* while its handler is busy,
+to learn how many events wait.
+
 This module has no clock and does no I/O. `agent.watches.watcher` and ``gossip watch`` drive it.
 """
 
 from __future__ import annotations
 
 import json
+from copy import copy
 from dataclasses import dataclass
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 from urllib.parse import urlencode
 
 from agent.watches.pacing import pause_after
@@ -24,13 +29,21 @@ from agent.watches.plan import EVENT, KV_TYPES
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from agent.watches.plan import Plan
 
-__all__ = ["AnswerError", "News", "Progress"]
+    Header: TypeAlias = Callable[[str], str | None]
+
+__all__ = ["MISSED_HEADER", "PEEK_INTERVAL", "POSITION_HEADER", "AnswerError", "News", "Progress"]
 
 RETRY = 5.0
 """The retry delay in seconds, multiplied by the square of the consecutive failures."""
 MAX_RETRY = 180.0
+PEEK_INTERVAL = 0.2
+"""Seconds between peeks."""
+POSITION_HEADER = "X-Gossip-Event-Position"
+MISSED_HEADER = "X-Gossip-Events-Missed"
 _ENTRY_FIELDS = ("Key", "CreateIndex", "ModifyIndex", "LockIndex", "Flags", "Value", "Session")
 
 
@@ -57,31 +70,48 @@ class Progress:
     """The state of one watch.
 
     `wait` is the timeout of each blocking query. After a response, `pause` holds the delay before
-    the next request. Both are in seconds.
+    the next request. Both are in seconds. With `from_start`, an event watch counts its misses from
+    the agent's start instead of its own first request.
+
+    Attributes:
+        waiting: the events that the last peek found after the last answer.
     """
 
-    def __init__(self, plan: Plan, *, wait: float) -> None:
+    def __init__(self, plan: Plan, *, wait: float, from_start: bool = False) -> None:
         self._plan = plan
         self._wait = wait
         self._index = 0
         self._failures = 0
         self._digest = b""
         self._last_event = ""
+        self._position = "0" if from_start and plan.kind == EVENT else ""
+        self._missed = 0
+        self.waiting = 0
         self.pause = 0.0
 
-    def target(self) -> str:
-        """Return the path and query of the next request."""
+    @property
+    def can_peek(self) -> bool:
+        """Whether this is an event watch, and the agent reports positions. Consul does not."""
+        return bool(self._position)
+
+    def target(self, *, peek: bool = False) -> str:
+        """Return the path and query of the next request, or of one that does not block."""
         query = list(self._plan.query)
-        if self._index:
+        if self._position:
+            query.append(("since", self._position))
+        if self._index and not peek:
             query += [("index", str(self._index)), ("wait", f"{self._wait:g}s")]
         if not query:
             return self._plan.path
         return f"{self._plan.path}?{urlencode(query, errors='surrogateescape')}"
 
-    def answered(self, index: int, body: bytes, elapsed: float) -> News | None:
+    def answered(
+        self, index: int, body: bytes, elapsed: float, header: Header = lambda _name: None
+    ) -> News | None:
         """Process a response and return its news, if any.
 
         `index` is 0 if the response had none. `elapsed` is the request's duration in seconds.
+        `header` looks up a header of the response.
 
         Raises:
             AnswerError: the body is not the expected JSON. The caller should call `failed`.
@@ -93,6 +123,7 @@ class Progress:
         first = not self._digest
         if self._plan.kind == EVENT:
             value = self._new_events(value)
+            self._count_missed(header)
         elif self._plan.kind in KV_TYPES and value:
             entries = _entries(value)
             value = entries[0] if self._plan.kind == "key" else entries
@@ -105,6 +136,18 @@ class Progress:
         self._follow(index, elapsed)
         return News(index, value, data) if first or not same else None
 
+    def peeked(self, body: bytes, header: Header) -> None:
+        """Update `waiting` from the response to a peek. Raise `AnswerError` like `answered`."""
+        if self._is_same_run(header):
+            ahead = copy(self)
+            news = ahead.answered(0, body, 0.0, header)
+            self.waiting = ahead.take_missed() - self._missed + (len(news.value) if news else 0)
+
+    def take_missed(self) -> int:
+        """Return and reset the number of events that the handler will never get."""
+        missed, self._missed = self._missed, 0
+        return missed
+
     def failed(self) -> float:
         """Record a failure and return the seconds until the next attempt."""
         self._failures += 1
@@ -116,6 +159,18 @@ class Progress:
         self.pause = pause_after(index, self._index, elapsed)
         backwards = index < self._index and self._plan.kind != EVENT
         self._index = 0 if backwards else index
+
+    def _is_same_run(self, header: Header) -> bool:
+        run = self._position.partition("-")[0]
+        return (header(POSITION_HEADER) or "").partition("-")[0] == run
+
+    def _count_missed(self, header: Header) -> None:
+        if not self._is_same_run(header):
+            self._missed += self.waiting
+        text = header(MISSED_HEADER) or ""
+        if text.isascii() and text.isdigit() and len(text) <= 20:
+            self._missed += int(text)
+        self._position, self.waiting = header(POSITION_HEADER) or "", 0
 
     def _new_events(self, events: Any) -> list[dict[str, Any]]:
         if not isinstance(events, list | None) or not all(

@@ -7,6 +7,7 @@ when the HTTP listener is disabled.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections import Counter
 from typing import TYPE_CHECKING, assert_never
@@ -14,16 +15,17 @@ from typing import TYPE_CHECKING, assert_never
 from agent.check_runners.names import Names
 from agent.logs.lines import Value
 from agent.net.dial import Dialer
-from agent.watches.plan import KV_TYPES, QUERY, HttpHandler, ScriptHandler
+from agent.watches.missed import MissedEvents
+from agent.watches.plan import EVENT, KV_TYPES, POOL, QUERY, HttpHandler, ScriptHandler
 from agent.watches.pool_events import PoolEvents
-from agent.watches.progress import AnswerError, Progress
+from agent.watches.progress import PEEK_INTERVAL, AnswerError, Progress
 from agent.watches.script import run_handler
 from agent.watches.webhook import call_handler
 from gossip.errors import GossipError
 from gossip.tasks import Tasks
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable
+    from collections.abc import Awaitable, Callable, Iterable, Iterator
 
     from agent.agent import Agent
     from agent.forward.messages import Answer
@@ -42,6 +44,8 @@ MAX_DIGITS = 20
 """The length of the largest 64-bit index."""
 MAX_SHOWN = 200
 """Bytes of an error response to log."""
+PEEK_TIMEOUT = 1.0
+"""Seconds that a peek may take. It can wait for a server to resolve the token."""
 
 
 class Watches:
@@ -55,7 +59,9 @@ class Watches:
         self, ask: Callable[[str, str], Awaitable[Answer]], agent: Agent | None = None
     ) -> None:
         self._ask = ask
-        self._pool = None if agent is None else PoolEvents(agent, self._count)
+        self._missed = MissedEvents(agent.config.local_dir if agent else None)
+        self._pool = None if agent is None else PoolEvents(agent, self._count, self._missed)
+        self._starting = agent is not None
         if agent is not None:
             agent.answering.append(self._may_answer)
         self._names = Names()
@@ -82,7 +88,13 @@ class Watches:
                 kept.append((plan, task))
             else:
                 task.cancel()
-        self._running = [*kept, *((plan, self._tasks.spawn(self._run(plan))) for plan in wanted)]
+        starting, self._starting = self._starting, False
+        if starting:
+            self._missed.start()
+        if self._pool is not None and not any(plan.kind == POOL for plan in wanted):
+            self._pool.forget_early_events()
+        new = [(plan, self._tasks.spawn(self._run(plan, from_start=starting))) for plan in wanted]
+        self._running = [*kept, *new]
 
     async def close(self) -> None:
         """Stop all watches and their handlers. Idempotent."""
@@ -92,6 +104,7 @@ class Watches:
             await self._tasks.cancel()
             if self._pool is not None:
                 await self._pool.close()
+            await self._missed.close()
         finally:
             self._names.close()
 
@@ -102,12 +115,19 @@ class Watches:
     def _may_answer(self, name: str) -> bool:
         return any(one.takes(QUERY, name) for plan, _ in self._running for one in plan.filters)
 
-    async def _run(self, plan: Plan) -> None:
+    async def _run(self, plan: Plan, *, from_start: bool) -> None:
         if plan.filters:
             assert self._pool is not None  # noqa: S101 - such plans require an agent
             await self._pool.run(plan)
             return
-        progress = Progress(plan, wait=WAIT)
+        progress = Progress(plan, wait=WAIT, from_start=from_start)
+        with self._missed.counting(plan, lambda: progress.waiting):
+            try:
+                await self._watch(progress, plan)
+            finally:
+                await self._peek(progress, plan)
+
+    async def _watch(self, progress: Progress, plan: Plan) -> None:
         while True:
             try:
                 news = await self._next(progress, plan)
@@ -117,9 +137,37 @@ class Watches:
                 log.error("watch failed type=%s error=%s retry=%gs", plan.kind, Value(error), delay)
                 await asyncio.sleep(delay)
                 continue
+            self._missed.report(plan, progress.take_missed(), "they have left the agent's list")
             if news is not None:
-                await self._handle(plan, news)
+                with self._peeking(progress, plan):
+                    await self._handle(plan, news)
             await asyncio.sleep(progress.pause)
+
+    @contextlib.contextmanager
+    def _peeking(self, progress: Progress, plan: Plan) -> Iterator[None]:
+        """Count the events that arrive during the block, in case the agent is killed."""
+
+        async def peek() -> None:
+            while progress.can_peek:
+                await asyncio.sleep(PEEK_INTERVAL)
+                await self._peek(progress, plan)
+
+        self._missed.wake.set()  # the events that waited are in this run
+        task = self._tasks.spawn(peek())
+        try:
+            yield
+        finally:
+            task.cancel()
+
+    async def _peek(self, progress: Progress, plan: Plan) -> None:
+        if not progress.can_peek:
+            return
+        with contextlib.suppress(GossipError, TimeoutError):  # the next request reports it
+            async with asyncio.timeout(PEEK_TIMEOUT):
+                answer = await self._ask(progress.target(peek=True), plan.token)
+            if answer.status == 200:
+                progress.peeked(answer.body, answer.headers.get)
+                self._missed.wake.set()
 
     async def _next(self, progress: Progress, plan: Plan) -> News | None:
         """Send one request. Raise `GossipError` if the response is unusable."""
@@ -133,8 +181,8 @@ class Watches:
             raise GossipError(f"Unexpected response code: {answer.status} ({text})")
         index = _index_of(answer)
         elapsed = clock() - started
-        if len(answer.body) < LARGE:
-            return progress.answered(index, answer.body, elapsed)
+        if len(answer.body) < LARGE or plan.kind == EVENT:  # a thread could race with a peek
+            return progress.answered(index, answer.body, elapsed, answer.headers.get)
         return await asyncio.to_thread(progress.answered, index, answer.body, elapsed)
 
     async def _handle(self, plan: Plan, news: News) -> None:

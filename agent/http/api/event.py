@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+from functools import cache, partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
@@ -12,6 +13,7 @@ from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking, parse_truth
 from agent.pools.events import SIZE_LIMIT, UserEvent, check_event
+from agent.watches.progress import MISSED_HEADER, POSITION_HEADER
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -89,17 +91,37 @@ def _truth(call: Call, name: str, *, default: bool) -> bool:
 
 
 async def recent(call: Call) -> Reply:
-    """List the events called ``?name=``, all of them by default, oldest first."""
+    """List the events called ``?name=``, all of them by default, oldest first.
+
+    ``?since=`` takes the position of an earlier answer. The answer then counts the later events
+    that have left the list.
+    """
     query = blocking(call.parameters)
     events, index = await call.agent.events.query(
-        call.get("name"), index=query.index, wait=query.wait
+        call.get("name"), index=query.index, wait=query.wait, missed=partial(_missed, call)
     )
     ends = (events[0].id, events[-1].id, len(events)) if events else None
+    headers = {"X-Consul-Index": str(index), POSITION_HEADER: call.agent.events.position}
+    if missed := _missed(call):
+        headers[MISSED_HEADER] = str(missed)
     return Reply(
         lambda: _list_json(call.visible(events), pretty=call.pretty),
-        {"X-Consul-Index": str(index)},
+        headers,
         version=(call.get("name"), ends),
     )
+
+
+def _missed(call: Call) -> int:
+    """Count the dropped events that this request would have listed."""
+    if not call.has("since"):
+        return 0
+    name, shows = call.get("name"), call.shows
+
+    @cache
+    def wanted(dropped: str) -> bool:
+        return name in {"", dropped} and (shows is None or shows(UserEvent("", dropped)))
+
+    return call.agent.events.missed(call.get("since"), wanted if name or shows else None)
 
 
 def _list_json(events: Sequence[UserEvent], *, pretty: bool) -> bytes:

@@ -11,7 +11,7 @@ import pytest
 from agent.decode import Body
 from agent.watches.pacing import NO_PROGRESS, POLL
 from agent.watches.plan import watch_plan
-from agent.watches.progress import MAX_RETRY, AnswerError, News, Progress
+from agent.watches.progress import MAX_RETRY, POSITION_HEADER, AnswerError, News, Progress
 
 SLOW = 5.0
 
@@ -162,3 +162,15 @@ def test_after_a_restart_an_event_may_have_the_id_of_an_earlier_one() -> None:
     assert take(one, 7, [event(1)]) == [event(1)]
     assert take(one, 1, []) is None
     assert take(one, 7, [event(1)]) == [event(1)]
+
+
+def test_events_that_waited_when_the_agent_restarted_are_missed() -> None:
+    watch = progress("event")
+    first, restarted = ({POSITION_HEADER: position}.get for position in ("a-0", "b-0"))
+    watch.answered(1, b"[]", 0, first)
+
+    watch.peeked(b'[{"ID": "x"}, {"ID": "y"}]', first)
+    watch.peeked(b"[]", restarted)
+    watch.answered(1, b"[]", 0, restarted)
+
+    assert (watch.take_missed(), watch.take_missed(), watch.waiting) == (2, 0, 0)

@@ -99,7 +99,7 @@ class Progress:
         query = list(self._plan.query)
         if self._position:
             query.append(("since", self._position))
-        if self._index and not peek:
+        if self._index and not peek and not self.waiting:  # a restart may restore the old index
             query += [("index", str(self._index)), ("wait", f"{self._wait:g}s")]
         if not query:
             return self._plan.path

@@ -171,6 +171,7 @@ def test_events_that_waited_when_the_agent_restarted_are_missed() -> None:
 
     watch.peeked(b'[{"ID": "x"}, {"ID": "y"}]', first)
     watch.peeked(b"[]", restarted)
+    assert watch.target() == "/v1/event/list?since=a-0"
     watch.answered(1, b"[]", 0, restarted)
 
     assert (watch.take_missed(), watch.take_missed(), watch.waiting) == (2, 0, 0)

@@ -15,6 +15,7 @@ __all__ = [
     "LimitError",
     "QueryError",
     "RecordError",
+    "UnfitRecordError",
     "WireError",
     "config_error",
     "listed",
@@ -50,6 +51,10 @@ class ConfigTypeError(ConfigError, TypeError):
 
 class RecordError(GossipError):
     """A flight record cannot be made, read or replayed."""
+
+
+class UnfitRecordError(RecordError):
+    """A flight record is intact, but this core cannot run it. Its steps can still be read."""
 
 
 class JoinError(GossipError):

@@ -41,7 +41,25 @@ def run(context: Context) -> int:
         f"Saved {len(data)} bytes. Replay them with: python -m simulations replay {path}",
         {"File": str(path), "Bytes": len(data)},
     )
+    if warning := _shortcoming(data):
+        context.note(warning if context.json else f"Warning: {warning}")
     return 0
+
+
+def _shortcoming(data: bytes) -> str:
+    """Return a warning if the record does not reach the present. Only the file tells."""
+    from gossip.errors import RecordError  # noqa: PLC0415 - help and completion load this module
+    from gossip.recording.record import Record  # noqa: PLC0415
+
+    try:
+        record = Record(data)
+        if not record.paused:
+            return ""
+        end = max((step[2][0] for step in record.steps()), default=None)
+    except RecordError as error:
+        return f"the file cannot be replayed: {error}"
+    extent = "has no steps" if end is None else f"ends at {record.clock(end)}"
+    return f"the record {extent}, because the recorder is paused: {record.paused}"
 
 
 COMMAND = Command(

@@ -13,16 +13,16 @@ arguments. A closure cannot be copied.
 
 from __future__ import annotations
 
-import sys
 from collections import Counter, OrderedDict, deque
 from enum import Enum
 from functools import cache, partial
+from importlib import import_module
 from itertools import chain
 from random import Random
 from types import BuiltinMethodType, FunctionType, MethodType
 from typing import TYPE_CHECKING, Any
 
-from gossip.errors import RecordError
+from gossip.errors import RecordError, UnfitRecordError
 from gossip.serf.node import Node
 from gossip.wire.keyring import Keyring
 from gossip.wire.packet import Secret
@@ -37,7 +37,9 @@ MAX_ROWS = 16_000
 KEPT_CHANGES = 256
 """Changes of the journal in a checkpoint, besides the last one of each member."""
 
-_CORE = ("gossip.serf.", "gossip.swim.", "gossip.wire.", "gossip.events", "gossip.config")
+_PACKAGES = ("gossip.serf", "gossip.swim", "gossip.wire")
+_MODULES = ("gossip.events", "gossip.config")
+_CORE = (*(f"{package}." for package in _PACKAGES), *_MODULES)
 _SCALARS = frozenset({type(None), bool, int, float, str, bytes})
 _CONTAINERS: dict[str, type] = {
     kind.__name__: kind for kind in (list, set, deque, dict, OrderedDict, Counter, Random, Keyring)
@@ -76,6 +78,10 @@ def restore(checkpoint: Any, outside: Mapping[str, object]) -> list[Any]:
 
     `outside` supplies the driver's callbacks by ``Class.field``. The others do nothing. A malformed
     checkpoint may raise any exception.
+
+    Raises:
+        UnfitRecordError: it names something that only another release may have.
+        RecordError: it names something that no release allows.
     """
     root: list[Any] = _Reader(outside).root(*checkpoint)
     if not isinstance(root[0], Node):
@@ -90,11 +96,17 @@ def ignore(*_arguments: object) -> None:
 @cache
 def _classes() -> dict[str, type]:
     """Return the allow-list: the classes that the core defines, by name."""
+    from pkgutil import walk_packages  # noqa: PLC0415 - not needed at the start of a node
+
+    names = [*_MODULES]
+    for package in _PACKAGES:
+        names += (
+            info.name for info in walk_packages(import_module(package).__path__, f"{package}.")
+        )
     return {
         f"{name}.{kind.__name__}": kind
-        for name, module in list(sys.modules.items())
-        if name.startswith(_CORE)
-        for kind in vars(module).values()
+        for name in names
+        for kind in vars(import_module(name)).values()
         if isinstance(kind, type) and kind.__module__ == name
     }
 
@@ -102,7 +114,7 @@ def _classes() -> dict[str, type]:
 @cache
 def _name(kind: type) -> str:
     name = f"{kind.__module__}.{kind.__name__}"
-    if name not in _classes():
+    if not name.startswith(_CORE) or kind.__qualname__ != kind.__name__:
         raise RecordError(f"a checkpoint cannot hold a {name}")
     return name
 
@@ -215,7 +227,7 @@ class _Reader:
 
     def root(self, shapes: Any, rows: Any) -> Any:
         if len(rows) > MAX_ROWS:
-            raise RecordError(f"the checkpoint exceeds the limit of {MAX_ROWS} objects")
+            raise UnfitRecordError(f"the checkpoint exceeds the limit of {MAX_ROWS} objects")
         for kind, *values in rows:
             if isinstance(kind, int):
                 self._items.append(object.__new__(_allowed(shapes[kind][0])))
@@ -255,7 +267,7 @@ class _Reader:
             return partial(parts[0], *parts[1:])
         if tag == _OUTSIDE:
             return self._outside.get(parts[0], ignore)
-        raise _forbidden(tag)
+        raise _forbidden(tag, plausible=True)
 
 
 def _fill(item: Any, values: list[Any]) -> None:
@@ -274,7 +286,7 @@ def _fill(item: Any, values: list[Any]) -> None:
 
 def _allowed(name: str) -> type:
     if name not in _classes():
-        raise _forbidden(name)
+        raise _forbidden(name, plausible=str(name).startswith("gossip."))
     return _classes()[name]
 
 
@@ -289,9 +301,11 @@ def _method(owner: object, name: str) -> object:
         return owner.append
     function = getattr(type(owner), _ordinary(name), None)
     if not isinstance(function, FunctionType) or not function.__module__.startswith(_CORE):
-        raise _forbidden(name)
+        raise _forbidden(name, plausible=type(owner).__module__.startswith(_CORE))
     return MethodType(function, owner)
 
 
-def _forbidden(name: object) -> RecordError:
-    return RecordError(f"the checkpoint names {name!r:.80}, which is not part of this core")
+def _forbidden(name: object, *, plausible: bool = False) -> RecordError:
+    """Return the error for a name. It is `plausible` if another release could have written it."""
+    kind = UnfitRecordError if plausible else RecordError
+    return kind(f"the checkpoint names {name!r:.80}, which is not part of this core")

@@ -6,6 +6,7 @@ import zlib
 from itertools import chain
 from typing import TYPE_CHECKING
 
+from gossip import __version__
 from gossip.errors import RecordError
 from gossip.recording.anonymous import Anonymizer
 from gossip.recording.checkpoint import capture, restore
@@ -37,4 +38,5 @@ def export(
         anonymizer = Anonymizer()
         checkpoint = capture(restore(checkpoint, {}), anonymizer.field)
         steps = map(anonymizer.step, steps)
-    return write(chain(({"epoch": epoch, "paused": paused}, checkpoint), steps))
+    header = {"epoch": epoch, "paused": paused, "release": __version__}
+    return write(chain((header, checkpoint), steps))

@@ -12,6 +12,9 @@ other arguments, and its *effects* in order. An effect is something that the nod
     ("sent", messages, address)                      an outgoing datagram
     ("dial", kind, address, number)                  an outgoing connection
     ("accepted", number)                             an incoming connection
+
+The header is a map with ``epoch``, ``paused`` and ``release``; see `gossip.recording.record.Record`.
+Every version keeps this container and these keys, so that any release can list any record.
 """
 
 from __future__ import annotations
@@ -31,6 +34,7 @@ __all__ = ["Effect", "Step", "packer", "read", "unpack_all", "write"]
 
 MAGIC = b"gossip record\n"
 VERSION = 2
+"""Raised when the layout of checkpoints or steps changes, not when the core does."""
 MAX_FILE = 64 << 20
 MAX_CONTENT = 192 << 20
 """Most bytes in a file after decompression."""
@@ -77,15 +81,13 @@ def write(values: Iterable[object]) -> bytes:
 
 
 def read(data: bytes) -> Iterator[Any]:
-    """Verify a file's version, size and checksum, and return its values.
+    """Verify a file's size and checksum, and return its values.
 
     Raises:
         RecordError: the file is refused.
     """
     if not data.startswith(MAGIC) or data == MAGIC:
         raise RecordError("this is not a record; make one with `gossip record save FILE`")
-    if (version := data[len(MAGIC)]) != VERSION:
-        raise RecordError(f"the record has format {version}; this version reads format {VERSION}")
     if len(data) > MAX_FILE:
         raise RecordError(f"the record exceeds the limit of {MAX_FILE} bytes")
     expander = zlib.decompressobj()

@@ -8,16 +8,21 @@ import sys
 from datetime import UTC, datetime, time
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from gossip.errors import GossipError
+from gossip import __version__
+from gossip.errors import GossipError, UnfitRecordError
 from gossip.recording.format import MAX_FILE
+from gossip.recording.record import Record
 from simulations.commands.terminal import add_command, json_option, say, say_json
+from simulations.replay import listing
 from simulations.replay.limits import limited
-from simulations.replay.replay import SETTINGS, Replay, refusing_damage
+from simulations.replay.replay import SETTINGS, Replay, running_core
 from simulations.replay.report import as_json, as_lines, printable
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from simulations.commands.terminal import Subparsers
 
 __all__ = ["add_to"]
@@ -34,9 +39,11 @@ def add_to(commands: Subparsers) -> None:
   python -m simulations replay incident.rec --explain web-3
   python -m simulations replay incident.rec --set suspicion_mult=8 --until 12:03:30
 
-A record of the default size takes a few seconds.
+A record of the default size takes a few seconds. If this release cannot run a record,
+its steps are listed instead.
 
-exit status: 1 when the replay differs although no setting was changed, 2 when the file is refused.
+exit status: 1 when a record of this release differs although no setting was changed,
+2 when the file is refused.
 """,
         parents=[json_option()],
     )  # fmt: skip
@@ -44,6 +51,7 @@ exit status: 1 when the replay differs although no setting was changed, 2 when t
     add("file", type=Path, help="written by 'gossip record save'")
     add("--until", type=_moment, default=inf, help="HH:MM:SS in UTC, or seconds from the start")
     add("--explain", metavar="NODE", help="show only this member, with the reason for each change")
+    add("--steps", action="store_true", help="list the recorded steps instead of running them")
     add(
         "--set", type=_setting, action="append", default=[], metavar="NAME=VALUE",
         help=f"change a setting: {', '.join(SETTINGS)}",
@@ -52,23 +60,46 @@ exit status: 1 when the replay differs although no setting was changed, 2 when t
 
 
 def replay(options: argparse.Namespace) -> int:
-    """Replay a file and print what happened."""
+    """Replay a file, or list its steps, and print the result."""
     try:
         with options.file.open("rb") as file:
             data = file.read(MAX_FILE + 1)
-        with refusing_damage(), limited() as progress:
-            run = Replay(data, dict(options.set))
-            run.run(run.start + _seconds(options.until, run.epoch + run.start), progress)
-            result = as_json(run, options.explain)
-            lines = as_lines(result, explain=options.explain)
-    except (GossipError, OSError) as error:
-        sys.stderr.write(f"error: {printable(str(error))}\n")
+        with limited() as progress:
+            try:
+                if options.steps:
+                    result, lines = _list(data, "", options, progress)
+                else:
+                    result, lines = _run(data, options, progress)
+            except UnfitRecordError as error:
+                result, lines = _list(data, str(error), options, progress)
+    except (GossipError, OSError, MemoryError) as error:
+        sys.stderr.write(f"error: {printable(str(error) or 'the record needs too much memory')}\n")
         return 2
     if options.json:
         say_json(result)
     else:
         say("\n".join(lines))
-    return 1 if run.difference and not options.set else 0
+    differs = result.get("Difference") and not options.set
+    return 1 if differs and result["Release"] == __version__ else 0
+
+
+def _run(
+    data: bytes, options: argparse.Namespace, progress: Callable[[], object]
+) -> tuple[dict[str, Any], list[str]]:
+    run = Replay(data, dict(options.set))
+    with running_core():
+        run.run(run.start + _seconds(options.until, run.record.epoch + run.start), progress)
+        result = as_json(run, options.explain)
+        return result, as_lines(result, explain=options.explain)
+
+
+def _list(
+    data: bytes, reason: str, options: argparse.Namespace, progress: Callable[[], object]
+) -> tuple[dict[str, Any], list[str]]:
+    record = Record(data)
+    until = record.start + _seconds(options.until, record.epoch + record.start)
+    result = listing.as_json(record, reason, until, options.explain, progress)
+    return result, listing.as_lines(result, explain=options.explain)
 
 
 def _seconds(until: float | time, start: float) -> float:

@@ -8,7 +8,7 @@ from dataclasses import fields
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from gossip.errors import GossipError, RecordError, WireError
+from gossip.errors import GossipError, UnfitRecordError, WireError
 from gossip.events import QueryReceived
 from gossip.recording.checkpoint import ignore, restore
 from gossip.recording.cleaning import stream_message
@@ -66,7 +66,7 @@ class Player:
         """Repeat one input."""
         name, number, (now, *values), self._effects = step
         if name not in (EXCHANGE_INPUTS if number else NODE_INPUTS) and name != "keys_saved":
-            raise RecordError(f"the record has an unknown input {name!r:.80}")
+            raise UnfitRecordError(f"the record has an unknown input {name!r:.80}")
         self.now = float(now)
         self._verdicts = deque(effect[1] for effect in self._effects if effect[0] == "admit")
         if not number:

@@ -8,9 +8,10 @@ from itertools import zip_longest
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from gossip.errors import GossipError, RecordError
+from gossip.errors import RecordError, UnfitRecordError
 from gossip.recording.checkpoint import ignore
-from gossip.recording.format import Effect, read
+from gossip.recording.format import VERSION, Effect
+from gossip.recording.record import Record
 from simulations.replay.player import Player
 
 if TYPE_CHECKING:
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
 
     from gossip.swim.evidence import Change
 
-__all__ = ["SETTINGS", "Difference", "Replay", "refusing_damage"]
+__all__ = ["SETTINGS", "Difference", "Replay", "running_core"]
 
 SETTINGS = (
     "suspicion_mult", "suspicion_max_timeout_mult", "probe_timeout", "indirect_checks", "tcp_ping",
@@ -38,45 +39,45 @@ class Difference:
 
 
 @contextmanager
-def refusing_damage() -> Iterator[None]:
-    """Convert errors to `RecordError`. A forged checkpoint can make any line of the core fail."""
+def running_core() -> Iterator[None]:
+    """Convert errors to `UnfitRecordError`. State of another release can make any line fail."""
     try:
         yield
-    except GossipError:
+    except (RecordError, TimeoutError, MemoryError):  # the last two come from `limited`
         raise
     except Exception as error:
-        raise RecordError(
-            f"the record is damaged, or was made by another version: {error!r:.200}"
-        ) from error
+        raise UnfitRecordError(f"the core raised {error!r:.200}") from error
 
 
 class Replay:
     """One run of a record, optionally with other `SETTINGS`. Times are the recorded driver's.
 
     Attributes:
-        epoch: the Unix time at the driver's time 0.
+        record: the file.
         paused: why the record ends early, or an empty string.
         earlier: the status changes that the checkpoint holds.
         changes: the status changes since the checkpoint.
         recorded: the same with the recorded settings.
 
     Raises:
-        RecordError: the file is refused, here or in `run`.
+        UnfitRecordError: this core cannot run the record, here or in `run`.
+        RecordError: the file is refused, likewise.
         ConfigError: a setting is invalid.
     """
 
     def __init__(self, data: bytes, settings: Mapping[str, Any] | None = None) -> None:
-        self._values = read(data)
-        with refusing_damage():
-            header, checkpoint = next(self._values), next(self._values)
-            self.epoch, self.paused = float(header["epoch"]), str(header["paused"])
-            self._original = Player(checkpoint, {})
-            self._player = Player(checkpoint, settings) if settings else self._original
-            self.node = self._player.node
-            journal = self.node.journal
+        record = self.record = Record(data)
+        self.paused = record.paused
+        if record.version != VERSION:
+            raise UnfitRecordError(f"it has format {record.version}, not {VERSION}")
+        with running_core():
+            self._original = Player(record.checkpoint, {})
+            journal = self._original.node.journal
             self._first = journal.number
             kept = {c.number: c for c in (*journal.latest.values(), *journal.since())}
             self.earlier = [kept[number] for number in sorted(kept)]
+        self._player = Player(record.checkpoint, settings) if settings else self._original
+        self.node = self._player.node
         self.start = self.now = self._player.now
         self.inputs = self.outputs = 0
         self.changes: list[Change] = []
@@ -85,8 +86,8 @@ class Replay:
 
     def run(self, until: float = inf, progress: Callable[[], object] = ignore) -> None:
         """Play the steps up to a time, calling `progress` after each. Call this once."""
-        with refusing_damage():
-            for step in self._values:
+        with running_core():
+            for step in self.record.steps():
                 _, _, (now, *_), effects = step
                 if now > until:
                     break

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from gossip import __version__
 from gossip.errors import WireError
+from gossip.recording.record import FIRST_RELEASE
 from gossip.stories import tell
 from gossip.wire.address import join_host_port
 from gossip.wire.messages import decode_message
@@ -15,15 +16,12 @@ if TYPE_CHECKING:
     from gossip.swim.evidence import Change
     from simulations.replay.replay import Replay
 
-__all__ = ["as_json", "as_lines", "printable"]
+__all__ = ["as_json", "as_lines", "finished", "origin", "printable"]
 
 
 def as_json(run: Replay, member: str | None = None) -> dict[str, Any]:
     """Return the result as JSON data, for all members or for one."""
-
-    def clock(at: float) -> str:
-        moment = datetime.fromtimestamp(run.epoch + at, UTC)
-        return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    clock = run.record.clock
 
     def shown(changes: list[Change]) -> list[dict[str, str]]:
         stories = ((change, tell(change)) for change in changes if member in {None, change.member})
@@ -47,6 +45,7 @@ def as_json(run: Replay, member: str | None = None) -> dict[str, Any]:
     }
     return {
         "Node": run.node.config.name,
+        "Release": run.record.release,
         "Start": clock(run.start),
         "End": clock(run.now),
         "Inputs": run.inputs,
@@ -87,13 +86,37 @@ def as_lines(result: dict[str, Any], *, explain: str | None) -> list[str]:
         )
     else:
         lines.append(f"Exact: all {result['Outputs']} packets and connections match the record.")
+    if difference and result["Recorded"] is None and result["Release"] != __version__:
+        lines.append(
+            f"The record is not at fault: this release, {__version__}, may decide differently. "
+            "--steps lists what was recorded."
+        )
+        lines += origin(result["Release"])
+    return finished(lines, result)
+
+
+def origin(release: str) -> list[str]:
+    """Return the lines that name the release which made a record."""
+    lines = [f"Release {release} made it, and replays it exactly."]
+    if release == FIRST_RELEASE:  # its command rejects the state of a node with a snapshot
+        script = "import gossip.serf.snapshot, simulations.__main__ as s; s.main()"
+        lines.append(
+            f"That release calls itself 0.1.0. There, run: python -c '{script}' replay FILE"
+        )
+    return lines
+
+
+def finished(lines: list[str], result: dict[str, Any]) -> list[str]:
+    """Return the lines made safe for a terminal, with a last one if the recorder paused."""
     if result["Paused"]:
-        lines.append(f"The record ends early, because the recorder paused: {result['Paused']}")
+        lines = [*lines, f"The record ends early, because the recorder paused: {result['Paused']}"]
     return [printable(line) for line in lines]
 
 
 def printable(text: str) -> str:
     """Escape control characters, so that a record cannot control the terminal."""
+    if text.isprintable():
+        return text
     return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
 
 

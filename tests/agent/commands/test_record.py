@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 import zlib
 from base64 import b64encode
 
@@ -10,10 +12,11 @@ import pytest
 import pytest_asyncio
 
 from agent.cli import main
-from gossip import Cluster, Config
-from gossip.recording.format import MAGIC
+from gossip import Cluster, Config, __version__
+from gossip.recording.format import MAGIC, read, write
 from simulations.__main__ import main as simulations
 from simulations.local.wait import eventually
+from tests.agent.commands.fake_agent import Answer
 
 KEY = b"sixteen byte key"
 SETTINGS = {
@@ -81,6 +84,29 @@ def test_flags_choose_what_the_file_reveals(gossip, replay, tmp_path, flags, kep
     texts = KEY, b64encode(KEY), b"confidential", b"web-3", b"127.0.0.1"
     assert [text for text in texts if text in content] == kept
     assert "Exact" in replay(tmp_path / "a")[1]
+
+
+@pytest.mark.parametrize("flags", [[], ["-wan", "-anonymous"]])
+@pytest.mark.usefixtures("incident")
+def test_the_record_replays_in_a_fresh_process(gossip, tmp_path, flags):
+    assert gossip("record", "save", *flags, str(tmp_path / "a")).err == ""
+    command = [sys.executable, "-m", "simulations", "replay", tmp_path / "a", "--json"]
+    result = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+    assert (result["Difference"], result["Release"]) == (None, __version__)
+
+
+def test_a_record_that_ends_early_is_saved_with_a_warning(incident, fake, gossip, replay, tmp_path):
+    header, *rest = read(incident[0].read_bytes())
+    paused = write([header | {"paused": "too large\x1b"}, *rest])
+    end = json.loads(replay(incident[0], "--json")[1])["End"]
+    for data, warning in (
+        (paused, f"ends at {end}, because the recorder is paused: too large\\x1b"),
+        (paused[:-1], "cannot be replayed"),
+    ):
+        fake.answer("/v1/agent/record", Answer(body=data))
+        code, _, err = gossip("record", "save", str(tmp_path / "a"))
+        assert (code, (tmp_path / "a").read_bytes()) == (0, data)
+        assert warning in err
 
 
 def test_explain_until_and_set(incident, replay):

@@ -1,0 +1,140 @@
+"""Lists a record's steps without running them. Only the wire format is needed for this."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Any
+
+from gossip import __version__
+from gossip.errors import WireError
+from gossip.wire.address import join_host_port
+from gossip.wire.describe import describe_packet, describe_stream
+from gossip.wire.values import decode_tags
+from simulations.replay.report import finished, origin
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from gossip.recording.record import Record
+
+__all__ = ["as_json", "as_lines"]
+
+MAX_DEPTH = 16
+"""Levels of nested values that are shown."""
+_ADDRESSES = {"Addr", "SourceAddr", "Target", "IP"}
+_TITLES = {"type", "name", "serf_type", "serf_name"}
+"""Keys of a described message that its title replaces."""
+_DECODED = {"Meta": "tags", "Payload": "payload_decoded", "Filters": "filters_decoded"}
+"""Binary fields, and the keys that hold their decoded form if there is one."""
+
+
+def as_json(
+    record: Record, reason: str, until: float, member: str | None, progress: Callable[[], object]
+) -> dict[str, Any]:
+    """Return the steps up to a time as JSON data: all, or those that mention `member`.
+
+    `reason` says why this core cannot run the record, and is empty if that was not tried.
+    """
+    steps = []
+    for name, number, (now, *values), effects in record.steps():
+        if now > until:
+            break
+        arguments = [_text(value) for value in values]
+        told = [line for effect in effects for line in _effect(effect)]
+        if member is None or any(member in text for text in (*arguments, *told)):
+            steps.append(
+                {
+                    "Time": record.clock(now),
+                    "Input": name,
+                    "Connection": number,
+                    "Arguments": arguments,
+                    "Effects": told,
+                }
+            )
+        progress()
+    return {"Release": record.release, "Reason": reason, "Paused": record.paused, "Steps": steps}
+
+
+def as_lines(result: dict[str, Any], *, explain: str | None) -> list[str]:
+    """Return the result of `as_json` for a terminal. The verdict comes last, as in a replay."""
+    steps, release = result["Steps"], result["Release"]
+    lines = []
+    for step in steps:
+        connection = [f"#{step['Connection']}"] if step["Connection"] else []
+        words = " ".join([step["Input"], *connection, *step["Arguments"]])
+        lines.append(f"{step['Time'][11:-1]}  {words}")
+        lines += (f"{'':16}{effect}" for effect in step["Effects"])
+    mention = f" that mention {explain}" if explain else ""
+    span = f" from {steps[0]['Time']} to {steps[-1]['Time']}" if steps else ""
+    lines.append(f"Listed {len(steps)} steps{mention}{span}.")
+    if result["Reason"]:
+        lines.append(f"This release, {__version__}, cannot run the record: {result['Reason']}")
+    if result["Reason"] and release == __version__:
+        lines.append(f"The build of release {release} that made it replays it exactly.")
+    else:
+        lines += origin(release)
+    return finished(lines, result)
+
+
+def _effect(effect: object) -> list[str]:
+    """Return a line for each message of an effect, or one for the whole."""
+    match effect:
+        case "packet", tuple(parts), *_:
+            return [f"read {_message(describe_packet, part)}" for part in parts]
+        case "stream", data, *_:
+            return [f"read {_message(describe_stream, data)}"]
+        case "sent", tuple(parts), address:
+            return [f"sent to {_text(address)} {_message(describe_packet, part)}" for part in parts]
+        case "dial", str(kind), address, int(number):
+            return [f"dial #{number} {_text(address)} {kind}"]
+        case "accepted", int(number):
+            return [f"accepted #{number}"]
+        case "admit", reason:
+            return ["admitted" if reason is None else f"not admitted: {_text(reason)}"]
+        case str(kind), *values:
+            return [" ".join([kind, *map(_text, values)])]
+    return [_text(effect)]
+
+
+def _message(describe: Callable[[bytes], dict[str, Any]], data: object) -> str:
+    if isinstance(data, bytes):
+        with suppress(WireError):
+            return "; ".join(map(_described, describe(data)["messages"]))
+    return f"undecodable {_text(data)}"
+
+
+def _described(message: dict[str, Any]) -> str:
+    """Return the result of `gossip.wire.describe` for one message as a line."""
+    fields = {key: value for key, value in message.items() if key not in _TITLES}
+    if isinstance(state := fields.get("user_state"), dict):
+        fields["user_state"] = state.get("body", state)
+    if isinstance(body := fields.get("body"), dict):
+        del fields["body"]
+        fields = {key: body[key] for key in body if _DECODED.get(key) not in fields} | fields
+    title = f"serf {message['serf_name']}" if "serf_name" in message else message["name"]
+    return f"{title} {_text(fields)}"
+
+
+def _text(value: object, key: str = "", depth: int = MAX_DEPTH) -> str:
+    """Show any value briefly. Text is quoted, and bytes are hexadecimal."""
+    match value:
+        case str() if key in _ADDRESSES:
+            with suppress(ValueError):
+                return str(ip_address(bytes.fromhex(value)))
+        case str() if key == "Meta":
+            with suppress(ValueError, WireError):
+                return _text(decode_tags(bytes.fromhex(value)), depth=1)
+        case bytes():
+            return f"0x{value.hex()}"
+        case dict() | list() | tuple() if not depth:
+            return "..."
+        case dict():
+            pairs = (f"{name}={_text(item, name, depth - 1)}" for name, item in value.items())
+            return "{" + " ".join(pairs) + "}"
+        case tuple((str(host), int(port))):
+            return join_host_port(host, port)
+        case list() | tuple():
+            return "[" + " ".join(_text(item, key, depth - 1) for item in value) + "]"
+    return json.dumps(value, ensure_ascii=False, default=repr)

@@ -1,0 +1,178 @@
+"""``replay`` with records of other releases: real ones, and ones that this core cannot run.
+
+Agents of commit 37a7845 with data directories and a gossip key wrote the files. In their pool,
+``db`` was killed and restarted, and ``web`` left and joined again, with events in between.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from gossip import __version__
+from gossip.recording import checkpoint
+from gossip.recording.format import MAGIC, VERSION, read, write
+from simulations.__main__ import main
+from tests import ROOT
+
+RECORDS = ROOT / "tests/data/records-0.2.0"
+ESCAPE = "\x1b]0;title\x07\x9b\u202e"
+
+
+@pytest.mark.parametrize("name", ["server", "wan", "anonymous", "restarted", "rejoined"])
+def test_a_record_of_0_2_0_replays_exactly_in_a_fresh_process(name):
+    command = [sys.executable, "-m", "simulations", "replay", RECORDS / f"{name}.rec"]
+    done = subprocess.run(command, capture_output=True, text=True, cwd=ROOT, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+    assert done.stdout.splitlines()[-1].startswith("Exact")
+
+
+class Edited:
+    """The server's record, with its parts as lists to edit."""
+
+    def __init__(self):
+        data = (RECORDS / "server.rec").read_bytes()
+        self.header, (shapes, rows), *self.steps = read(data)
+        self.shapes = [[name, list(fields)] for name, fields in shapes]
+        self.rows = [list(row) for row in rows]
+        self.version = VERSION
+
+    def shape(self, name):
+        return next(shape for shape in self.shapes if shape[0].endswith(f".{name}"))
+
+    def objects(self, name):
+        return [row for row in self.rows if row[0] == self.shapes.index(self.shape(name))]
+
+    def rename(self, name, new):
+        self.shape(name)[0] = new
+
+    def add_field(self, name, field, value=0):
+        self.shape(name)[1].append(field)
+        for row in self.objects(name):
+            row.append(value)
+
+    def drop_field(self, name, field):
+        index = self.shape(name)[1].index(field)
+        del self.shape(name)[1][index]
+        for row in self.objects(name):
+            del row[1 + index]
+
+    def add_step(self, name, *values, effects=()):
+        self.steps.append((name, 0, (self.steps[-1][2][0], *values), effects))
+
+    def data(self):
+        data = write([self.header, (self.shapes, self.rows), *self.steps])
+        return MAGIC + bytes([self.version]) + data[len(MAGIC) + 1 :]
+
+
+@pytest.fixture
+def record():
+    return Edited()
+
+
+@pytest.fixture
+def replay(record, tmp_path, capsys):
+    def run(*arguments):
+        (tmp_path / "a.rec").write_bytes(record.data())
+        code = main(["replay", str(tmp_path / "a.rec"), *arguments])
+        return code, *capsys.readouterr()
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("edit", "reason"),
+    [
+        (lambda r: r.rename("Snapshot", "gossip.serf.gone.Gone"), "gossip.serf.gone.Gone"),
+        (lambda r: r.add_field("NodeInfo", "novel"), "novel"),
+        (lambda r: r.drop_field("NodeInfo", "port"), "port"),
+        (lambda r: r.drop_field("Snapshot", "alive"), "alive"),
+        (lambda r: r.add_field("Config", "suspicion_mult", -1), "suspicion_mult"),
+        (lambda r: r.add_field("Node", "f", [checkpoint._METHOD, [0, 1], "gone"]), "gone"),
+        (lambda r: r.add_step("novel", effects=[("new", 1), 2]), "unknown input 'novel'"),
+        (lambda r: r.add_step("leave", "more", "arguments"), "TypeError"),
+    ],
+)
+def test_a_record_that_cannot_run_is_listed(record, replay, edit, reason):
+    edit(record)
+    code, out, err = replay()
+    assert (code, err) == (0, "")
+    assert reason in next(line for line in out.splitlines() if "cannot run the record" in line)
+    assert "Release 0.2.0 (commit 37a7845) made it" in out
+    assert f"Listed {len(record.steps)} steps" in out
+    assert 'Node="db"' in next(line for line in out.splitlines() if " suspect {" in line)
+    assert 'Name="consul:event:deploy"' in out
+    assert "undecodable" not in out
+
+
+def test_a_field_that_does_not_matter_does_not_prevent_a_replay(record, replay):
+    record.add_field("Config", "retired")
+    record.drop_field("Config", "indirect_checks")  # it had the default value
+    assert "Exact" in replay()[1]
+
+
+@pytest.mark.parametrize(
+    ("version", "header", "release"),
+    [(1, {}, "8ca5b27"), (3, {"release": "0.9.0"}, "0.9.0"), (3, {}, "writes format 3")],
+)
+def test_another_format_is_listed(record, replay, version, header, release):
+    record.version = version
+    record.header |= header
+    record.steps.append({"new": "layout"})
+    code, out, _ = replay("--json")
+    result = json.loads(out)
+    assert (code, len(result["Steps"])) == (0, len(record.steps))
+    assert release in result["Release"]
+    assert f"format {version}" in result["Reason"]
+    assert result["Steps"][-1]["Arguments"] == ['{new="layout"}']
+
+
+def test_a_listing_has_the_times_of_the_replay_and_can_be_narrowed(replay):
+    def steps(*arguments):
+        return json.loads(replay("--steps", "--json", *arguments)[1])["Steps"]
+
+    ran, listed = json.loads(replay("--json")[1]), steps()
+    assert (len(listed), listed[-1]["Time"]) == (ran["Inputs"], ran["End"])
+    assert 0 < len(early := steps("--until", "5")) < len(listed)
+    assert early == listed[: len(early)]
+    assert 0 < len(steps("--explain", "web")) < len(listed)
+
+
+@pytest.mark.parametrize(("release", "status"), [(None, 0), ("9.0.0", 0), (__version__, 1)])
+def test_only_a_record_of_this_release_is_blamed_for_a_difference(record, replay, release, status):
+    record.header["release"] = release
+    record.add_step("handle_timeout", effects=[("sent", [b"\xff"], ("127.0.0.1", 1))])
+    code, out, _ = replay()
+    assert code == status
+    assert "first difference" in out
+    assert (f"Release {release or '0.2.0'}" in out and "--steps" in out) == (not status)
+
+
+@pytest.mark.parametrize(
+    ("edit", "message"),
+    [
+        (lambda r: r.rename("Snapshot", "subprocess.Popen"), "not part of this core"),
+        (lambda r: r.add_field("Node", "__class__"), "not part of this core"),
+        (lambda r: r.add_field("Node", "f", [checkpoint._METHOD, "", "format"]), "not part of"),
+        (lambda r: r.steps.append("text"), "a step is malformed"),
+        (lambda r: r.header.update(epoch=1e300), "out of range"),
+        (lambda r: r.header.clear(), "lacks a header"),
+    ],
+)
+def test_a_damaged_or_hostile_record_is_refused(record, replay, edit, message):
+    edit(record)
+    code, out, err = replay()
+    assert (code, out) == (2, "")
+    assert message in err
+
+
+def test_a_listing_cannot_control_the_terminal(record, replay):
+    record.header |= {"release": ESCAPE, "paused": ESCAPE}
+    record.add_step(ESCAPE, {ESCAPE: ESCAPE}, effects=[(ESCAPE,), ("dial", ESCAPE, (ESCAPE, 1), 1)])
+    for arguments in ([], ["--json"]):
+        code, out, _ = replay(*arguments)
+        assert code == 0
+        assert out.replace("\n", "").isprintable()

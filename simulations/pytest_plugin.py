@@ -32,7 +32,7 @@ test's seed. A failure report shows the seed, the members' views and the last pa
 The plugin runs coroutine tests that use the fixture on its own loop. Async fixtures of other
 plugins therefore run on a different loop; use ``gossip_cluster.run(coroutine)`` in a plain fixture
 or test instead. Virtual time does not apply to threads, processes, real sockets or
-``time.monotonic``. Executor jobs run immediately.
+``time.monotonic``, and real sockets cannot reach simulated addresses. Executor jobs run immediately.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
-"""The order of the whole suite, and its Hypothesis profile."""
+"""The order of the whole suite, its Hypothesis profile, and its guard of the network."""
 
 from hypothesis import HealthCheck, settings
+
+from tests.support.loopback_only import loopback_guard, loopback_only  # noqa: F401
 
 # This check times the generation of examples, so it fails at random on a busy machine.
 settings.register_profile("busy", settings(), suppress_health_check=[HealthCheck.too_slow])

@@ -2,7 +2,8 @@
 
 Programs run unchanged and deterministically. ``asyncio.sleep(3600)`` returns immediately.
 ``asyncio.start_server``, ``asyncio.open_connection`` and `gossip.Cluster` use simulated sockets.
-Real sockets, processes, threads and ``time.monotonic`` are not simulated.
+Real sockets, processes, threads and ``time.monotonic`` are not simulated, and real sockets cannot
+reach simulated addresses: see `simulations.virtual.fence`.
 
 Tasks started within `on_machine` belong to that machine and stop while it is paused.
 """
@@ -19,6 +20,7 @@ from collections import Counter
 from contextvars import Context, ContextVar, copy_context
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from simulations.virtual.fence import lower_fence, raise_fence
 from simulations.virtual.machine import VirtualMachine, VirtualSocket
 from simulations.virtual.wires import Wires
 from simulations.world.network import Network, Weather
@@ -102,6 +104,12 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         self.wires = Wires(self)
         self.machines: dict[str, VirtualMachine] = {}
         self._now = START
+        raise_fence(self)
+
+    def close(self) -> None:
+        """Close the loop. Real sockets may use its addresses again."""
+        super().close()
+        lower_fence(self)
 
     # Time
 
@@ -141,6 +149,20 @@ class VirtualLoop(asyncio.SelectorEventLoop):
             machine = VirtualMachine(self, name, ip, random.Random(f"{self.seed} {name}"))
             self.machines[name] = machine
         return machine
+
+    def simulates(self, host: str, port: object = None) -> bool:
+        """Whether `host` is a machine's name, in its /24 network, or bound. Any thread may call this.
+
+        Loopback is shared with real servers, so there only the bound ports count.
+        """
+        network = host.rpartition(".")[0]
+        return any(
+            host == machine.name.lower() or network == machine.ip.rpartition(".")[0]
+            for machine in list(self.machines.values())
+        ) or any(
+            ip == host and (bound == port or not (ip.startswith("127.") or ip == "::1"))
+            for _, (ip, bound) in list(self.wires.bound)
+        )
 
     @contextlib.contextmanager
     def on_machine(self, machine: VirtualMachine) -> Iterator[None]:
@@ -210,15 +232,17 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         self,
         protocol_factory: Callable[[], asyncio.DatagramProtocol],
         local_addr: tuple[str, int] | None = None,
-        *_: Any,
+        remote_addr: tuple[str, int] | None = None,
+        *,
         sock: Any = None,
-        **__: Any,
+        **_: Any,
     ) -> tuple[asyncio.DatagramTransport, asyncio.DatagramProtocol]:
         """A socket for datagrams on the present machine."""
+        peer = (await self.getaddrinfo(*remote_addr[:2]))[0][4] if remote_addr else None
         if sock is None:
             sock = self.here().bind(socket.SOCK_DGRAM, *(local_addr or ("0.0.0.0", 0)))  # noqa: S104
         protocol = protocol_factory()
-        return self.wires.open_datagrams(_simulated(sock), protocol), protocol
+        return self.wires.open_datagrams(_simulated(sock), protocol, peer), protocol
 
     async def create_server(  # type: ignore[override]
         self,
@@ -245,7 +269,9 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     ) -> tuple[asyncio.Transport, asyncio.Protocol]:
         """Connect from the present machine."""
         if host is None or port is None or ssl:
-            raise NotImplementedError("a virtual loop connects to a host and port, without TLS")
+            raise NotImplementedError(
+                "a virtual loop connects to a host and port, without TLS or a real socket"
+            )
         infos = await self.getaddrinfo(host, port)
         protocol = protocol_factory()
         transport = await self.wires.connect(self.here(), (infos[0][4][0], port), protocol)

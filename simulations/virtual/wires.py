@@ -45,10 +45,10 @@ class Wires:
     # Datagrams
 
     def open_datagrams(
-        self, sock: VirtualSocket, protocol: asyncio.DatagramProtocol
+        self, sock: VirtualSocket, protocol: asyncio.DatagramProtocol, peer: Address | None
     ) -> asyncio.DatagramTransport:
-        """Attach a protocol to a bound UDP socket."""
-        transport = self._datagrams[sock.address] = _Datagrams(self._loop, sock, protocol)
+        """Attach a protocol to a bound UDP socket. `peer` is its default destination."""
+        transport = self._datagrams[sock.address] = _Datagrams(self._loop, sock, protocol, peer)
         protocol.connection_made(transport)
         return transport
 
@@ -156,9 +156,14 @@ class _Datagrams(asyncio.DatagramTransport):
     """The transport of one bound datagram socket."""
 
     def __init__(
-        self, loop: VirtualLoop, sock: VirtualSocket, protocol: asyncio.DatagramProtocol
+        self,
+        loop: VirtualLoop,
+        sock: VirtualSocket,
+        protocol: asyncio.DatagramProtocol,
+        peer: Address | None,
     ) -> None:
-        super().__init__({"sockname": sock.getsockname(), "socket": sock})
+        super().__init__({"sockname": sock.getsockname(), "peername": peer, "socket": sock})
+        self._peer = peer
         self._loop = loop
         self._context = copy_context()
         self._protocol = protocol
@@ -168,6 +173,7 @@ class _Datagrams(asyncio.DatagramTransport):
 
     def sendto(self, data: Any, addr: Any = None) -> None:
         """Send one datagram."""
+        addr = addr or self._peer
         if not self._closing:
             self._loop.wires.send(self.sock, bytes(data), (addr[0], addr[1]))
 

@@ -42,8 +42,14 @@ API = {
     "EnableTagOverride": True,
     "Checks": [
         {"TTL": "1h", "Status": "passing"},
-        {"HTTP": "http://x/", "Interval": "1h", "CheckID": "mine", "Name": "n", "Notes": "o"},
-        {"TCP": "x:1", "Interval": "1h"},
+        {
+            "HTTP": "http://127.0.0.1:1/",
+            "Interval": "1h",
+            "CheckID": "mine",
+            "Name": "n",
+            "Notes": "o",
+        },
+        {"TCP": "127.0.0.1:1", "Interval": "1h"},
         {"Args": ["true"], "Interval": "1h"},
     ],
 }

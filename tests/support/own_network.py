@@ -1,5 +1,6 @@
 """Runs tests in a new network namespace: ``python -m tests.support.own_network KIND FILE``.
 
+    empty   nothing but loopback
     nat     every source port is renumbered, see `simulations.local.nat`
     link    loopback has link-local addresses too, which need a zone: LINK_LOCAL
     hosts   eth0 and eth1 are up without addresses; `ip` adds them
@@ -23,6 +24,7 @@ from simulations.cluster.nftables import replace_rules
 from simulations.local.namespace import isolate
 from simulations.local.nat import rewrite_source_ports
 from tests import ROOT
+from tests.support.loopback_only import OWN_NETWORK
 from tests.support.peers import missing
 
 __all__ = ["LINK_LOCAL", "ip", "run_in_own_network"]
@@ -74,6 +76,7 @@ def _forward() -> None:
 
 
 _KINDS = {
+    "empty": lambda: None,
     "nat": _renumber_ports,
     "link": _add_link_local,
     "hosts": _add_interfaces,
@@ -90,6 +93,7 @@ def main(kind: str, cases: str) -> int:  # noqa: RET503 - at its end it is anoth
     except (OSError, subprocess.CalledProcessError) as error:
         sys.stderr.write(f"no network of our own: {error}\n")
         return UNABLE
+    os.environ[OWN_NETWORK] = kind
     _become_pytest(cases)
 
 

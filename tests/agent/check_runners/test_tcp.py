@@ -47,7 +47,13 @@ async def test_a_closed_port_is_critical() -> None:
 
 
 async def test_an_invalid_host_name_is_critical() -> None:
-    names = Names()
+    class Empty(Names):
+        async def resolve(self, host: str, port: int, family: int = 0) -> list[tuple[object, ...]]:
+            if host.endswith(".invalid"):
+                raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+            return await super().resolve(host, port, family)
+
+    names = Empty()
     for host in ("a" * 64, "nonexistent.invalid"):
         status, output = await connect(f"{host}:1", 30, Dialer(names))
         assert status is Status.CRITICAL

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from simulations.peers import RpcError, SerfRpc
+from tests.support.own_network import run_in_own_network
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -372,16 +373,8 @@ def test_the_pid_file_is_there_while_the_agent_runs(tmp_path: Path) -> None:
     assert not path.exists()
 
 
-def test_a_public_bind_without_a_key_is_warned_about(tmp_path: Path) -> None:
-    argv = ("-advertise=8.8.8.8",)
-    with started(*client(tmp_path, *argv)) as agent:
-        agent.until(r"\[WARN\].*gossip is not encrypted")
-    with started(*client(tmp_path, *argv, "-encrypt=cg8StVXbQJ0gPvMd9o7yrg==")) as agent:
-        agent.until("Log data")
-        agent.get("/")
-        _, out, err = agent.end(signal.SIGTERM)
-        assert "not encrypted" not in out
-        assert "cg8StVXbQJ0gPvMd9o7yrg" not in out + err
+def test_a_public_address_without_a_key_is_reported() -> None:
+    run_in_own_network("empty", "tests/agent/process/public_address_cases.py", within=110)
 
 
 def test_nothing_is_loaded_before_it_is_needed() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections import Counter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -16,19 +16,6 @@ from gossip.wire.packet import PacketCodec, is_probe_traffic
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
-
-BAD_ADDRESSES: list[Any] = [
-    ("127.0.0.1", 0),
-    ("127.0.0.1", -1),
-    ("127.0.0.1", 65536),
-    ("127.0.0.1", 2**40),
-    ("::1", 7946),
-    ("fe80::1%lo", 7946),
-    ("255.255.255.255", 7946),
-    ("240.0.0.1", 7946),
-    ("no such host", 7946),
-    ("", 7946),
-]
 
 
 @pytest.fixture
@@ -56,19 +43,6 @@ async def received(datagrams: Datagrams, count: int = 1) -> list[bytes]:
     return packets
 
 
-@pytest.mark.parametrize("bad", BAD_ADDRESSES)
-async def test_h1_h11_a_bad_address_is_counted_and_the_socket_goes_on(
-    sender: Datagrams, receiver: Datagrams, bad: Any
-) -> None:
-    sender.send([(b"lost", bad)])
-    sender.send([(b"arrives", ("127.0.0.1", receiver.port))])
-
-    assert await received(receiver) == [b"arrives"]
-    receiver.send([(b"back", ("127.0.0.1", sender.port))])
-    assert await received(sender) == [b"back"]
-    assert sum(sender._stats.values()) >= 1, "the refused packet is counted"
-
-
 async def test_h2_a_host_name_is_never_resolved_on_the_loop(
     sender: Datagrams, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -80,19 +54,6 @@ async def test_h2_a_host_name_is_never_resolved_on_the_loop(
     sender.send([(b"x", ("localhost", 7946))])
 
     assert sender._stats["sends_refused"] == 1
-
-
-async def test_h3_send_error_for_one_peer_does_not_drop_packets_to_another(
-    sender: Datagrams, receiver: Datagrams
-) -> None:
-    good = ("127.0.0.1", receiver.port)
-    batch: list[Any] = []
-    for index in range(50):
-        batch += [(b"bad", BAD_ADDRESSES[index % len(BAD_ADDRESSES)]), (b"%d" % index, good)]
-
-    sender.send(batch)
-
-    assert await received(receiver, 50) == [b"%d" % i for i in range(50)]
 
 
 async def test_h1_a_socket_that_was_closed_is_opened_again_on_its_port(

@@ -1,6 +1,8 @@
-"""Networks with NAT (R-08), link-local addresses (R-35) or no default route."""
+"""Networks with NAT (R-08), link-local addresses (R-35), no default route or only loopback."""
 
 from __future__ import annotations
+
+import pytest
 
 from tests.support.own_network import run_in_own_network
 
@@ -15,3 +17,12 @@ def test_r35_a_pool_lives_on_link_local_addresses() -> None:
 
 def test_a_node_announces_the_address_of_its_interfaces() -> None:
     run_in_own_network("hosts", "tests/gossip/driver/interface_cases.py", within=110)
+
+
+@pytest.mark.timeout(300)
+def test_r04_r35_a_pool_lives_on_both_families() -> None:
+    run_in_own_network("empty", "tests/gossip/driver/family_cases.py", within=290)
+
+
+def test_h1_h3_h11_bad_addresses_do_not_harm_the_socket() -> None:
+    run_in_own_network("empty", "tests/gossip/driver/bad_address_cases.py", within=110)

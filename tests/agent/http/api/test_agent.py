@@ -294,14 +294,6 @@ async def test_self_shows_no_secret() -> None:
             assert secret not in answer.text
 
 
-async def test_a_public_bind_without_a_key_stays_visible() -> None:
-    async with running() as private:
-        assert (await private.get("/v1/agent/self")).json["Stats"]["agent"]["warnings"] == ""
-    async with running(advertise_addr="8.8.8.8") as public:
-        shown = (await public.get("/v1/agent/self")).json
-        assert "not encrypted" in shown["Stats"]["agent"]["warnings"]
-
-
 # Join
 
 

@@ -6,7 +6,7 @@ __all__ = ["BUILD", "PRODUCT", "PROTOCOL", "PROTOCOL_MAX", "PROTOCOL_MIN", "REVI
 
 PRODUCT = "gossip-agent"
 """The package name, used wherever the agent identifies itself."""
-VERSION = "0.1.0"
+VERSION = "0.3.0"
 """A semantic version; Consul ignores a member as a server when it cannot parse this."""
 REVISION = PRODUCT
 """Names this implementation in the field where Consul reports its commit."""

@@ -93,7 +93,7 @@ __all__ = [
     "distance",
 ]
 
-__version__ = "0.1.0"
+__version__ = "0.3.0"
 
 _HOMES = {
     "gossip.aio": {"Cluster"},

@@ -60,4 +60,4 @@ def loopback_only(loopback_guard):
     """Fail afterwards, because the code under test may have handled the error."""
     yield
     refused, loopback_guard.refused = loopback_guard.refused, []
-    assert not refused, "use loopback, a stub or tests.support.own_network"
+    assert not refused, f"reached for {refused}: use loopback, a stub or tests.support.own_network"

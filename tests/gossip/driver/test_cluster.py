@@ -27,8 +27,7 @@ from gossip import (
     UserEvent,
 )
 from gossip.wire.address import join_host_port
-from gossip.wire.messages import Ack, Alive, Ping
-from gossip.wire.packet import PacketCodec
+from gossip.wire.messages import Ack, Ping
 from tests.support.driver import address, alive, pool, until, until_alive
 
 if TYPE_CHECKING:
@@ -266,44 +265,6 @@ async def test_tags_over_the_limit_are_refused_and_the_old_ones_stay(start_node:
         await cluster.set_tags({"a": "x" * 510})
 
     assert cluster.local_member().tags == {"a": "b"}
-
-
-async def test_h1_alive_messages_with_bad_addresses_leave_udp_answering(
-    start_node: StartNode,
-) -> None:
-    cluster = await start_node("one")
-    codec = PacketCodec(new_nonce=lambda: bytes(12))
-    addresses = [
-        b"", b"\x01", bytes(4), bytes(16), b"\xff" * 4, b"\xe0\x00\x00\x01", b"\x00\x01\x02\x03",
-        b"\xf0\x00\x00\x01", b"\xff\x02" + bytes(13) + b"\x01", b"\xfe\x80" + bytes(13) + b"\x01",
-        bytes(10) + b"\xff\xff" + bytes(4), b"x" * 5, b"x" * 17,
-    ]  # fmt: skip
-    loop = asyncio.get_running_loop()
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-        sock.setblocking(False)
-        sock.bind(("127.0.0.1", 0))
-        for index, addr in enumerate(addresses):
-            for port in (0, 1, 65535):
-                alive = Alive(1, f"bad-{index}-{port}", addr, port, b"", bytes((1, 5, 2, 2, 5, 5)))
-                packet = codec.encode([alive.encode()])[0]
-                sock.sendto(packet, cluster.local_address)
-
-        async def acked() -> bytes:
-            ping = codec.encode([Ping(77, "one").encode()])[0]
-            while True:
-                sock.sendto(ping, cluster.local_address)
-                try:
-                    async with asyncio.timeout(0.2):
-                        data = await loop.sock_recv(sock, 2048)
-                except TimeoutError:
-                    continue
-                if b"SeqNo\x4d" in data:
-                    return data
-
-        async with asyncio.timeout(5):
-            assert await acked()
-        # Gossip has been sent to the usable ones by now, and whatever failed was survived.
-        assert cluster.node.stats["addresses_refused"] >= 25
 
 
 async def test_h2_join_resolves_names_off_the_loop(

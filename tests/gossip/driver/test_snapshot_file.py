@@ -491,7 +491,7 @@ async def test_a_leave_is_on_the_disk_before_the_others_have_heard_of_it(
 
 async def test_failed_start_releases_the_file(tmp_path: Path, stack: AsyncExitStack) -> None:
     one = await start(stack, "one", None)
-    (tmp_path / "two").write_bytes(b"alive: x 10.0.0.1:1\nclock: 9\n")
+    (tmp_path / "two").write_bytes(b"alive: x 127.0.0.1:1\nclock: 9\n")
     failing = Cluster(
         Config.local("two", bind="127.0.0.1", port=one.local_address[1]), snapshot=tmp_path / "two"
     )

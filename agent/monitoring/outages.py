@@ -198,7 +198,7 @@ class Outages:
                 f"The leader may be down, and catalog and keys with it ({report.catalog_error}).",
                 step,
             )
-        elif report.federation_error:
+        elif report.federation_error and not self._is_leaderless:
             reason = f"A server was asked in vain ({report.federation_error})."
             yield Finding("unknown", "The state of the other datacenters is unknown", reason, step)
 

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
         WireError,
     )
     from gossip.events import (
+        DeclaredFailed,
         Event,
         Gap,
         Member,
@@ -61,6 +62,7 @@ __all__ = [
     "ConfigError",
     "ConfigTypeError",
     "Coordinate",
+    "DeclaredFailed",
     "Event",
     "Gap",
     "GossipError",

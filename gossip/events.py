@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Admit",
+    "DeclaredFailed",
     "Event",
     "Gap",
     "Member",
@@ -27,6 +28,7 @@ __all__ = [
     "MemberSuspected",
     "MemberUpdated",
     "NameConflictLost",
+    "OptInEvent",
     "QueryAck",
     "QueryAnswer",
     "QueryReceived",
@@ -93,6 +95,20 @@ class MemberSuspected:
 
     member: Member
     change: Change
+
+
+@dataclass(slots=True, frozen=True)
+class DeclaredFailed:
+    """Other members declared this one failed, and may have taken over its work.
+
+    It arrives when contact returns, and the member rejoins by itself. Only subscriptions that name
+    this class in `kinds` receive it.
+    """
+
+    by: str
+    """The member that sent the verdict. Empty if a state exchange revealed it."""
+    stalled: float
+    """Seconds that this member lost to stalls that ended in the last minute."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -171,3 +187,5 @@ a merge (memberlist: merge_delegate.go). Each status is the one that the peer cl
 
 MemberEvent: TypeAlias = MemberJoined | MemberLeft | MemberFailed | MemberUpdated | MemberReaped
 Event: TypeAlias = MemberEvent | UserEvent | QueryReceived | NameConflictLost
+OptInEvent: TypeAlias = MemberSuspected | DeclaredFailed
+"""The events that a subscription receives only if it names them."""

@@ -8,7 +8,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Generic, Self, TypeVar
 
 from gossip.errors import LimitError
-from gossip.events import Gap, MemberSuspected
+from gossip.events import Gap, OptInEvent
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -31,7 +31,7 @@ class Subscription(Generic[_Item]):
         limit: events kept for a slow consumer.
         on_close: called when it ends.
         on_missed: called each time an event is dropped.
-        kinds: classes of events that are wanted; None for all but `MemberSuspected`.
+        kinds: classes of events that are wanted; None for all but `gossip.events.OptInEvent`.
 
     Raises:
         LimitError: `limit` is below 1.
@@ -101,7 +101,7 @@ class Subscription(Generic[_Item]):
         """Queue an event that matches `kinds`, or count it as missed if the queue is full."""
         if self._kinds is not None and not isinstance(event, self._kinds):
             return
-        if self._kinds is None and isinstance(event, MemberSuspected):
+        if self._kinds is None and isinstance(event, OptInEvent):
             return
         if len(self._items) >= self._limit:
             self._missed += 1

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
         Gap,
         Member,
         MemberStatus,
-        MemberSuspected,
+        OptInEvent,
         QueryReceived,
         QueryReply,
     )
@@ -50,7 +50,7 @@ __all__ = ["SyncCluster", "SyncSubscription"]
 
 _T = TypeVar("_T")
 _Item = TypeVar("_Item")
-_Kind = TypeVar("_Kind", bound="Event | MemberSuspected")
+_Kind = TypeVar("_Kind", bound="Event | OptInEvent")
 
 
 class SyncCluster:

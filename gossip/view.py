@@ -9,6 +9,8 @@ from gossip.changes import Changes
 from gossip.errors import GossipError
 from gossip.events import MemberStatus, MemberSuspected
 from gossip.machine import Machine
+from gossip.own_failures import OwnFailures
+from gossip.stalls import StallLog
 from gossip.subscriptions import Subscription
 from gossip.swim.evidence import State, Suspected
 from gossip.swim.meter import Meter
@@ -21,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from gossip.config import Config
-    from gossip.events import Event, Member
+    from gossip.events import Event, Member, OptInEvent
     from gossip.serf.coordinates import Coordinate
     from gossip.serf.node import Node
     from gossip.swim.evidence import Change, Path
@@ -34,8 +36,8 @@ UDP_UNREACHABLE = "UDP unreachable"
 NAMES_IN_STATS = 32
 """Most member names listed in one statistic. The rest are counted."""
 
-_Kind = TypeVar("_Kind", bound="Event | MemberSuspected")
-_OtherKind = TypeVar("_OtherKind", bound="Event | MemberSuspected")
+_Kind = TypeVar("_Kind", bound="Event | OptInEvent")
+_OtherKind = TypeVar("_OtherKind", bound="Event | OptInEvent")
 
 
 class PoolView:
@@ -43,6 +45,10 @@ class PoolView:
 
     def __init__(self, config: Config) -> None:
         self.config = config
+        self.log_stalls = True
+        """Whether to warn about stalls. One member per event loop is enough."""
+        self._stalls = StallLog(config.name)
+        self._own_failures: OwnFailures | None = None
         self._stats: Counter[str] = Counter()  # the driver's counters; the node has its own
         self._node: Node | None = None
         self._machine = Machine()
@@ -255,7 +261,7 @@ class PoolView:
             limit: events buffered for a slow consumer. A `Gap` reports any overflow.
             on_missed: called each time an event is dropped.
             kinds: event classes to deliver, or None for all. Others do not wake the consumer.
-                `MemberSuspected` is delivered only if it is named here.
+                `MemberSuspected` and `DeclaredFailed` are delivered only if they are named here.
 
         Raises:
             LimitError: `limit` is below 1.
@@ -279,7 +285,18 @@ class PoolView:
                 for subscription in self._subscriptions:
                     subscription.publish(MemberSuspected(member, change))
 
+    def _report_absence(self) -> None:
+        """Tell the program about a stall, and about a failure that others declared."""
+        if self.log_stalls:
+            self._stalls.look(self.node.next_timeout(), self._clock())
+        if self._own_failures is None:
+            self._own_failures = OwnFailures(self.node, self._clock)
+        if failure := self._own_failures.take():
+            for subscription in self._subscriptions:
+                subscription.publish(failure)
+
     def _check_changes(self) -> None:
+        self._report_absence()
         self._members_changes.check()
         self._coordinates_changes.check()
         self._incarnation_changes.check()

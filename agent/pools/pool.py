@@ -68,6 +68,7 @@ class Pool:
         self.cluster = Cluster(
             config, admit=self._admit, snapshot=snapshot, keyring_file=keyring_file
         )
+        self.cluster.log_stalls = name == "lan"  # both pools share one event loop
         self._identities = Identities(config.name, node_id, self.cluster.member, self._is_free)
         self._give_up = give_up
         self.seeds = Seeds(self.cluster, seeds, log=self.log)

@@ -39,6 +39,7 @@ from gossip.wire.messages import (
     MessageType,
     Nack,
     Ping,
+    PushPull,
     Suspect,
     UserMessage,
     decode_message,
@@ -295,6 +296,9 @@ class Membership(Outbox):
 
     # Receiving
 
+    def observe(self, message: Dead | PushPull) -> None:
+        """See a message before it is applied. A driver may replace this method to watch."""
+
     def _handle(self, message: Message, raw: bytes, source: Address, now: float) -> None:
         match message:
             case Ping():
@@ -386,6 +390,7 @@ class Membership(Outbox):
 
     def handle_dead(self, dead: Dead, source: Address | None, now: float) -> None:
         """Apply a dead message. One sent by its own subject means that the member left."""
+        self.observe(dead)
         record = self._accused(dead)
         status = Status.LEFT if dead.sender == dead.node else Status.DEAD
         if record is None or not supersedes(

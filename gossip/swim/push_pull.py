@@ -128,6 +128,7 @@ class StateExchange:
         except JoinError:
             membership.stats["merges_refused"] += 1
             raise
+        membership.observe(state)
         for node in state.nodes:
             self._merge_node(node, now)
         if state.user_state:

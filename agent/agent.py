@@ -28,6 +28,7 @@ from agent.monitoring.survey import Survey
 from agent.overload import BusyError
 from agent.pools.coordinate_table import CoordinateTable
 from agent.pools.coordinates import datacenter_coordinates
+from agent.pools.dev_timings import warn_when_joined
 from agent.pools.events import EventBuffer, UserEvent, new_event
 from agent.pools.force_leave import find_member
 from agent.pools.merge import address_problem, lan_problem
@@ -215,6 +216,8 @@ class Agent:
         await self.local.start()
         before_bind()
         events = self.cluster.subscribe(limit=BACKLOG)  # a rejoin may deliver events at once
+        if self.config.dev:
+            warn_when_joined(self._pools, self._tasks)
         for pool in self._pools:
             await pool.start()
         if self.wan and not self.config.ports.serf_wan:  # the port is known only after binding

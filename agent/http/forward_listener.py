@@ -81,6 +81,11 @@ STRANGERS_BYTES = 16 * 1024 * 1024
 """Maximum total size of the envelopes being read from addresses that have no member."""
 
 NOT_FOR_YOU = "This port answers members of the pool only"
+UNKNOWN_SOURCE = (
+    NOT_FOR_YOU + ". The request came from {ip}; if that is NAT or a proxy, "
+    "a gossip key (encrypt) on all agents solves it"
+)
+"""With the longest IPv6 address, this must fit in `agent.forward.post.MAX_REFUSAL`."""
 NEEDS_PROTECTION = "ACLs are on, so this port needs TLS or a gossip key"
 
 
@@ -172,7 +177,7 @@ class ForwardListener(Listener):
         keys = opening_keys(self._servers)
         is_member = bool(self._servers.clusters_with(sender))
         if not keys and not believes_address(self._servers, sender):
-            raise self._refusal("strangers", ip)
+            raise self._stranger(ip, is_member=is_member)
         length = request.content_length
         if length is None or length > MAX_ENVELOPE:
             raise self._refusal("malformed", ip)
@@ -183,7 +188,7 @@ class ForwardListener(Listener):
                 message, key = open_sealed(data, keys)
                 return await self._serve_sealed(decode_request(message), key, salt_of(data))
             if not believes_address(self._servers, sender):
-                raise self._refusal("strangers", ip)
+                raise self._stranger(ip, is_member=is_member)
             if self._agent.config.acl_datacenter and request.get_extra_info(ACCEPTED) is None:
                 raise self._refusal("tls", ip, answer=NEEDS_PROTECTION)
             message = open_clear(data)
@@ -213,6 +218,11 @@ class ForwardListener(Listener):
         self._stats[f"refused_{reason}"] += 1
         log.warning("refused reason=%s from=%s", Value(why or reason), ip)
         return HttpError(403, answer)
+
+    def _stranger(self, ip: str, *, is_member: bool) -> HttpError:
+        """Refuse a request that neither a key nor its source address vouches for."""
+        answer = NOT_FOR_YOU if is_member else UNKNOWN_SOURCE.format(ip=ip)
+        return self._refusal("strangers", ip, answer=answer)
 
     @contextmanager
     def _room_for(self, size: int) -> Iterator[None]:

@@ -14,7 +14,7 @@ import pytest
 from agent.forward.envelope import open_clear, open_sealed, seal
 from agent.forward.messages import Answer as Forwarded
 from agent.forward.messages import Challenge, Request, decode_answer, encode_request
-from agent.forward.post import FORWARD_PATH
+from agent.forward.post import FORWARD_PATH, Poster
 from agent.http.endpoint import Call, Reply
 from agent.http.gate import GateLimits
 from tests.support.agents import Answer, TestAgent, eventually, parse_answer, raw_exchange, running
@@ -33,6 +33,10 @@ from tests.support.forwarding import (
 pytestmark = pytest.mark.usefixtures("no_sync")
 
 REFUSED = "This port answers members of the pool only"
+STRANGER = (
+    REFUSED + ". The request came from {}; if that is NAT or a proxy, "
+    "a gossip key (encrypt) on all agents solves it"
+)
 HEAD = (
     f"POST {FORWARD_PATH} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/octet-stream\r\n"
 )
@@ -71,7 +75,7 @@ async def test_without_a_key_members_are_answered_and_strangers_are_not() -> Non
     async with server("one", "dc1") as one:
         clear = seal(fire(), None, b"")
         answer = await post(one, clear, source="127.0.0.99")
-        assert (answer.status, answer.text) == (403, REFUSED)
+        assert (answer.status, answer.text) == (403, STRANGER.format("127.0.0.99"))
         assert stats(one) == {"refused_strangers": 1}
         assert one.agent.cluster.stats()["event_time"] == "1"
         assert (await post(one, clear)).status == 200
@@ -300,10 +304,18 @@ async def test_without_a_key_the_body_of_a_stranger_is_not_even_read() -> None:
         writer.close()
 
 
+async def test_a_client_behind_nat_is_told_the_source_address_and_the_remedy() -> None:
+    async with two_datacenters() as (web1, one, _, _):
+        for sender, target in ((web1, "/v1/kv/a"), (one, "/v1/kv/a?dc=dc2")):
+            await sender.agent.forwarder._poster.close()
+            sender.agent.forwarder._poster = Poster("127.0.0.99")
+            assert STRANGER.format("127.0.0.99") in (await sender.put(target, b"1")).text
+
+
 async def test_without_a_key_a_proxy_on_the_machine_of_a_member_is_no_member() -> None:
     async with server("one", "dc1") as one:
         answer = await post(one, seal(fire(), None, b""), more="X-Forwarded-For: 127.0.0.1\r\n")
-        assert (answer.status, answer.text) == (403, REFUSED)
+        assert (answer.status, answer.text) == (403, STRANGER.format("127.0.0.1"))
         assert stats(one) == {"refused_strangers": 1}
     async with server("one", "dc1", KEY) as one:  # the key authenticates from any address
         sealed = seal(fire(), KEY, os.urandom(16))

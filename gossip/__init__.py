@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from gossip.aio import Cluster
     from gossip.config import Config
+    from gossip.consul_events import FiredEvent, read_event
     from gossip.errors import (
         ConfigError,
         ConfigTypeError,
@@ -64,6 +65,7 @@ __all__ = [
     "Coordinate",
     "DeclaredFailed",
     "Event",
+    "FiredEvent",
     "Gap",
     "GossipError",
     "JoinError",
@@ -93,6 +95,7 @@ __all__ = [
     "WireError",
     "__version__",
     "distance",
+    "read_event",
 ]
 
 __version__ = "0.3.0"
@@ -100,6 +103,7 @@ __version__ = "0.3.0"
 _HOMES = {
     "gossip.aio": {"Cluster"},
     "gossip.config": {"Config"},
+    "gossip.consul_events": {"FiredEvent", "read_event"},
     "gossip.errors": {
         "ConfigError",
         "ConfigTypeError",

@@ -57,7 +57,7 @@ def _query(flags: ParsedFlags) -> dict[str, object]:
 
 
 def _check_pattern(key: str, pattern: str) -> None:
-    from agent.patterns import PatternError, compile_pattern  # noqa: PLC0415 - most events have no filter
+    from gossip.patterns import PatternError, compile_pattern  # noqa: PLC0415 - most events have no filter
 
     try:
         compile_pattern(pattern)  # the same engine as in the receiving agents

@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from agent.flags import suggest
-from agent.patterns import compile_pattern, searches
 from gossip.errors import ConfigError, GossipError
 from gossip.interfaces import (
     BROADCAST,
@@ -29,6 +28,7 @@ from gossip.interfaces import (
     InterfaceAddress,
     interface_addresses,
 )
+from gossip.patterns import compile_pattern, searches
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping

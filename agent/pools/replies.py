@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.patterns import compile_pattern, searches
 from gossip.events import MemberStatus, QueryAck
+from gossip.patterns import compile_pattern, searches
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence

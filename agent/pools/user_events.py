@@ -10,17 +10,14 @@ from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
 from agent.overload import BusyError
-from agent.pools.events import (
+from agent.pools.events import RING_SIZE, UserEvent, check_size
+from gossip.consul_events import (
     EVENT_PREFIX,
-    REMOTE_EXEC,
-    RING_SIZE,
+    INTERNAL_PREFIX,
     VERSION,
     EventError,
-    UserEvent,
-    check_size,
-    decode_event,
     encode_event,
-    is_for_us,
+    select_event,
     serf_event,
 )
 from gossip.errors import LimitError, WireError
@@ -37,7 +34,6 @@ __all__ = ["NEW_LEADER", "UserEvents"]
 
 log = logging.getLogger(__name__)
 
-INTERNAL_PREFIX = "consul:"
 NEW_LEADER = "consul:new-leader"
 """The event that a server fires when it becomes leader. The payload is its name."""
 MAX_FIRING = 256
@@ -164,19 +160,6 @@ class UserEvents:
         self._kept.append(event)
 
     def read(self, received: SerfEvent) -> UserEvent | None:
-        """Decode a Consul or plain Serf event. Return None if it is not meant for this agent.
-
-        Raises:
-            WireError: a Consul event is malformed.
-            EventError: a filter does not compile.
-        """
-        name = received.name
-        if not name.startswith(INTERNAL_PREFIX):
-            return serf_event(name, received.payload, received.ltime)
-        if not name.startswith(EVENT_PREFIX):
-            return None
-        event = decode_event(received.payload, received.ltime)
-        wanted = event.name != REMOTE_EXEC and is_for_us(
-            event, self._node_name, (service.entry for service in self._services)
-        )
-        return event if wanted else None
+        """Decode an event if it is meant for this agent; see `select_event` for the errors."""
+        services = (service.entry for service in self._services)
+        return select_event(received, self._node_name, services)

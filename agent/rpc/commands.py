@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any
 
 from agent.config.rules import RESERVED_TAGS
 from agent.logs.lines import Value
-from agent.patterns import PatternError, compile_pattern, searches
 from agent.process.runtime import runtime_stats
 from agent.rpc.command_error import RpcError
 from gossip.errors import JoinError
+from gossip.patterns import PatternError, compile_pattern, searches
 from gossip.wire.address import parse_ip
 from gossip.wire.codec import boolean, raw, text, text_map, texts
 
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
     from typing import TypeAlias
 
-    from agent.patterns import Pattern
     from agent.rpc.session import Session
     from gossip.events import Member
+    from gossip.patterns import Pattern
     from gossip.wire.rpc import Request
 
     Body: TypeAlias = Mapping[str, Any] | None

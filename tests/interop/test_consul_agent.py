@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.pools.events import EVENT_PREFIX, decode_event, encode_event
 from gossip import UserEvent
+from gossip.consul_events import EVENT_PREFIX, decode_event, encode_event
 from simulations.local.http_requests import Response, request
 from simulations.local.wait import eventually
 from tests.support.agents import FAST, TestAgent, running

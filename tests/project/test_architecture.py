@@ -43,7 +43,7 @@ IMPURE = {
 ONLY_IN = {  # within gossip
     "msgpack": {"gossip.wire.codec", "gossip.recording.format"},
     "cryptography": {"gossip.wire.keyring"},
-    "re2": {"gossip.serf.incoming_queries"},
+    "re2": {"gossip.serf.incoming_queries", "gossip.patterns"},
     "asyncio_dgram": {"gossip.datagrams"},
 }
 LAZY = {"cryptography", "re2"}

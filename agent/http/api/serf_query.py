@@ -13,9 +13,9 @@ from agent.http.access import in_path, writes
 from agent.http.api.operator import relay_factor_of
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
-from agent.patterns import PatternError, compile_pattern
 from agent.pools.replies import Expected
 from gossip.events import QueryAck, QueryAnswer
+from gossip.patterns import PatternError, compile_pattern
 from gossip.serf.incoming_queries import INTERNAL_PREFIX
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from typing import TypeAlias
 from agent.http.filters.fields import Kind, Leaf, ListOf, MapOf, Record
 from agent.http.filters.syntax import All, Any, Expression, FilterError, Match, Not, Operator, parse
 from agent.http.query import parse_truth
-from agent.patterns import PatternError, compile_pattern, searches
+from gossip.patterns import PatternError, compile_pattern, searches
 
 __all__ = ["Matches", "compile_filter"]
 

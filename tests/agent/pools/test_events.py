@@ -18,17 +18,14 @@ from hypothesis import strategies as st
 from agent.pools import events as module
 from agent.pools.events import (
     EventBuffer,
-    EventError,
     UserEvent,
     check_event,
     check_size,
-    decode_event,
-    encode_event,
     event_index,
-    is_for_us,
     new_event,
 )
 from agent.store.entries import ServiceEntry
+from gossip.consul_events import EventError, decode_event, encode_event, is_for_us
 from gossip.errors import LimitError, WireError
 
 ID = "b54fe110-7af5-cafc-d1fb-afc8ba432b1c"
@@ -197,7 +194,7 @@ def test_a_filter_that_does_not_compile_here_is_an_event_error() -> None:
 
 def test_re2_is_loaded_only_when_a_filter_is_used() -> None:
     code = (
-        "import sys\nfrom agent.pools.events import *\n"
+        "import sys\nfrom agent.pools.events import *\nfrom gossip.consul_events import *\n"
         "e = new_event('deploy')\nassert is_for_us(e, 'n')\n"
         "decode_event(encode_event(e), 1)\nassert 're2' not in sys.modules\n"
         "new_event('deploy', node='x')\nassert 're2' in sys.modules\n"

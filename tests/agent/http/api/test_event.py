@@ -14,7 +14,8 @@ import pytest
 
 from agent.http.api import event as event_api
 from agent.http.gate import GateLimits
-from agent.pools.events import EVENT_PREFIX, UserEvent, encode_event
+from agent.pools.events import UserEvent
+from gossip.consul_events import EVENT_PREFIX, encode_event
 from gossip.events import UserEvent as SerfEvent
 from tests.support.agents import Answer, TestAgent, eventually, running
 

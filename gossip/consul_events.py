@@ -1,0 +1,249 @@
+"""Consul's user events, which agents fire for their HTTP clients: encoding and filters.
+
+A Consul event travels in a Serf user event whose name has the prefix ``consul:event:``. The payload
+is a msgpack map (current specification) with keys in this order and empty fields omitted::
+
+    ID  UUID, made by the agent that was asked to fire     sf  service filter
+    n   name                                               tf  tag filter
+    nf  node filter                                        v   version, 1
+    p   payload
+
+Every member receives the event and applies the filters itself.
+
+A plain Serf event has only a name, a payload and a Lamport time. It gets `SERF_VERSION`
+and an ID derived from those three values, so all members give it the same ID.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+import uuid
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from hashlib import blake2b
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+from gossip.arguments import checked_names, checked_text
+from gossip.errors import GossipError, WireError
+from gossip.events import UserEvent
+from gossip.patterns import PatternError, compile_pattern, searches
+from gossip.wire import codec
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from gossip.patterns import Pattern
+
+__all__ = [
+    "EVENT_PREFIX",
+    "INTERNAL_PREFIX",
+    "VERSION",
+    "EventError",
+    "FiredEvent",
+    "decode_event",
+    "encode_event",
+    "is_for_us",
+    "read_event",
+    "select_event",
+    "serf_event",
+]
+
+logger = logging.getLogger(__name__)
+
+INTERNAL_PREFIX = "consul:"
+"""The prefix of all names that Consul uses on the gossip layer."""
+EVENT_PREFIX = "consul:event:"
+"""The prefix of the events that users fire."""
+VERSION = 1
+SERF_VERSION = 0
+"""Version of a plain Serf event; Consul's own begin with 1."""
+SERF_ID = bytes.fromhex("00005e7f")
+"""The prefix that identifies the ID of a plain Serf event."""
+REMOTE_EXEC = "_rexec"
+"""The event name of Consul's remote execution. Such events are ignored."""
+
+_LAYER = "consul event"
+_UUID = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
+
+
+class EventError(GossipError, ValueError):
+    """An event is invalid. The message matches Consul's."""
+
+
+@dataclass(slots=True, frozen=True)
+class FiredEvent:
+    """A user event as it was fired, and as Consul's HTTP API shows it.
+
+    `id` is a UUID that is the same on every member. `version` is 0 for a plain Serf event.
+    """
+
+    id: str
+    name: str
+    payload: bytes = b""
+    node_filter: str = ""
+    service_filter: str = ""
+    tag_filter: str = ""
+    version: int = VERSION
+    ltime: int = 0
+    json: bytes = field(default=b"", init=False, compare=False, repr=False)
+    """The event's JSON, cached by the agent's HTTP API when the event is first listed."""
+
+
+class Service(Protocol):
+    """What the filters need to know about a service."""
+
+    @property
+    def id(self) -> str:
+        """The instance's ID."""
+
+    @property
+    def service(self) -> str:
+        """The service's name."""
+
+    @property
+    def tags(self) -> Sequence[str]:
+        """The instance's tags."""
+
+
+class _Offered(NamedTuple):
+    id: str
+    service: str
+    tags: Sequence[str]
+
+
+def read_event(
+    event: object, node: str, *, services: Mapping[str, Iterable[str]] | None = None
+) -> FiredEvent | None:
+    """Return the name, payload and ID of a user event, whether Consul's kind or plain Serf's.
+
+    Args:
+        event: anything that a subscription yields.
+        node: this member's name, for the node filter.
+        services: the tags of this member's services by service name, for the other two filters.
+
+    Returns:
+        None if it is not a user event, its filters exclude this member, or it is internal to Consul
+        (a new leader, remote execution). Also None for a damaged event, which is logged.
+
+    Raises:
+        TypeError: `node` or `services` has the wrong type.
+    """
+    checked_text("node", node)
+    if not isinstance(services, Mapping | None):
+        raise TypeError(f"services are {type(services).__name__}, not a mapping of names to tags")
+    offered = [
+        _Offered(checked_text("service", name), name, checked_names(f"tags of {name}", tags))
+        for name, tags in (services or {}).items()
+    ]
+    if not isinstance(event, UserEvent):
+        return None
+    try:
+        return select_event(event, node, offered)
+    except (WireError, EventError) as error:
+        logger.warning("event dropped name=%r error=%r", event.name, str(error))
+        return None
+
+
+def select_event(received: UserEvent, node: str, services: Iterable[Service]) -> FiredEvent | None:
+    """Decode a Consul or plain Serf event. Return None if it is not meant for this member.
+
+    Raises:
+        WireError: a Consul event is malformed.
+        EventError: a filter does not compile.
+    """
+    if not received.name.startswith(INTERNAL_PREFIX):
+        return serf_event(received.name, received.payload, received.ltime)
+    if not received.name.startswith(EVENT_PREFIX):
+        return None
+    event = decode_event(received.payload, received.ltime)
+    return event if event.name != REMOTE_EXEC and is_for_us(event, node, services) else None
+
+
+def serf_event(name: str, payload: bytes, ltime: int) -> FiredEvent:
+    """Wrap a plain Serf event. Its ID derives from the three values Serf deduplicates by."""
+    data = b"%d\0%s\0%s" % (ltime, name.encode("utf-8", "surrogateescape"), payload)
+    ident = uuid.UUID(bytes=SERF_ID + blake2b(data, digest_size=12).digest(), version=5)
+    return FiredEvent(str(ident), name, payload, version=SERF_VERSION, ltime=ltime)
+
+
+# Encoding
+
+
+def encode_event(event: FiredEvent) -> bytes:
+    """Encode an event as a Serf payload. The Lamport time is not included."""
+    fields = {
+        "ID": event.id,
+        "n": event.name,
+        "nf": event.node_filter,
+        "p": event.payload,
+        "sf": event.service_filter,
+        "tf": event.tag_filter,
+    }
+    kept = {key: value for key, value in fields.items() if value or key in {"ID", "n"}}
+    return codec.pack_current(kept | {"v": event.version})
+
+
+def decode_event(payload: bytes, ltime: int) -> FiredEvent:
+    """Decode an event. Keys may come in any order, and unknown keys are skipped.
+
+    Raises:
+        WireError: the payload is malformed, the name is missing, or the ID is not a UUID (clients
+            slice it by position).
+    """
+    fields = codec.decode_fields(payload, _LAYER)
+    try:
+        event = FiredEvent(
+            id=_canonical(codec.text(fields, b"ID")),
+            name=codec.text(fields, b"n"),
+            payload=codec.raw(fields, b"p"),
+            node_filter=codec.text(fields, b"nf"),
+            service_filter=codec.text(fields, b"sf"),
+            tag_filter=codec.text(fields, b"tf"),
+            version=codec.int64(fields, b"v"),
+            ltime=ltime,
+        )
+    except codec.FieldError as error:
+        raise WireError(f"{_LAYER}: {error.key!r}: {error.reason}", layer=_LAYER) from None
+    if not event.name:
+        raise WireError(f"{_LAYER}: it has no name", layer=_LAYER)
+    return event
+
+
+def _canonical(text: str) -> str:
+    """Validate a UUID and lowercase it, as clients expect."""
+    if not _UUID.fullmatch(text):
+        raise WireError(f"{_LAYER}: the id {text[:40]!r} is not a UUID", layer=_LAYER)
+    return text.lower()
+
+
+# Filters
+
+
+def is_for_us(event: FiredEvent, node: str, services: Iterable[Service] = ()) -> bool:
+    """Whether an event's filters select this member.
+
+    The service filter is matched against each service's ID and name. The tag filter must match a
+    tag of the same service.
+
+    Raises:
+        EventError: a filter does not compile.
+    """
+    if event.node_filter and not searches(_compile(event.node_filter), node):
+        return False
+    if not event.service_filter:
+        return True
+    by_service = _compile(event.service_filter)
+    by_tag = _compile(event.tag_filter) if event.tag_filter else None
+    return any(
+        (searches(by_service, service.id) or searches(by_service, service.service))
+        and (by_tag is None or any(searches(by_tag, tag) for tag in service.tags))
+        for service in services
+    )
+
+
+def _compile(pattern: str) -> Pattern:
+    try:
+        return compile_pattern(pattern)
+    except PatternError as error:
+        raise EventError(str(error)) from None

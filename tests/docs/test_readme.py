@@ -56,6 +56,26 @@ def test_the_query_example_is_answered() -> None:
     assert printed == ["QueryAck(node='one')", "QueryAnswer(node='one', payload=b'42')"]
 
 
+def test_the_example_for_http_events_prints_a_fired_event() -> None:
+    (program,) = blocks("python", section("library", "Events fired over HTTP"))
+    driver = """
+import asyncio, gossip
+async def main():
+    async with Cluster(gossip.Config.lan("one", bind="127.0.0.1", port=0)) as one:
+        events = one.subscribe(kinds=(gossip.UserEvent,))
+        following = asyncio.create_task(follow(one))
+        await asyncio.sleep(0)
+        await one.fire("deploy", b"v2")
+        await anext(events)
+    await following
+asyncio.run(main())
+"""
+
+    (printed,) = output_of(program + driver)
+
+    assert printed.startswith("deploy b'v2' ")
+
+
 def test_the_retry_join_example_waits_for_its_seed() -> None:
     (program,) = blocks("python", section("library", "Join before the seeds run"))
 

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from gossip.aio import Cluster
     from gossip.config import Config
+    from gossip.consul_events import FiredEvent, read_event
     from gossip.errors import (
         ConfigError,
         ConfigTypeError,
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
         WireError,
     )
     from gossip.events import (
+        DeclaredFailed,
         Event,
         Gap,
         Member,
@@ -61,7 +63,9 @@ __all__ = [
     "ConfigError",
     "ConfigTypeError",
     "Coordinate",
+    "DeclaredFailed",
     "Event",
+    "FiredEvent",
     "Gap",
     "GossipError",
     "JoinError",
@@ -91,6 +95,7 @@ __all__ = [
     "WireError",
     "__version__",
     "distance",
+    "read_event",
 ]
 
 __version__ = "0.3.0"
@@ -98,6 +103,7 @@ __version__ = "0.3.0"
 _HOMES = {
     "gossip.aio": {"Cluster"},
     "gossip.config": {"Config"},
+    "gossip.consul_events": {"FiredEvent", "read_event"},
     "gossip.errors": {
         "ConfigError",
         "ConfigTypeError",

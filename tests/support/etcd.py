@@ -9,16 +9,22 @@ from agent.store.etcd.engine import EtcdEngine
 from agent.store.store import Store
 from agent.store.writes import KeyOperation
 from simulations.peers.etcd import EtcdCluster
+from simulations.peers.find import find_peer
 from tests.support.agents import eventually
 from tests.support.peers import missing
 
 
-def etcd_cluster(folder, size=1, *arguments, **options):
-    quick = ("--heartbeat-interval=10", "--election-timeout=100") if size == 1 else ()
+def require_etcd():
     try:
-        return EtcdCluster(folder, size, arguments=[*quick, *arguments], **options)
+        find_peer("etcd")
     except FileNotFoundError as error:
         missing(str(error))
+
+
+def etcd_cluster(folder, size=1, *arguments, **options):
+    quick = ("--heartbeat-interval=10", "--election-timeout=100") if size == 1 else ()
+    require_etcd()
+    return EtcdCluster(folder, size, arguments=[*quick, *arguments], **options)
 
 
 @asynccontextmanager

@@ -14,7 +14,7 @@ from simulations.cluster.agent import FAILED, LEFT
 from simulations.cluster.cluster import LocalCluster
 from simulations.local.python import python_module
 from simulations.local.wait import eventually
-from tests.support.etcd import etcd_cluster
+from tests.support.etcd import require_etcd
 from tests.support.processes import output_of
 
 ROUNDS = {"T1": 4, "T2": 40, "T3": 400}[os.environ.get("EFFORT", "T1")]
@@ -97,10 +97,10 @@ async def remembers(agent, others):
 @pytest.mark.timeout(60 + 60 * ROUNDS)
 @pytest.mark.parametrize(("seed", "servers"), [(1, 1), (3, 2)])
 async def test_l11_exactly_the_running_nodes_pass_20_s_after_a_server_leads_and_can_write(
-    seed, servers, tmp_path
+    seed, servers
 ):
     if servers > 1:
-        etcd_cluster(tmp_path)  # skips the test without etcd
+        require_etcd()
     dice, clock = random.Random(seed), asyncio.get_running_loop().time
     async with datacenter(servers + 3, servers, etcd_members=int(servers > 1)) as cluster:
         first, clients = cluster.agents[0], cluster.agents[servers:]

@@ -18,7 +18,7 @@ from gossip.admission import Admission
 from gossip.arguments import checked_names, checked_payload, checked_tags, checked_text
 from gossip.config import Config
 from gossip.driver import Driver
-from gossip.errors import GossipError, JoinError, LimitError, RecordError, config_error, listed
+from gossip.errors import GossipError, LimitError, RecordError, config_error
 from gossip.events import MemberStatus, QueryReceived
 from gossip.history import History
 from gossip.keyring_file import KeyringFile
@@ -28,15 +28,14 @@ from gossip.notices import NoticeLog
 from gossip.own_address import OwnAddress
 from gossip.queries import QueryHandlers, QueryReplies
 from gossip.recording.recorder import Recorder
-from gossip.resolve import resolve_all
-from gossip.retry import join_until_answered
+from gossip.retry import Joiner
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
 from gossip.serf.outgoing_queries import Question
 from gossip.snapshot_file import SnapshotWriter
 from gossip.subscriptions import Subscription
 from gossip.view import PoolView
-from gossip.wire.address import join_host_port, normal_ip, parse_ip, parse_seed
+from gossip.wire.address import normal_ip, parse_ip
 from gossip.wire.keyring import Keyring
 
 if TYPE_CHECKING:
@@ -46,7 +45,6 @@ if TYPE_CHECKING:
     from gossip.events import Admit
     from gossip.queries import QueryHandler
     from gossip.serf.key_queries import KeyChange
-    from gossip.swim.exchange import Exchange
 
 __all__ = ["Cluster", "Subscription"]
 
@@ -104,6 +102,8 @@ class Cluster(PoolView):
         )
         self.keys = KeyManager(self)
         """Changes the keys of the whole pool."""
+        self.joiner = Joiner(self._usable, self._driver.wake)
+        """Carries out `join` and `retry_join`. The agent configures it directly."""
         self._handlers = QueryHandlers(self.respond, self._clock, self._stats)
         self._notices = NoticeLog(self._clock, self._stats)
         self._left: asyncio.Future[None] | None = None
@@ -181,6 +181,7 @@ class Cluster(PoolView):
         self._history.resume(self._node)
         if self._recorder is not None:
             self._recorder.attach(self._node, self._clock())
+        self.joiner.start(self._node, self._history, machine)
         self._driver.run(self._node)
         if not self.config.advertise:
             self._own_address.follow(self._node)
@@ -190,6 +191,7 @@ class Cluster(PoolView):
         self._closed = True
         self._own_address.close()
         await self._driver.close()
+        await self.joiner.close()
         await self._handlers.close()
         if self._keyring_file is not None:
             await self._keyring_file.close()
@@ -234,41 +236,7 @@ class Cluster(PoolView):
             JoinError: no node was reached (one line per address), or this node has left.
             GossipError: the cluster is closed.
         """
-        self._history.look(self._usable())
-        return await self._join(addresses, ignore_old=ignore_old_events and not self._history.known)
-
-    async def join_at_start(self, addresses: Sequence[str]) -> int:
-        """`join` as the last step of a program's start.
-
-        A newcomer skips old events even if another node has joined it since `start`, which happens
-        when several start together with one list of seeds.
-        """
-        return await self._join(addresses, ignore_old=not self._history.returned)
-
-    async def _join(self, addresses: Sequence[str], *, ignore_old: bool) -> int:
-        node = self._usable()
-        seeds = checked_names("addresses", addresses)
-        if not seeds:
-            raise JoinError("there is no address to join")
-        default_port = self.config.port or self.local_address[1]
-        targets, errors = await resolve_all(seeds, default_port)
-        self._usable()  # the cluster may have closed during the lookup
-        if node.lifecycle is not Lifecycle.ALIVE:
-            raise JoinError("the node has left and cannot join again; start another one")
-        exchanges = node.join(targets, self._clock(), ignore_old=ignore_old)
-        self._driver.wake()
-        await asyncio.gather(*(_finished(exchange) for exchange in exchanges))
-        joined = 0
-        for exchange in exchanges:
-            if exchange.error is None:
-                joined += 1
-            else:
-                errors.append(
-                    f"Failed to join {join_host_port(*exchange.address)}: {exchange.error}"
-                )
-        if not joined:
-            raise JoinError(listed(errors))
-        return joined
+        return await self.joiner.join(addresses, ignore_old_events=ignore_old_events)
 
     async def retry_join(
         self,
@@ -277,11 +245,12 @@ class Cluster(PoolView):
         ignore_old_events: bool = True,
         max_pause: float = 30.0,
     ) -> int:
-        """Retry `join` until a node answers, for seeds that may start later than this node.
+        """Retry `join` until a node answers, and stay joined to these seeds from then on.
 
-        Each failed attempt is logged. Cancel the call to give up, for example with
-        ``asyncio.timeout``. This node's own address counts as an answer, so all nodes can share one
-        seed list.
+        Failed attempts are logged. Cancel the call to give up, for example with
+        ``asyncio.timeout``. This node's own answer ends the call too, so all nodes can share one
+        seed list. Until it leaves or closes, the cluster then keeps resolving the seeds and joins
+        the addresses that are not live members. A further call adds its seeds.
 
         Args:
             addresses: as for `join`.
@@ -297,18 +266,8 @@ class Cluster(PoolView):
             JoinError: there is no address, or this node has left.
             GossipError: the cluster was closed before or during the call.
         """
-        node = self._usable()
-        seeds = checked_names("addresses", addresses)
-        for seed in seeds:
-            parse_seed(seed, self.local_address[1])
-        if not max_pause > 0:
-            raise LimitError(f"max_pause {max_pause} is not above 0")
-        return await join_until_answered(
-            lambda: self.join(seeds, ignore_old_events=ignore_old_events),
-            hopeless=lambda: not seeds or node.lifecycle is not Lifecycle.ALIVE,
-            closed=self.closed,
-            max_pause=max_pause,
-            dice=self._machine.dice(),
+        return await self.joiner.retry_join(
+            addresses, ignore_old_events=ignore_old_events, max_pause=max_pause
         )
 
     async def leave(self) -> None:
@@ -563,18 +522,6 @@ class Cluster(PoolView):
         if node.lifecycle is Lifecycle.LOST_NAME and self._closing is None:
             self._closing = asyncio.create_task(self.close())
         self._history.look(node)
+        self.joiner.look()
         if self._snapshot is not None:
             self._snapshot.look()
-
-
-async def _finished(exchange: Exchange) -> None:
-    """Wait until an exchange is done."""
-    done = asyncio.get_running_loop().create_future()
-
-    def finish(_exchange: Exchange, _now: float) -> None:
-        if not done.done():
-            done.set_result(None)
-
-    if not exchange.done:
-        exchange.on_done(finish)
-        await done

@@ -4,20 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from typing import TYPE_CHECKING, Any
+from contextlib import nullcontext
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from gossip.errors import ConfigError
 from gossip.wire.address import normal_ip, parse_seed
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from gossip.wire.address import Address
 
-__all__ = ["resolve", "resolve_all"]
+__all__ = ["MAX_RESOLVED", "Lookup", "Resolver", "resolve"]
 
 MAX_RESOLVED = 256
 """Addresses tried in one join, all names together."""
+MAX_LOOKUPS = 4
+"""Names looked up at the same time. Each lookup occupies a thread of the loop's executor."""
+LOOKUP_TIMEOUT = 30.0
+"""Seconds after which a lookup has failed. The system's resolver usually gives up sooner."""
 
 
 async def resolve(seed: str, default_port: int) -> list[Address]:
@@ -30,6 +33,8 @@ async def resolve(seed: str, default_port: int) -> list[Address]:
         OSError: the name has no address, or the resolver does not answer.
     """
     _, host, port = parse_seed(seed, default_port)
+    if _is_ip(host) and "%" not in host:  # it must not wait for a thread behind lookups that hang
+        return [(normal_ip(host), port)]
     loop = asyncio.get_running_loop()
     try:
         if "%" in host:  # uvloop would drop the zone; a numeric lookup does not block
@@ -41,18 +46,54 @@ async def resolve(seed: str, default_port: int) -> list[Address]:
     return list(dict.fromkeys((_ip(info[4]), port) for info in found))
 
 
-async def resolve_all(seeds: Iterable[str], default_port: int) -> tuple[list[Address], list[str]]:
-    """Return up to `MAX_RESOLVED` distinct addresses of the seeds, and the error messages."""
-    found: dict[Address, None] = {}
-    errors: list[str] = []
-    for seed in seeds:
+class Lookup(NamedTuple):
+    """The addresses of a seed, or the reason why it has none."""
+
+    addresses: list[Address]
+    error: str = ""
+
+
+class Resolver:
+    """Looks up seeds side by side. Callers that ask for the same seed share one lookup."""
+
+    def __init__(self, default_port: int) -> None:
+        self._default_port = default_port
+        self._running: dict[str, asyncio.Task[Lookup]] = {}
+        self._slots = asyncio.Semaphore(MAX_LOOKUPS)
+
+    def start(self, seed: str) -> asyncio.Task[Lookup]:
+        """Return the seed's running lookup, or a new one. Do not cancel it."""
+        if seed not in self._running:
+            self._running[seed] = asyncio.create_task(self._look_up(seed))
+        return self._running[seed]
+
+    async def close(self) -> None:
+        """Cancel the running lookups."""
+        tasks = list(self._running.values())
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _look_up(self, seed: str) -> Lookup:
         try:
-            found.update(dict.fromkeys(await resolve(seed, default_port)))
+            is_name = not _is_ip(parse_seed(seed, self._default_port)[1])
+            async with self._slots if is_name else nullcontext(), asyncio.timeout(LOOKUP_TIMEOUT):
+                return Lookup(await resolve(seed, self._default_port))
         except ConfigError as error:
-            errors.append(f"Failed to resolve {seed}: {error}")
+            reason = str(error)
         except OSError as error:
-            errors.append(f"Failed to resolve {seed}: {error.strerror or error}")
-    return list(found)[:MAX_RESOLVED], errors
+            reason = error.strerror or str(error) or "timed out"
+        finally:
+            del self._running[seed]
+        return Lookup([], f"Failed to resolve {seed}: {reason}")
+
+
+def _is_ip(host: str) -> bool:
+    try:
+        normal_ip(host)
+    except ConfigError:
+        return False
+    return True
 
 
 def _ip(address: tuple[Any, ...]) -> str:

@@ -1,56 +1,376 @@
-"""Retries a join with exponential backoff."""
+"""Joins a pool: once, until a node answers, and for as long as the cluster runs.
+
+`gossip.seeking` decides what to dial and when. This module supplies lookups, time and log lines.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
+from contextlib import suppress
+from functools import partial
+from math import inf
 from typing import TYPE_CHECKING
 
-from gossip.errors import JoinError
+from gossip.arguments import checked_names
+from gossip.errors import JoinError, LimitError, listed
+from gossip.resolve import MAX_RESOLVED, Resolver
+from gossip.seeking import WAVE_INTERVAL, Seeker
+from gossip.serf.leave import Lifecycle
+from gossip.swim.tcp_only import some_of
+from gossip.tasks import Tasks
+from gossip.wire.address import join_host_port, parse_seed
 
 if TYPE_CHECKING:
-    import random
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Callable, Iterable, Sequence
 
-__all__ = ["FIRST_PAUSE", "join_until_answered"]
+    from gossip.history import History
+    from gossip.machine import Machine
+    from gossip.resolve import Lookup
+    from gossip.serf.node import Node
+    from gossip.swim.exchange import Exchange
+    from gossip.wire.address import Address
+
+__all__ = ["FIRST_PAUSE", "Joiner"]
 
 logger = logging.getLogger(__name__)
 
 FIRST_PAUSE = 1.0
 """Longest pause after the first failure, in seconds. It doubles with each attempt."""
+LOOKUP_WAIT = 1.0
+"""Seconds that a round waits for its lookups. A slower one is dialed when it ends."""
+MAX_SEEDS = 1024
+"""Seeds of earlier `retry_join` calls that are kept."""
+LOUD_ATTEMPTS = 40
+"""Failed attempts that are all warnings. Later ones are debug lines, except one per interval."""
+WARNING_INTERVAL = 900.0
+"""Seconds between the warnings of a member that stays alone."""
+LISTED = 3
+"""Seeds or errors in one log line. The rest are counted."""
 
 
-async def join_until_answered(
-    join: Callable[[], Awaitable[int]],
-    *,
-    hopeless: Callable[[], bool],
-    closed: asyncio.Future[None],
-    max_pause: float,
-    dice: random.Random,
-) -> int:
-    """Call `join` until it succeeds.
+class Joiner:
+    """The joins of one cluster.
 
     Args:
-        join: one attempt; gives the number of nodes reached, or raises JoinError.
-        hopeless: whether no further attempt can succeed; the last error is raised then.
-        closed: ends a pause early, so that `join` can raise its reason.
-        max_pause: longest pause between attempts, seconds.
-        dice: spreads the attempts of nodes that were started together.
+        usable: returns the node, or raises if the cluster may not be used.
+        wake: has the driver send the node's output.
+
+    Attributes:
+        log: receives the lines about seeds.
+        is_wanting: returns whether the program misses a member that the seeds may lead to. They
+            are then tried as often as by a lone member.
     """
-    attempt, pause = 1, min(FIRST_PAUSE, max_pause)
-    while True:
-        try:
-            reached = await join()
-        except JoinError as error:
-            if hopeless():
-                raise
-            wait = dice.uniform(0.5, 1.0) * pause
-            reason = "; ".join(str(error).split("\n\t* ")[1:]) or error
-            logger.warning(
-                "join failed, next attempt in %.1f s attempt=%d error=%s", wait, attempt, reason
-            )
-            await asyncio.wait([closed], timeout=wait)
-        else:
-            logger.info("joined nodes=%d attempt=%d", reached, attempt)
+
+    def __init__(self, usable: Callable[[], Node], wake: Callable[[], None]) -> None:
+        self.log = logger
+        self.is_wanting: Callable[[], bool] = lambda: False
+        self._usable = usable
+        self._wake = wake
+        self._kept: dict[str, bool] = {}  # whether to ignore old events, by seed
+        self._calls: list[dict[str, bool]] = []  # the same for each `retry` that still runs
+        self._is_paced = False
+        self._is_running = self._is_seeking = False
+        self._members_version = -1
+        self._changed = asyncio.Event()
+        self._answers: set[asyncio.Event] = set()
+        self._lookups: dict[str, asyncio.Task[Lookup]] = {}
+        self._lookup_errors: dict[str, str] = {}
+        self._was_alone = True
+        self._warn_at = 0.0
+        self._tasks = Tasks(logger)
+
+    def start(self, node: Node, history: History, machine: Machine) -> None:
+        """Begin to serve a node."""
+        self._node, self._history, self._clock = node, history, machine.clock
+        self._new_dice = machine.dice
+        self._port = node.config.port or node.membership.own.info.port
+        self._resolver = Resolver(self._port)
+        self._is_running = True
+
+    async def close(self) -> None:
+        """Stop seeking, and make running calls raise."""
+        if self._is_running:
+            self._is_running = False
+            for answer in self._answers:
+                answer.set()
+            await self._tasks.cancel()
+            await self._resolver.close()
+
+    def look(self) -> None:
+        """Notice a change of the members. Call it after the node's inputs."""
+        if self._is_seeking and self._node.members.version != self._members_version:
+            self._members_version = self._node.members.version
+            self._changed.set()
+
+    @property
+    def misses_seeds(self) -> bool:
+        """Whether a seed has no address, or one that leads neither to a member nor to this node."""
+        return self._is_seeking and bool(self._seeker.missing())
+
+    # Joining
+
+    async def join(
+        self, addresses: Sequence[str], *, ignore_old_events: bool = True, at_start: bool = False
+    ) -> int:
+        """See `gossip.Cluster.join`.
+
+        `at_start` marks the last step of a program's start. A newcomer then skips old events even
+        if another node has joined it already, as happens when several start with one seed list.
+        """
+        node = self._usable()
+        seeds = _checked(addresses)
+        ignore_old = ignore_old_events and self._is_newcomer(at_start=at_start)
+        lookups = await self._look_up(seeds)
+        targets = dict.fromkeys(at for lookup in lookups.values() for at in lookup.addresses)
+        exchanges = node.join(list(targets)[:MAX_RESOLVED], self._clock(), ignore_old=ignore_old)
+        if reached := await self._count_answers(exchanges):
             return reached
-        attempt, pause = attempt + 1, min(2 * pause, max_pause)
+        errors = [lookup.error for lookup in lookups.values() if lookup.error]
+        errors += (f"Failed to join {join_host_port(*e.address)}: {e.error}" for e in exchanges)
+        raise JoinError(listed(errors))
+
+    async def retry_join(
+        self, addresses: Sequence[str], *, ignore_old_events: bool, max_pause: float
+    ) -> int:
+        """See `gossip.Cluster.retry_join`."""
+        self._usable()
+        seeds = checked_names("addresses", addresses)
+        for seed in seeds:
+            parse_seed(seed, self._port)
+        if not max_pause > 0:
+            raise LimitError(f"max_pause {max_pause} is not above 0")
+        dice, pause = self._new_dice(), min(FIRST_PAUSE, max_pause)
+
+        def failed(attempt: int, reason: str, level: int) -> float:
+            nonlocal pause
+            wait, pause = dice.uniform(0.5, 1.0) * pause, min(2 * pause, max_pause)
+            text = "join failed, next attempt in %.1f s attempt=%d error=%s"
+            self.log.log(level, text, wait, attempt, reason)
+            return wait
+
+        return await self.retry(_checked(seeds), failed, ignore_old_events=ignore_old_events)
+
+    async def retry(
+        self,
+        seeds: Sequence[str],
+        failed: Callable[[int, str, int], float],
+        *,
+        ignore_old_events: bool = True,
+        at_start: bool = False,
+        paced: bool = False,
+    ) -> int:
+        """Make attempts until a node answers, then keep the seeds. Return how many answered.
+
+        Args:
+            seeds: as for `join`.
+            failed: takes a failed attempt's number, its reason and a log level. It returns the
+                seconds until the next attempt, or raises to give up.
+            ignore_old_events: as for `join`.
+            at_start: as for `join`.
+            paced: dial nothing between the attempts.
+        """
+        self._usable()
+        call = dict.fromkeys(seeds, ignore_old_events)
+        ignore_old = ignore_old_events and self._is_newcomer(at_start=at_start)
+        self._calls.append(call)
+        self._is_paced = paced
+        try:
+            self._update_seeds()
+            reached = await self._attempts(list(call), failed, ignore_old=ignore_old)
+            earlier = [item for item in self._kept.items() if item[0] not in call]
+            if len(earlier) > MAX_SEEDS:
+                self.log.warning("too many seeds, forgetting the oldest limit=%d", MAX_SEEDS)
+            self._kept = dict(earlier[-MAX_SEEDS:]) | call
+            return reached
+        finally:
+            self._calls.remove(call)
+            self._is_paced = False
+            self._update_seeds()
+
+    def keep(self, seeds: Iterable[str]) -> None:
+        """Stay joined to these seeds instead of the earlier ones."""
+        self._kept = dict.fromkeys(seeds, True)
+        if self._kept or self._is_seeking:
+            self._update_seeds()
+
+    async def _attempts(
+        self, seeds: list[str], failed: Callable[[int, str, int], float], *, ignore_old: bool
+    ) -> int:
+        seeker, attempt, since, warn_at = self._seeker, 0, inf, 0.0
+        seeker.answered.difference_update(seeker.addresses(seeds))  # answers to an earlier call
+        while True:
+            attempt += 1
+            lookups = await self._look_up(seeds)
+            seeker.note(self._addresses(lookups))
+            addresses = seeker.addresses(seeds)
+            if not seeker.answered.isdisjoint(addresses):
+                dials = []  # a round got an answer meanwhile
+            elif attempt == 1:
+                dials = seeker.join(addresses[:MAX_RESOLVED], self._clock(), ignore_old=ignore_old)
+            else:
+                dials = seeker.join_again(seeds, since, self._clock())
+            reached = await self._count_answers(dials)
+            if reached := reached or self._count_reached(seeds):
+                if seeker.is_alone:
+                    self.log.info("no other member found yet, the seeds will be tried again")
+                else:
+                    self.log.info("joined nodes=%d attempt=%d", reached, attempt)
+                return reached
+            self._check_alive()
+            since, level = self._clock(), logging.DEBUG
+            if attempt <= LOUD_ATTEMPTS or since >= warn_at:
+                level, warn_at = logging.WARNING, since + WARNING_INTERVAL
+            await self._pause(seeds, failed(attempt, self._reason(seeds), level))
+
+    def _count_reached(self, seeds: list[str]) -> int:
+        """Return how many addresses of the seeds are in the pool, if a round got an answer."""
+        seeker = self._seeker
+        addresses = seeker.addresses(seeds)
+        if seeker.answered.isdisjoint(addresses):
+            return 0
+        return sum(at in seeker.answered or seeker.is_member(at) for at in addresses)
+
+    async def _pause(self, seeds: list[str], seconds: float) -> None:
+        """Wait for `seconds`, or until a round gets an answer from these seeds."""
+        answer = asyncio.Event()
+        self._answers.add(answer)
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(seconds):
+                    while self._is_running and not self._count_reached(seeds):
+                        answer.clear()
+                        await answer.wait()
+        finally:
+            self._answers.remove(answer)
+
+    async def _look_up(self, seeds: Sequence[str]) -> dict[str, Lookup]:
+        """Resolve the seeds of a join. Raise if the node has closed or left meanwhile."""
+        self._check_alive()
+        tasks = {seed: self._resolver.start(seed) for seed in seeds}
+        await asyncio.wait(tasks.values())
+        self._check_alive()
+        return {seed: task.result() for seed, task in tasks.items()}
+
+    async def _count_answers(self, exchanges: Sequence[Exchange]) -> int:
+        self._wake()
+        await asyncio.gather(*map(_finished, exchanges))
+        return sum(exchange.error is None for exchange in exchanges)
+
+    def _check_alive(self) -> None:
+        if self._usable().lifecycle is not Lifecycle.ALIVE:
+            raise JoinError("the node has left and cannot join again; start another one")
+
+    def _is_newcomer(self, *, at_start: bool = False) -> bool:
+        self._history.look(self._node)
+        return not (self._history.returned if at_start else self._history.known)
+
+    # Staying joined
+
+    def _seeds(self) -> dict[str, bool]:
+        return {seed: skip for part in (self._kept, *self._calls) for seed, skip in part.items()}
+
+    def _ignores_old(self) -> bool:
+        return self._is_newcomer() and all(self._seeds().values())
+
+    def _update_seeds(self) -> None:
+        if not self._is_running:
+            return
+        if not self._is_seeking:
+            self._is_seeking = True
+            self._seeker = Seeker(
+                self._node, self._new_dice(), ignore_old=self._ignores_old, on_answer=self._answered
+            )
+            self._seeker.is_wanting = self.is_wanting
+            self._tasks.spawn(self._seek())
+        seeds, now = self._seeds(), self._clock()
+        self._lookup_errors = {s: error for s, error in self._lookup_errors.items() if s in seeds}
+        self._seeker.keep(seeds, now)
+        # The members seek too, so one of them may dial a newcomer first.
+        self._node.skip_old_events(bool(seeds) and self._ignores_old(), now)
+        self._changed.set()
+
+    async def _seek(self) -> None:
+        seeker = self._seeker
+        while True:
+            self._changed.clear()
+            due = inf
+            if not self._is_paced:
+                self._was_alone |= seeker.is_alone
+                if seeker.step(self._clock()):
+                    await self._round()
+                self._wake()
+                due = seeker.due
+            await asyncio.sleep(WAVE_INTERVAL)  # a step walks the members, which may change often
+            with suppress(TimeoutError):
+                async with asyncio.timeout(None if due == inf else due - self._clock()):
+                    await self._changed.wait()
+
+    async def _round(self) -> None:
+        self._warn_if_alone()
+        seeds = [seed for seed in self._seeker.seeds if seed not in self._lookups]
+        tasks = {seed: self._resolver.start(seed) for seed in seeds}
+        if tasks:
+            await asyncio.wait(tasks.values(), timeout=LOOKUP_WAIT)
+        lookups = {seed: task.result() for seed, task in tasks.items() if task.done()}
+        self._seeker.found(self._addresses(lookups), self._clock())
+        for seed, task in tasks.items():
+            if not task.done():
+                self._lookups[seed] = task
+                task.add_done_callback(partial(self._found_late, seed))
+
+    def _found_late(self, seed: str, task: asyncio.Task[Lookup]) -> None:
+        del self._lookups[seed]
+        if self._is_running and not task.cancelled():
+            self._seeker.found(self._addresses({seed: task.result()}), self._clock())
+            self._wake()
+            self._changed.set()
+
+    def _addresses(self, lookups: dict[str, Lookup]) -> dict[str, list[Address]]:
+        """Return the addresses by seed, and remember the errors for the log."""
+        self._lookup_errors.update({seed: lookup.error for seed, lookup in lookups.items()})
+        return {seed: lookup.addresses for seed, lookup in lookups.items()}
+
+    def _answered(self, address: Address) -> None:
+        for answer in self._answers:
+            answer.set()
+        if not self._seeker.is_alone:
+            if not self._calls and (self._was_alone or self._seeker.is_member(address)):
+                self.log.info("joined through a seed address=%s", join_host_port(*address))
+            self._was_alone = False
+
+    def _warn_if_alone(self) -> None:
+        now = self._clock()
+        if not self._seeker.is_alone:
+            self._was_alone, self._warn_at = False, 0.0
+        elif not self._calls and now >= self._warn_at and (missing := self._seeker.missing()):
+            self._warn_at = now + WARNING_INTERVAL
+            seeds, reason = some_of(missing, LISTED), json.dumps(self._reason(missing))
+            self.log.warning("no other member is alive, trying seeds=%s error=%s", seeds, reason)
+
+    def _reason(self, seeds: list[str]) -> str:
+        """Say in one line why these seeds have not answered."""
+        errors = [error for seed in seeds if (error := self._lookup_errors.get(seed))]
+        errors += self._seeker.errors(seeds)
+        more = f"; and {len(errors) - LISTED} more" if len(errors) > LISTED else ""
+        return "; ".join(errors[:LISTED]) + more or "no answer yet"
+
+
+def _checked(addresses: Sequence[str]) -> Sequence[str]:
+    if seeds := checked_names("addresses", addresses):
+        return seeds
+    raise JoinError("there is no address to join")
+
+
+async def _finished(exchange: Exchange) -> None:
+    """Wait until an exchange is done."""
+    done = asyncio.get_running_loop().create_future()
+
+    def finish(_exchange: Exchange, _now: float) -> None:
+        if not done.done():
+            done.set_result(None)
+
+    if not exchange.done:
+        exchange.on_done(finish)
+        await done

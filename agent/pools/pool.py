@@ -25,7 +25,7 @@ from gossip.events import MemberUpdated
 from gossip.tasks import Tasks
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Coroutine, Sequence
+    from collections.abc import Awaitable, Callable, Sequence
     from pathlib import Path
 
     from agent.pools.coordinates import NodeCoordinate
@@ -76,7 +76,6 @@ class Pool:
         self.history = History(self.cluster, self._index_base, wan=name == "wan")
         self.cluster.on_query(witnesses.QUERY, partial(witnesses.testify, self.cluster))
         self._joining: asyncio.Task[None] | None = None
-        self._searching = False
         self._tasks = Tasks(self.log)
 
     # Lifecycle
@@ -94,16 +93,16 @@ class Pool:
     async def join_configured(self) -> None:
         """Join `start_join` now, and retry `retry_join` in the background until one answers.
 
-        Both lists are tried again whenever the agent loses contact with the pool.
+        From then on, the agent joins every address of both lists that is not a live member.
 
         Raises:
             JoinError: no `start_join` address answered.
         """
         if addresses := self.seeds.settings.start_join:
-            count = await self.cluster.join_at_start(addresses)
+            count = await self.cluster.joiner.join(addresses, at_start=True)
             self.log.info("joined at start nodes=%d", count)
-        if self.seeds.addresses:
-            self._restart_join(self._find_and_stay())
+        self.seeds.keep()
+        self._search()
 
     def follow(self, settings: SeedSettings, reconnect_timeout: float) -> None:
         """Apply reloaded seeds and a new reconnect timeout, in seconds.
@@ -117,11 +116,10 @@ class Pool:
         if settings == old:
             return
         tried = old.addresses
-        if self._searching:
-            self._restart_join(self._find_and_stay())
+        self.seeds.keep()
+        if self._joining is not None and not self._joining.done():
+            self._search()
             tried += settings.retry_join
-        elif self._joining is None and settings.addresses:
-            self._restart_join(self.seeds.stay_joined())
         if new := [address for address in settings.addresses if address not in tried]:
             self._tasks.spawn(self._join_new(new))
 
@@ -137,19 +135,14 @@ class Pool:
         await self._tasks.cancel()
         await self.cluster.close()
 
-    def _restart_join(self, work: Coroutine[object, object, None]) -> None:
-        """Replace the running join task."""
+    def _search(self) -> None:
+        """Begin the attempts to join through `retry_join`, in place of any earlier ones."""
         if self._joining is not None:
             self._joining.cancel()
-        self._joining = self._tasks.spawn(work)
+        self._joining = self._tasks.spawn(self._join_or_give_up())
 
-    async def _find_and_stay(self) -> None:
-        """Join through `retry_join`, and rejoin whenever contact is lost."""
-        self._searching = True
-        if await self.seeds.join():
-            self._searching = False  # stays True on cancellation: another search has begun
-            await self.seeds.stay_joined()
-        else:
+    async def _join_or_give_up(self) -> None:
+        if not await self.seeds.join():
             self._give_up()
 
     async def _join_new(self, addresses: Sequence[str]) -> None:

@@ -56,6 +56,7 @@ _OTHER_INPUTS: dict[str, _Arguments] = {
     ),
     "close_query": lambda query, now: (now, query.ltime, query.id),
     "respond": lambda query, payload, now: (now, query.name, payload, query.ltime, query.id),
+    "skip_old_events": lambda skip, now: (now, skip),
     "set_tags": lambda tags, now: (now, dict(tags)),
     "set_reconnect_timeout": lambda seconds, now: (now, seconds),
     "move": lambda addr, now: (now, addr),

@@ -230,6 +230,10 @@ class Node:
             exchanges.append(exchange)
         return exchanges
 
+    def skip_old_events(self, skip: bool, _now: float) -> None:  # noqa: FBT001 - a recorded input
+        """Skip the events from before the first contact with a member, whichever side dials."""
+        self.user_events.skips_at_first_contact = skip
+
     def leave(self, now: float) -> None:
         """Leave gracefully; `lifecycle` is LEFT when it is done and the driver may stop."""
         if self.lifecycle is Lifecycle.ALIVE:

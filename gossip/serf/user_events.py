@@ -28,6 +28,8 @@ __all__ = ["UserEvents"]
 class UserEvents:
     """The user events of a `Node`."""
 
+    skips_at_first_contact = False  # a class attribute, because older flight records lack it
+
     def __init__(self, node: Node, requests: Requests) -> None:
         self._node = node
         self._queue = node.membership.dissemination.events
@@ -80,7 +82,7 @@ class UserEvents:
         `ignore_old` skips the events fired before this exchange.
         """
         node = self._node
-        if ignore_old:
+        if ignore_old or (self.skips_at_first_contact and node.stats["states_merged"] == 1):
             self.forget_before(state.event_ltime)
         new = []
         for ltime, events in state.events:  # in the order of the peer's slots

@@ -103,6 +103,8 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         """Every packet in order."""
         self.wires = Wires(self)
         self.machines: dict[str, VirtualMachine] = {}
+        self.dns: dict[str, list[str]] = {}
+        """Further host names, each with its machine names or IP addresses. Change it at will."""
         self._now = START
         raise_fence(self)
 
@@ -278,7 +280,10 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return transport, protocol
 
     async def getaddrinfo(self, host: Any, port: Any, **_: Any) -> list[Any]:
-        """Resolve an IP address, a machine name or ``localhost``."""
+        """Resolve a name in `dns`, an IP address, a machine name or ``localhost``."""
+        return [self._address_info(one, port) for one in self.dns.get(host) or [host]]
+
+    def _address_info(self, host: Any, port: Any) -> tuple[Any, ...]:
         try:
             ip = str(ipaddress.ip_address(str(host).partition("%")[0]))
         except ValueError:
@@ -287,7 +292,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
                 raise socket.gaierror(socket.EAI_NONAME, f"no machine is called {host}") from None
             ip = machine.ip if machine else "127.0.0.1"
         family = socket.AF_INET6 if ":" in ip else socket.AF_INET
-        return [(family, socket.SOCK_STREAM, 6, "", (ip, int(port or 0)))]
+        return family, socket.SOCK_STREAM, 6, "", (ip, int(port or 0))
 
     def run_in_executor(  # type: ignore[override]
         self, executor: object, func: Callable[..., _T], *args: Any

@@ -173,8 +173,9 @@ async def test_a_reload_during_the_initial_join_leaves_one_retry_loop() -> None:
         await joining
 
         await eventually(lambda: names(one) == {"one", "two"})
-        searches = [t for t in one.agent.lan._tasks._running if "stay" in repr(t.get_coro())]
-        await eventually(lambda: sum(not task.done() for task in searches) == 1)
+        joiner = one.agent.cluster.joiner
+        await eventually(lambda: not joiner._calls)
+        assert len(joiner._tasks._running) == 1
 
 
 # What needs a restart

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, Any
@@ -10,21 +9,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config.schema import Ports
-from agent.pools import seeds
-from gossip.errors import JoinError
-from gossip.events import Member, MemberStatus
 from tests.support.agents import TestAgent, eventually, running
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
     from pathlib import Path
-
-LOG = logging.getLogger("agent.lan")
-
-
-@pytest.fixture(autouse=True)
-def _soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(seeds, "FIRST_PAUSE", 0.05)
 
 
 async def isolated(agent: TestAgent) -> str:
@@ -54,7 +42,10 @@ async def test_r17_an_isolated_node_reports_it_and_rejoins_through_its_seeds(
         assert "another" in {member.name for member in b.agent.cluster.members()}
 
 
-async def test_r17_an_unreachable_seed_means_isolation_but_our_own_address_does_not() -> None:
+async def test_r17_an_unreachable_seed_means_isolation_but_our_own_address_does_not(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    caplog.set_level(logging.INFO, "agent.lan")
     settings: dict[str, Any] = {"retry_join": ("127.0.0.1:1",), "retry_interval": 60}
     async with running("a", **settings) as a:
         assert await isolated(a) == "false"
@@ -65,7 +56,7 @@ async def test_r17_an_unreachable_seed_means_isolation_but_our_own_address_does_
         port = probe.agent.cluster.local_address[1]
     async with running("b", ports=Ports(http=0, serf_lan=port), retry_join=(own,)) as b:
         await b.agent.join_configured()
-        await eventually(lambda: b.agent.seeds._pause > 0.05)  # one attempt was made
+        await eventually(lambda: "no other member found yet" in caplog.text)
         assert not b.agent.seeds.isolated
 
 
@@ -105,59 +96,10 @@ def snapshot_of(data_dir: Path) -> bytes:
     return snapshot_file(data_dir).read_bytes()
 
 
-class Pool:
-    """A fake cluster whose members the test controls."""
-
-    local_address = ("10.0.0.1", 8301)
-    members_version = 1
-    rejoining = False
-
-    def __init__(self, *alive: str) -> None:
-        self.alive = ["10.0.0.1", *alive]
-        self.tried: list[list[str]] = []
-        self.config = self
-        self.name = "10.0.0.1"
-
-    def members(self) -> list[Member]:
-        return [Member(ip, ip, 8301, {}, MemberStatus.ALIVE, 1, 5, 2, 2, 5, 4) for ip in self.alive]
-
-    async def join(self, addresses: Sequence[str]) -> int:
-        self.tried.append(list(addresses))
-        raise JoinError("nobody")
-
-    async def members_changed(self, version: int) -> int:
-        return version
-
-
-def keeper_of(pool: Pool, *addresses: str) -> seeds.Seeds:
-    settings = seeds.SeedSettings(retry_join=addresses)
-    return seeds.Seeds(pool, settings, log=LOG)  # type: ignore[arg-type]
-
-
-async def test_r16_seeds_that_are_alive_members_are_left_alone() -> None:
-    addresses = ("10.0.0.1", "10.0.0.2:8301", "n3/10.0.0.3", "10.0.0.4", "a:b:c")
-    keeper = keeper_of(Pool("10.0.0.2", "10.0.0.3"), *addresses)
-    assert await keeper._missing() == ["10.0.0.4", "a:b:c"]
-
-
-async def test_r16_missing_seeds_are_retried_while_other_members_are_alive(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(seeds, "CHECK_INTERVAL", 0.02)
-    pool = Pool("10.0.0.2")
-    keeper = keeper_of(pool, "10.0.0.2", "10.0.0.9")
-    task = asyncio.ensure_future(keeper.stay_joined())
-    await eventually(lambda: len(pool.tried) >= 3)
-    task.cancel()
-    assert pool.tried[0] == ["10.0.0.9"]
-    assert not keeper.isolated
-
-
 @pytest.mark.parametrize("has_history", [False, True])
 async def test_a_late_seed_gives_its_earlier_events_only_to_a_member_with_history(
-    monkeypatch: pytest.MonkeyPatch, has_history: bool
+    has_history: bool,
 ) -> None:
-    monkeypatch.setattr(seeds, "FIRST_PAUSE", 0.02)
     async with running("pool") as pool, running("late") as late:
         if has_history:
             async with running("friend") as friend:
@@ -165,11 +107,8 @@ async def test_a_late_seed_gives_its_earlier_events_only_to_a_member_with_histor
                 await friend.agent.leave()
         await late.agent.join(late.gossip)  # a shared list of seeds, of which only its own answers
         await pool.agent.fire("earlier")
-        settings = seeds.SeedSettings(retry_join=(pool.gossip,))
-        keeper = seeds.Seeds(late.agent.cluster, settings, log=LOG)
-        task = asyncio.ensure_future(keeper.stay_joined())
+        late.agent.cluster.joiner.keep([pool.gossip])
         await eventually(lambda: late.agent.cluster.member("pool") is not None)
-        task.cancel()
         await pool.agent.fire("later")
         await eventually(lambda: bool(late.agent.events.recent("later")))
 
@@ -186,22 +125,3 @@ async def test_a_newcomer_that_is_joined_while_it_starts_still_skips_old_events(
             await eventually(lambda: bool(new.agent.events.recent("later")))
 
             assert not new.agent.events.recent("old")
-
-
-async def test_r17_attempts_in_isolation_back_off(monkeypatch: pytest.MonkeyPatch) -> None:
-    pauses: list[float] = []
-    real = asyncio.sleep
-
-    async def sleep(seconds: float) -> None:
-        pauses.append(seconds)
-        await real(0)
-
-    monkeypatch.setattr("agent.pools.seeds.asyncio.sleep", sleep)
-    monkeypatch.setattr("agent.pools.seeds.random.uniform", lambda _a, _b: 1.0)
-    keeper = keeper_of(Pool(), "10.0.0.9")
-    task = asyncio.ensure_future(keeper.stay_joined())
-    while len(pauses) < 14:
-        await real(0)
-    task.cancel()
-    assert pauses[:4] == [0.05, 0.1, 0.2, 0.4]
-    assert pauses[13] == 60

@@ -72,7 +72,7 @@ class Joiner:
         self._calls: list[dict[str, bool]] = []  # the same for each `retry` that still runs
         self._is_paced = False
         self._is_running = self._is_seeking = False
-        self._members_version = -1
+        self._versions = (0, 0)
         self._changed = asyncio.Event()
         self._answers: set[asyncio.Event] = set()
         self._lookups: dict[str, asyncio.Task[Lookup]] = {}
@@ -100,8 +100,9 @@ class Joiner:
 
     def look(self) -> None:
         """Notice a change of the members. Call it after the node's inputs."""
-        if self._is_seeking and self._node.members.version != self._members_version:
-            self._members_version = self._node.members.version
+        versions = self._node.members.version, self._node.journal.number  # it has the suspicions
+        if versions != self._versions:
+            self._versions = versions
             self._changed.set()
 
     @property

@@ -6,7 +6,7 @@ apart for longer, would stay apart. A member therefore works in *rounds* for as 
     step --a round is due--> the driver looks up the seeds --> found --> waves of 4, 8, 16... dials
 
 A round dials only addresses that it has just looked up and that are not live members. Rounds are
-frequent while the need is *urgent*: the member is alone, none of its seeds is another live member,
+frequent while the need is *urgent*: the member is alone, none of its seeds leads to a live member,
 or the program misses a member. In a pool of more than `SEEKERS`, a member skips most of its
 rounds, so the cost of the pool does not grow with its size.
 
@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING
 
 from gossip.events import MemberStatus
 from gossip.serf.leave import Lifecycle
+from gossip.swim.members import Status
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
@@ -78,7 +79,7 @@ class _Contact:
 class Seeker:
     """Keeps one node joined to its seeds. All times are the driver's.
 
-    Call `step` at `due`, and soon after the members have changed.
+    Call `step` at `due`, and soon after a member has changed or become suspect.
 
     Attributes:
         due: when `step` has work to do.
@@ -103,7 +104,7 @@ class Seeker:
         self._on_answer = on_answer
         self._seeds: dict[str, Sequence[Address] | None] = {}  # None until the first lookup
         self._contacts: dict[Address, _Contact] = {}
-        self._live: set[Address] = set()
+        self._live: dict[Address, list[str]] = {}  # the names of the live members there
         self._members_version = -1
         self._needs = (False, False, False)
         self._pause = 1.0
@@ -145,13 +146,19 @@ class Seeker:
         return list(dict.fromkeys(at for seed in seeds for at in self._seeds.get(seed) or ()))
 
     def is_member(self, address: Address) -> bool:
-        """Whether a live member advertises this address. This node is one."""
-        members = self._node.members
+        """Whether a live member advertises this address. This node is one.
+
+        A suspect does not count: its successor may listen there already, under another name.
+        """
+        members, table = self._node.members, self._node.membership.table
         if members.version != self._members_version:
             self._members_version = members.version
-            live = (MemberStatus.ALIVE, MemberStatus.LEAVING)
-            self._live = {member.info.address for member in members if member.status in live}
-        return _without_zone(address) in self._live
+            self._live = {}
+            for member in members:
+                if member.status in {MemberStatus.ALIVE, MemberStatus.LEAVING}:
+                    self._live.setdefault(member.info.address, []).append(member.info.name)
+        records = map(table.get, self._live.get(_without_zone(address), ()))
+        return any(record is not None and record.status is not Status.SUSPECT for record in records)
 
     # Inputs
 
@@ -225,12 +232,11 @@ class Seeker:
 
     def _review(self, now: float) -> None:
         """Note which addresses are members, and hurry if a new need has arisen."""
-        own, has_seed = self._node.membership.own.info.address, False
+        has_seed = False
         for address, contact in self._contacts.items():
             if self.is_member(address):
                 contact.was_live, contact.alias_pause = True, 0.0
-                has_seed |= _without_zone(address) != own
-        has_seed = has_seed or not self.missing()
+            has_seed |= not self._is_missing(address)
         before, self._needs = self._needs, (self.is_alone, self.is_wanting(), not has_seed)
         arisen = [need and not old for need, old in zip(self._needs, before, strict=True)]
         if any(arisen):

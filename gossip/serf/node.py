@@ -222,6 +222,7 @@ class Node:
         self, addresses: Sequence[Address], now: float, *, ignore_old: bool
     ) -> list[Exchange]:
         """`join` at local time."""
+        self.user_events.join_deadline = now + self.config.tcp_timeout
         join = _Join(self)
         exchanges: list[Exchange] = []
         for address in addresses:

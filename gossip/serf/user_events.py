@@ -28,7 +28,9 @@ __all__ = ["UserEvents"]
 class UserEvents:
     """The user events of a `Node`."""
 
-    skips_at_first_contact = False  # a class attribute, because older flight records lack it
+    # These have defaults in the class, because older flight records lack them.
+    skips_at_first_contact = False
+    join_deadline = 0.0
 
     def __init__(self, node: Node, requests: Requests) -> None:
         self._node = node
@@ -71,7 +73,11 @@ class UserEvents:
     def receive(self, event: UserEvent, data: bytes, source: Address | None, now: float) -> None:
         """Deliver a gossiped event and rebroadcast its encoding `data`, if it is new."""
         node = self._node
-        if node.witness(node.event_clock, event.ltime) and self._store(event, now):
+        is_new_here = self.skips_at_first_contact and not node.stats["states_merged"]
+        if is_new_here and now < self.join_deadline:
+            # A seed that was alone gossips its old events at once, which can overtake its answer.
+            node.stats["events_before_join"] += 1
+        elif node.witness(node.event_clock, event.ltime) and self._store(event, now):
             node.stats["events_received"] += 1
             node.notify(event, now)
             node.broadcast(self._queue, data, source, now)

@@ -88,6 +88,39 @@ async def test_r16_seeds_and_the_members_of_the_last_run_are_both_tried(tmp_path
         assert known.agent.cluster.node.members.get("seed") is not None
 
 
+async def test_r16_clients_with_another_live_seed_promptly_find_a_server_that_returns() -> None:
+    async with AsyncExitStack() as stack:
+        other = await stack.enter_async_context(running("other"))
+        async with running("server", server=True) as server:
+            ports = Ports(http=0, serf_lan=server.agent.cluster.local_address[1])
+            seeds = (server.gossip, other.gossip)
+            client = await stack.enter_async_context(running("client", retry_join=seeds))
+            await client.agent.join_configured()
+            await eventually(lambda: len(other.agent.cluster.members()) == 3)
+            joiner = client.agent.cluster.joiner
+            assert not joiner.is_wanting()
+            await server.agent.leave()
+        await eventually(joiner.is_wanting)
+
+        async with running("server", server=True, ports=ports) as server:
+            await eventually(lambda: len(server.agent.cluster.members()) == 3)
+            await eventually(lambda: not joiner.is_wanting())
+
+
+async def test_r17_a_late_seed_is_joined_between_the_attempts_of_the_default_interval(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    async with running("seed") as seed:
+        address, port = seed.gossip, seed.agent.cluster.local_address[1]
+    async with running("a", retry_join=(address,), retry_max=2) as a:
+        await a.agent.join_configured()
+        await eventually(lambda: "join failed attempt=1" in caplog.text)
+
+        async with running("seed", ports=Ports(http=0, serf_lan=port)):
+            await eventually(lambda: a.agent.cluster.member("seed") is not None)
+            assert not a.agent.seeds.isolated
+
+
 def snapshot_file(data_dir: Path) -> Path:
     return data_dir / "serf" / "local.snapshot"
 

@@ -1,4 +1,4 @@
-"""The calm phase: stop all faults and check the liveness invariants L1 to L9.
+"""The calm phase: stop all faults and check the liveness invariants L1 to L9 and L12.
 
 L10 (a change wakes every blocking query) is tested with the agent.
 """
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from gossip.events import MemberFailed, MemberStatus, UserEvent
 from gossip.swim.members import Status
 from simulations.campaign.bounds import Bounds
+from simulations.campaign.whole import BecomesWhole
 from simulations.world.watch import Checker
 from simulations.world.world import NotReachedError
 
@@ -33,6 +34,7 @@ PROMISES = {
     "L7": "all queues are empty again",
     "L8": "all members see each other alive",
     "L9": "a force-leave reaches every member",
+    "L12": "the pool is whole",
 }
 """The liveness invariants that have deadlines. `Accuracy` checks L2."""
 LOOK_EVERY = 0.1
@@ -75,6 +77,7 @@ class Calm:
         """Run the checks, stopping at the first violation."""
         bounds, accuracy = self.bounds, self._watch.accuracy
         self._faults.heal()
+        BecomesWhole(self._watch, self._faults.pool, self.times)
         if not self._reach(
             "L8", bounds.converge, self.all_alive, "some running members are not seen alive"
         ):

@@ -41,6 +41,7 @@ COVERAGE = {
     "streams_refused": "a TCP connection was refused",
     "streams_timed_out": "a TCP connection timed out",
     "did_partition": "the network was partitioned",
+    "seed_lookups_changed": "the seed name gave other addresses",
     "did_cut": "a link was cut",
     "did_kill": "a node was killed",
     "did_leave": "a node left",
@@ -124,6 +125,8 @@ def plan_of(seed: int, minutes: float) -> tuple[Plan, str]:
         make = getattr(_Maker, rng.choice(makers))
         steps.append(make(rng, at, nodes, bool(settings["dead_node_reclaim_time"])))
         at += rng.expovariate(1 / 6.0)
+    if profile in {"mixed", "processes"}:
+        steps += _seed_name_changes(random.Random(f"seed name {seed}"), seconds)
     encrypted = profile == "keys" or rng.random() < 0.3
     return (
         Plan(
@@ -132,6 +135,16 @@ def plan_of(seed: int, minutes: float) -> tuple[Plan, str]:
         ),
         profile,
     )  # fmt: skip
+
+
+def _seed_name_changes(rng: random.Random, seconds: float) -> list[Step]:
+    """Draw changes of the seed name. Nodes that start meanwhile may form pools of their own."""
+    steps, at = [], 0.0
+    while (at := at + rng.expovariate(1 / 120)) < seconds:
+        nodes, count = rng.choice(("", "last:1", "last:2")), rng.choice((1, 3, 300))
+        lasts = rng.uniform(10, 120)
+        steps.append(Step(at=at, do="seed_name", nodes=nodes, count=count, seconds=lasts))
+    return steps
 
 
 class _Maker:

@@ -5,12 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError, LimitError
-from gossip.serf.leave import Lifecycle
-from gossip.swim.members import NodeInfo, Status
 from gossip.wire.keyring import Keyring
 from gossip.wire.messages import Dead, Ping
 from simulations.campaign.plan import select
 from simulations.campaign.poison import Poisoner
+from simulations.campaign.seeds import SeedName, is_newcomer
 from simulations.world.disk import Disk
 from simulations.world.network import Weather
 
@@ -18,18 +17,14 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from random import Random
 
-    from gossip.wire.address import Address
+    from gossip.swim.members import NodeInfo
     from simulations.campaign.plan import Plan, Step
     from simulations.world.host import Host
     from simulations.world.world import World
 
-__all__ = ["FIRST_KEY", "SEEDS", "Faults", "stranger_packet"]
+__all__ = ["FIRST_KEY", "Faults", "stranger_packet"]
 
 FIRST_KEY = b"the first key of"
-SEEDS = 3
-JOIN_RETRY = 5.0
-SEED_CHECK = 60.0
-"""Seconds between seed checks. A node that is alone uses JOIN_RETRY instead."""
 ROTATION_PAUSE = 5.0
 """Seconds between the install, use and remove phases of a key rotation."""
 POISON_PER_SECOND = 10.0
@@ -42,6 +37,7 @@ class Faults:
         self.world = world
         self.plan = plan
         self.pool = pool
+        self.seed_name = SeedName(world, pool)
         self._rng = rng
         self._key = FIRST_KEY
         self._keys = 0
@@ -78,26 +74,8 @@ class Faults:
             self.world.at(self.world.now + step.at, self.do, step)
 
     def stay_joined(self, host: Host) -> None:
-        """Keep joining missing seeds for as long as the host runs.
-
-        This mimics the agent's ``retry_join`` (agent/pools/seeds.py), which retries more often
-        while alone. The seeds are the oldest running nodes.
-        """
-        if not host.running or host.node.lifecycle is not Lifecycle.ALIVE:
-            return
-        table = host.node.membership.table
-        missing = []
-        for seed in self._running()[:SEEDS]:
-            record = table.get(seed.name)
-            if seed is not host and (record is None or record.status is not Status.ALIVE):
-                missing.append(seed.address)
-        if missing:
-            self.world.give(host, self._join, host, missing)
-        pause = JOIN_RETRY if table.alive <= 1 else SEED_CHECK
-        self.world.at(self.world.now + pause, self.stay_joined, host)
-
-    def _join(self, host: Host, addresses: list[Address]) -> None:
-        host.node.join(addresses, self.world.time_of(host), ignore_old=_is_newcomer(host))
+        """Have a node join through the pool's seed name, and stay joined while it runs."""
+        self.seed_name.retry_join(host)
 
     def do(self, step: Step) -> None:
         """Carry out one step now."""
@@ -109,6 +87,7 @@ class Faults:
         """End all network and machine faults. Killed nodes are not restarted."""
         world = self.world
         self._heals += 1
+        self.seed_name.change(None)
         world.network.mend()
         world.network.weather = Weather()
         for host in world.hosts.values():
@@ -152,7 +131,7 @@ class Faults:
                 self.stay_joined(self.start_node(name))
             elif peers := self._chosen_running(step.to or "random:1"):
                 host = self.world.hosts[name]
-                self.world.join(host, *peers, ignore_old=_is_newcomer(host))
+                self.world.join(host, *peers, ignore_old=is_newcomer(host))
 
     def _do_leave(self, step: Step) -> None:
         for host in self._chosen_running(step.nodes):
@@ -267,6 +246,12 @@ class Faults:
         self.world.network.partition(key, groups)
         self._later(step.seconds, self.world.network.mend, key)
 
+    def _do_seed_name(self, step: Step) -> None:
+        chosen = [host.address for host in self._chosen(step.nodes)] if step.nodes else []
+        dead = [(f"198.18.{n // 250 % 250}.{n % 250 + 1}", 7946) for n in range(step.count)]
+        self.seed_name.change([*chosen, *dead])
+        self._later(step.seconds, self.seed_name.change, None)
+
     def _do_heal(self, _step: Step) -> None:
         self.heal()
 
@@ -337,8 +322,3 @@ def stranger_packet(victim: str, reader: str, rng: Random) -> bytes:
     if rng.random() < 0.5:
         message = Ping(rng.getrandbits(32), reader)
     return message.encode()
-
-
-def _is_newcomer(host: Host) -> bool:
-    """Whether a join skips old events, as `gossip.Cluster.join` decides it."""
-    return host.disk is None or not host.disk.history.known

@@ -82,7 +82,7 @@ class Step:
     payload: str = ""
     """The event or query payload."""
     count: int = 1
-    """The number of events or packets to send at once."""
+    """The number of events or packets to send at once, or of dead addresses in the seed name."""
     tags: dict[str, str] = field(default_factory=dict)
     """New tags."""
     with_memory: bool = False
@@ -127,6 +127,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     "delay": (("delay",), ("jitter", "seconds")),
     "cut": (("nodes", "to"), ("udp_only", "seconds")),
     "partition": (("nodes",), ("to", "seconds")),
+    "seed_name": ((), ("nodes", "count", "seconds")),
     "heal": ((), ()),
     "rotate_key": ((), ()),
     "plaintext": (("nodes",), ("count",)),
@@ -135,6 +136,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
 """The actions, implemented in `simulations.campaign.faults` and `simulations.cluster.faults`.
 
 ``join`` starts a new or stopped node without a snapshot. A running node joins the peers in ``to``.
+``seed_name`` makes the seed name give each node itself, ``nodes`` and ``count`` dead addresses.
 """
 
 _ALWAYS = ("at", "do")

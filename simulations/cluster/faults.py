@@ -37,6 +37,7 @@ __all__ = ["RealFaults", "check", "needs_machines", "needs_mounts", "needs_relay
 MAX_PROCESSES = 500
 """The most agents that a large machine can start within the join timeout."""
 _IMPOSSIBLE: Final = {
+    "seed_name": "real agents are given the addresses of their seeds, not a name",
     "slow": "a process cannot be made to take longer over each input",
     "jump": "the clock of a running machine cannot be moved",
     "poison": "a real agent cannot be made to send false messages",

@@ -10,8 +10,9 @@ import shutil
 from typing import TYPE_CHECKING, Any, Final
 
 from gossip.wire.address import join_host_port
-from simulations.campaign.faults import FIRST_KEY, SEEDS
+from simulations.campaign.faults import FIRST_KEY
 from simulations.campaign.plan import PlanError
+from simulations.campaign.seeds import SEEDS
 from simulations.cluster.agent import LocalAgent
 from simulations.cluster.cluster import DEFAULT_COMMAND
 from simulations.cluster.machines import mount_memory

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+from gossip.seeking import Seeker
 from gossip.serf.delegate import SerfDelegate
 from gossip.serf.lamport import LamportClock
 from gossip.serf.leave import Departure
@@ -32,6 +33,8 @@ from simulations.campaign.planted.experiments import (
     REAPED,
     RESTART,
     RETAGGED,
+    SEED_NAME_LATE,
+    SEED_NAME_SPLIT,
     SLANDERED,
     SLOWLY,
     STRANGERS,
@@ -199,6 +202,14 @@ PLANTED: tuple[Planted, ...] = (
     Planted(
         "states are not merged (R-16)", "L8",
         replacing(StateExchange, merge=nothing), CALM,
+    ),
+    Planted(
+        "seeds are looked up only at the start (R-17)", "L12",
+        replacing(Seeker, found=nothing), SEED_NAME_LATE,
+    ),
+    Planted(
+        "only a lone member tries its seeds (R-16)", "L12",
+        replacing(Seeker, is_member=lambda self, address: not self.is_alone), SEED_NAME_SPLIT,
     ),
     Planted("events do not spread (L4)", "L4", no_gossip_of_events, CALM),
     Planted(

@@ -24,6 +24,8 @@ __all__ = [
     "REAPED",
     "RESTART",
     "RETAGGED",
+    "SEED_NAME_LATE",
+    "SEED_NAME_SPLIT",
     "SLANDERED",
     "SLOWLY",
     "STRANGERS",
@@ -107,6 +109,20 @@ REAPED = Plan(
     settings={"reconnect_timeout": 20.0, "tombstone_timeout": 20.0},
     steps=(Step(at=10, do="leave", nodes="last:1"),),
 )  # fmt: skip
+SEED_NAME_LATE = Plan(
+    nodes=3, seconds=30,
+    steps=(Step(at=5, do="seed_name"), Step(at=6, do="join", nodes="late")),
+)  # fmt: skip
+"""The name gives a new node only itself."""
+SEED_NAME_SPLIT = Plan(
+    nodes=3, seconds=30,
+    steps=(
+        Step(at=5, do="seed_name"),
+        Step(at=6, do="join", nodes="late-1,late-2"),
+        Step(at=7, do="join", nodes="late-1", to="late-2"),
+    ),
+)  # fmt: skip
+"""Two new nodes form a pool of their own."""
 FLOOD = Plan(
     nodes=3, seconds=30, settings={"max_queue_depth": 32},
     steps=(Step(at=10, do="fire", nodes="first:1", payload="x", count=200),),

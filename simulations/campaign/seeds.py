@@ -1,0 +1,81 @@
+"""The seed name of a simulated pool, and the driver of each node's `gossip.seeking.Seeker`."""
+
+from __future__ import annotations
+
+from math import inf
+from random import Random
+from typing import TYPE_CHECKING
+
+from gossip.seeking import WAVE_INTERVAL, Seeker
+
+if TYPE_CHECKING:
+    from gossip.wire.address import Address
+    from simulations.world.host import Host
+    from simulations.world.world import World
+
+__all__ = ["SEEDS", "SeedName"]
+
+SEEDS = 3
+"""Addresses of the name while it has no fault."""
+_NAME = "seeds"
+
+
+class SeedName:
+    """A name that resolves to the pool's oldest running nodes, unless a fault changes it."""
+
+    def __init__(self, world: World, pool: str) -> None:
+        self._world = world
+        self._pool = pool
+        self._wrong: list[Address] | None = None
+
+    def change(self, addresses: list[Address] | None) -> None:
+        """Give each node these addresses and its own. None ends the fault."""
+        self._wrong = addresses
+
+    def resolve(self, host: Host) -> list[Address]:
+        """Return the addresses that a node gets now."""
+        if self._wrong is not None:
+            self._world.covered["seed_lookups_changed"] += 1
+            return [host.address, *self._wrong]
+        return [one.address for one in self._world.running() if one.pool == self._pool][:SEEDS]
+
+    def retry_join(self, host: Host) -> None:
+        """Have a node join through the name and stay joined, as `gossip.Cluster.retry_join` does."""
+        dice = Random(f"seeds {self._world.seed} {host.name} {host.life}")
+        seeker = Seeker(host.node, dice, ignore_old=lambda: is_newcomer(host))
+        self._world.give(host, self._begin, host, seeker)
+
+    def _begin(self, host: Host, seeker: Seeker) -> None:
+        now = self._world.time_of(host)
+        host.node.skip_old_events(is_newcomer(host), now)
+        seeker.keep([_NAME], now)
+        seeker.note({_NAME: self.resolve(host)})
+        others = [address for address in seeker.addresses([_NAME]) if address != host.address]
+        seeker.join(others, now, ignore_old=is_newcomer(host))
+        self._look(host, seeker, -1)
+
+    def _look(self, host: Host, seeker: Seeker, version: int) -> None:
+        """Step the seeker if it is due, or if the members have changed since `version`."""
+        if not host.running or seeker.due == inf:
+            return
+        world, current = self._world, _version(host)
+        if current != version or world.time_of(host) >= seeker.due:
+            world.give(host, self._step, host, seeker)
+        else:
+            world.at(world.now + WAVE_INTERVAL, self._look, host, seeker, version)
+
+    def _step(self, host: Host, seeker: Seeker) -> None:
+        world, now = self._world, self._world.time_of(host)
+        if seeker.step(now):
+            seeker.found({_NAME: self.resolve(host)}, now)
+        world.at(world.now + WAVE_INTERVAL, self._look, host, seeker, _version(host))
+
+
+def _version(host: Host) -> int:
+    """Return a number that grows when a member changes or becomes suspect."""
+    return host.node.members.version + host.node.journal.number
+
+
+def is_newcomer(host: Host) -> bool:
+    """Whether a join skips old events, as `gossip.Cluster.join` decides it."""
+    return host.disk is None or not host.disk.history.known

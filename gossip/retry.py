@@ -70,7 +70,7 @@ class Joiner:
         self._wake = wake
         self._kept: dict[str, bool] = {}  # whether to ignore old events, by seed
         self._calls: list[dict[str, bool]] = []  # the same for each `retry` that still runs
-        self._is_paced = False
+        self._paced_calls = 0
         self._is_running = self._is_seeking = False
         self._versions = (0, 0)
         self._changed = asyncio.Event()
@@ -176,7 +176,7 @@ class Joiner:
         call = dict.fromkeys(seeds, ignore_old_events)
         ignore_old = ignore_old_events and self._is_newcomer(at_start=at_start)
         self._calls.append(call)
-        self._is_paced = paced
+        self._paced_calls += paced
         try:
             self._update_seeds()
             reached = await self._attempts(list(call), failed, ignore_old=ignore_old)
@@ -187,7 +187,7 @@ class Joiner:
             return reached
         finally:
             self._calls.remove(call)
-            self._is_paced = False
+            self._paced_calls -= paced
             self._update_seeds()
 
     def keep(self, seeds: Iterable[str]) -> None:
@@ -297,7 +297,7 @@ class Joiner:
         while True:
             self._changed.clear()
             due = inf
-            if not self._is_paced:
+            if not self._paced_calls:
                 self._was_alone |= seeker.is_alone
                 if seeker.step(self._clock()):
                     await self._round()

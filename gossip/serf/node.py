@@ -222,6 +222,7 @@ class Node:
         self, addresses: Sequence[Address], now: float, *, ignore_old: bool
     ) -> list[Exchange]:
         """`join` at local time."""
+        self.user_events.join_deadline = now + self.config.tcp_timeout
         join = _Join(self)
         exchanges: list[Exchange] = []
         for address in addresses:
@@ -229,6 +230,10 @@ class Node:
             exchange.on_done(join.exchanged)
             exchanges.append(exchange)
         return exchanges
+
+    def skip_old_events(self, skip: bool, _now: float) -> None:  # noqa: FBT001 - a recorded input
+        """Skip the events from before the first contact with a member, whichever side dials."""
+        self.user_events.skips_at_first_contact = skip
 
     def leave(self, now: float) -> None:
         """Leave gracefully; `lifecycle` is LEFT when it is done and the driver may stop."""

@@ -30,6 +30,7 @@ from agent.logs.outlet import Outlet
 from agent.process.data_dir import data_dir
 from agent.process.file_limit import FileWatch, raise_file_limit
 from agent.process.inherited import reap_inherited
+from agent.process.notify import ServiceManager
 from agent.process.output import drain_at_exit, drain_output, queue_output
 from agent.version import PRODUCT, VERSION
 from agent.watches.watcher import Watches
@@ -114,6 +115,7 @@ class _Process:
     ) -> None:
         self._at_start = config
         self._handler = handler
+        self._manager = ServiceManager()
         self._agent = Agent(config, node_id, logs=handler.watched)
         self._agent.hide_secrets = self._hide_secrets
         self._http = HttpServer(self._agent)
@@ -138,10 +140,13 @@ class _Process:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})  # see `agent.commands.agent`
         try:
             await self._start(before_bind)
+            # Waiting for -retry-join or a leader would fail the start of a pool's first agent.
+            self._manager.ready()
             self._tasks.spawn(self._follow_hangups())
             self._tasks.spawn(files.run())
             code = await self._wait()
         finally:
+            self._manager.stopping()
             await self._tasks.cancel()
             await self._watches.close()
             await self._http.close()
@@ -227,6 +232,7 @@ class _Process:
 
     async def _leave(self) -> int:
         """Leave gracefully. Return exit code 1 on a second signal or a timeout."""
+        self._manager.stopping()
         leaving = asyncio.ensure_future(self._agent.leave())
         try:
             async with asyncio.timeout(LEAVE_TIMEOUT):

@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 
 __all__ = ["exposure_of", "problem_with", "problem_with_file"]
 
+_DYNAMIC_USERS = range(61184, 65520)
+"""The IDs that systemd lends to services with ``DynamicUser=``. They may differ at each start."""
+
 
 def problem_with(
     path: Path, what: str, *, private: bool = False, file: int | None = None
@@ -80,10 +83,17 @@ def exposure_of(path: Path, what: str) -> str | None:
     by_group = ours and mode & stat.S_IRGRP and not _is_private_group(found.st_gid, {found.st_uid})
     if not (mode & stat.S_IROTH or by_group):
         return None
-    remedy = "600" if ours else "o-rwx"
+    name = shlex.quote(str(path))
+    if ours:
+        remedy = f"chmod 600 {name}"
+    elif os.geteuid() == 0 or found.st_gid in {os.getegid(), *os.getgroups()}:
+        remedy = f"chmod o-rwx {name}"
+    elif os.geteuid() in _DYNAMIC_USERS:
+        remedy = "give the service a static user, or pass the file with LoadCredential="
+    else:  # we read it as one of the others, so chmod alone would lock us out
+        remedy = f"chgrp {os.getegid()} {name} && chmod g=r,o= {name}"
     return (
-        f"{what} {path} holds secrets and has mode {mode:04o}, so that others may read it: "
-        f"chmod {remedy} {shlex.quote(str(path))}"
+        f"{what} {path} holds secrets and has mode {mode:04o}, so that others may read it: {remedy}"
     )
 
 
@@ -110,15 +120,19 @@ def _problem(
             f"what it holds and chown {'-R ' if folder else ''}{user} {name}{elsewhere}"
         )
     shown = f"{what} {path} has mode {mode:04o}, so that others may"
+    # If root is the owner and we are not root, chmod alone would lock us out.
+    chmod = "chmod" if found.st_uid == user else f"chown {user} {name} && chmod"
     if private and mode & 0o077:
-        return f"{shown} read it: chmod {'700' if folder else '600'} {name}"
+        return f"{shown} read it: {chmod} {'700' if folder else '600'} {name}"
     if sticky and mode & stat.S_ISVTX:
         return None
     by_group = (
         by_group or not mode & stat.S_IWGRP or _is_private_group(found.st_gid, {found.st_uid, user})
     )
     if mode & stat.S_IWOTH or not by_group:
-        return f"{shown} change it: chmod go-w {name}{elsewhere}"
+        if folder and mode & stat.S_ISVTX and found.st_uid != user:  # shared on purpose, as /tmp is
+            return f"{shown} change it: use a folder that does not exist yet"
+        return f"{shown} change it: {chmod} go-w {name}{elsewhere}"
     return None
 
 

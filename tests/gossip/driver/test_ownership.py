@@ -194,3 +194,46 @@ def test_the_remedy_for_another_users_file_lets_its_group_read_it(
     file.chmod(0o644)
     give_away(file, monkeypatch)
     assert f"chmod o-rwx {file}" in (exposure_of(file, "file") or "")
+
+
+def run_as(monkeypatch: pytest.MonkeyPatch, user: int, *groups: int) -> None:
+    monkeypatch.setattr(os, "geteuid", lambda: user)
+    monkeypatch.setattr(os, "getegid", lambda: user)
+    monkeypatch.setattr(os, "getgroups", lambda: list(groups))
+
+
+@pytest.mark.parametrize(
+    ("user", "in_group", "remedy"),
+    [
+        (4321, True, "chmod o-rwx {0}"),
+        (4321, False, "chgrp 4321 {0} && chmod g=r,o= {0}"),
+        (61234, False, "give the service a static user, or pass the file with LoadCredential="),
+    ],
+)
+def test_the_remedy_for_another_users_secrets_keeps_them_readable(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, user: int, in_group: bool, remedy: str
+) -> None:
+    file = tmp_path / "a.json"
+    file.touch()
+    file.chmod(0o644)
+    run_as(monkeypatch, user, *[file.stat().st_gid] * in_group)
+    assert (exposure_of(file, "file") or "").endswith(f"read it: {remedy.format(file)}")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs files of root")
+def test_the_remedy_for_roots_files_keeps_them_usable(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file = tmp_path / "keys"
+    file.touch()
+    file.chmod(0o644)
+    tmp_path.chmod(0o777)
+    run_as(monkeypatch, 4321)
+    assert f"chown 4321 {file} && chmod 600 {file}" in (
+        problem_with(file, "keyring file", private=True) or ""
+    )
+    assert f"chown 4321 {tmp_path} && chmod go-w" in (problem_with(tmp_path, "data_dir") or "")
+    tmp_path.chmod(0o1777)
+    assert (problem_with(tmp_path, "data_dir") or "").endswith(
+        "change it: use a folder that does not exist yet"
+    )

@@ -16,7 +16,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
 ENVIRONMENT = ROOT / ".venv-lowest"
-LEFT_OUT = {"matplotlib", "mypy", "numpy", "playwright", "py-consul", "ruff"}
+LEFT_OUT = {"matplotlib", "mypy", "numpy", "playwright", "py-consul", "pyyaml", "ruff", "uvicorn"}
 """Packages that the selected tests do not need."""
 TESTS = (
     "tests/gossip/driver/test_cluster.py",

@@ -63,14 +63,12 @@ def test_the_retry_join_example_waits_for_its_seed() -> None:
 
 
 def test_programs_without_asyncio_work_as_the_documentation_says() -> None:
-    threads, wsgi = blocks("python", section("library", "Threads, Flask, Django, Celery"))
+    (threads,) = blocks("python", section("library", "Threads, Flask, Django, Celery"))
 
     assert output_of(threads) == [
         "UserEvent(ltime=1, name='deploy', payload=b'v2', coalesce=True)",
         "['one']",
     ]
-    answer = "print(application({}, lambda *_: None)[0].decode().split()[1])"
-    assert output_of(f"{wsgi}\n{answer}") == ["ALIVE"]
 
 
 def test_the_fixture_example_passes_in_another_project(

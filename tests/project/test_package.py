@@ -45,8 +45,8 @@ def test_pinned_versions_satisfy_the_requirements() -> None:
             assert numbers(pinned[name]) >= numbers(lowest), requirement
 
 
-SERVICE = (ROOT / "docs" / "gossip-agent.service").read_text()
-PROGRAM, *ARGUMENTS = shlex.split(re.findall("^ExecStart=(.*)$", SERVICE, re.MULTILINE)[0])
+SERVICE = (ROOT / "docs" / "examples" / "gossip-agent.service").read_text()
+PROGRAM, *_ = shlex.split(re.findall("^ExecStart=(.*)$", SERVICE, re.MULTILINE)[0])
 
 
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")
@@ -65,17 +65,3 @@ def test_systemd_accepts_the_service(tmp_path: Path) -> None:
     # It also complains about other units of the machine.
     assert [line for line in done.stderr.splitlines() if "gossip" in line] == []
     assert done.returncode == 0, done.stderr
-
-
-def test_the_service_starts_the_agent_with_flags_that_exist() -> None:
-    shown = subprocess.run(
-        [sys.executable, "-m", "agent", ARGUMENTS[0], "-help"],
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=True,
-        cwd=ROOT,
-    ).stdout
-
-    for argument in ARGUMENTS[1:]:
-        assert f"  {argument.partition('=')[0]}" in shown

@@ -1,0 +1,114 @@
+# Three agents; gossip-0 is the server. docs/deployment.md says how to create the image and the key.
+
+# The seed name. It resolves to the addresses of all pods.
+apiVersion: v1
+kind: Service
+metadata:
+  name: gossip
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true  # pods find each other without waiting for their probes
+  selector:
+    app: gossip
+  ports:
+    - {name: gossip-tcp, port: 8301, protocol: TCP}
+    - {name: gossip-udp, port: 8301, protocol: UDP}
+---
+# The HTTP API of any ready pod.
+apiVersion: v1
+kind: Service
+metadata:
+  name: gossip-http
+spec:
+  selector:
+    app: gossip
+  ports:
+    - {name: http, port: 8500}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: gossip
+spec:
+  serviceName: gossip
+  replicas: 3
+  podManagementPolicy: Parallel  # a pod that cannot start does not hold up the others
+  selector:
+    matchLabels:
+      app: gossip
+  template:
+    metadata:
+      labels:
+        app: gossip
+    spec:
+      terminationGracePeriodSeconds: 30
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        # The default makes all files group-writable at each mount. The agent then refuses its keyring.
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: agent
+          image: registry.example.com/gossip-agent:1
+          command:
+            - sh
+            - -c
+            - |
+              case "$POD_NAME" in *-0) set -- -server -bootstrap "$@" ;; esac
+              exec gossip agent "$@"
+            - sh
+          args:
+            - -node=$(POD_NAME)
+            - -datacenter=$(POD_NAMESPACE)
+            - -bind=$(POD_IP)
+            - -retry-join=gossip.$(POD_NAMESPACE).svc.cluster.local
+            - -retry-interval=5s
+            - -encrypt-file=/etc/gossip/key
+            # A folder inside the volume, because some volumes are writable by everybody.
+            - -data-dir=/var/lib/gossip/data
+            # Other pods may read. To let them write, add -allow-write-http-from with the pod network.
+            - -client=127.0.0.1 $(POD_IP)
+            - -allow-host=gossip-http
+            - -allow-host=gossip-http.$(POD_NAMESPACE)
+            - -allow-host=gossip-http.$(POD_NAMESPACE).svc
+            - -allow-host=gossip-http.$(POD_NAMESPACE).svc.cluster.local
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+          ports:
+            - {name: server, containerPort: 8300}
+            - {name: gossip-tcp, containerPort: 8301}
+            - {name: gossip-udp, containerPort: 8301, protocol: UDP}
+            - {name: http, containerPort: 8500}
+          readinessProbe:
+            # The kubelet sends the pod's address as Host, which the agent accepts.
+            httpGet: {path: /v1/status/leader, port: 8500}
+            periodSeconds: 5
+            timeoutSeconds: 3
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/gossip}
+            - {name: key, mountPath: /etc/gossip, readOnly: true}
+      volumes:
+        - name: key
+          secret:
+            secretName: gossip-key
+            defaultMode: 0440  # the file belongs to root and to fsGroup
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 1Gi

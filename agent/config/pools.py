@@ -36,13 +36,18 @@ def member_tags(
     if config.server:
         tags |= {"raft_vsn": "3", "ft_fs": "1"}
         if (port := server_port or config.ports.server) > 0:
-            tags |= {"port": str(port), FORWARD_TAG: str(FORWARD_VERSION)}
+            tags |= {
+                "port": str(config.advertise_port_server or port),
+                FORWARD_TAG: str(FORWARD_VERSION),
+            }
         if config.bootstrap:
             tags["bootstrap"] = "1"
         if config.bootstrap_expect:
             tags["expect"] = str(config.bootstrap_expect)
         if wan_port:
-            tags["wan_join_port"] = str(wan_port)
+            # Other servers dial this port at our LAN address, where only its mapping applies.
+            shares_address = config.advertise_addr_wan in {"", config.advertise_addr}
+            tags["wan_join_port"] = str((shares_address and config.advertise_port_wan) or wan_port)
     return tags
 
 
@@ -54,6 +59,7 @@ def lan_config(
         "bind": config.lan_bind,
         "port": config.ports.serf_lan,
         "advertise": config.advertise_addr or None,
+        "advertise_port": config.advertise_port or None,
         "tags": config.member_tags(
             node_id, wan_port=config.ports.serf_wan if config.runs_wan else 0
         ),
@@ -70,6 +76,7 @@ def wan_config(
         "bind": config.wan_bind,
         "port": config.ports.serf_wan,
         "advertise": config.advertise_addr_wan or config.advertise_addr or None,
+        "advertise_port": config.advertise_port_wan or None,
         "tags": config.member_tags(node_id),
         "reconnect_timeout": config.reconnect_timeout_wan,
     }

@@ -179,8 +179,8 @@ def _address_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
     for key in ("serf_lan_allowed_cidrs", "serf_wan_allowed_cidrs"):
         yield from _network_problems(key, getattr(config, key))
     for key, port_key in (
-        ("advertise_addr", "ports.serf_lan"),
-        ("advertise_addr_wan", "ports.serf_wan"),
+        ("advertise_addr", "advertise_port"),
+        ("advertise_addr_wan", "advertise_port_wan"),
     ):
         if not (text := getattr(config, key)):
             continue
@@ -188,6 +188,9 @@ def _address_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
             yield key, problem
         elif (ip := ipaddress.ip_address(text)).is_unspecified or ip.is_multicast:
             yield key, f'"{text}" is not an address of one host'
+    for key in ("advertise_port", "advertise_port_wan", "advertise_port_server"):
+        if not 0 <= (port := getattr(config, key)) <= 65535:
+            yield key, f"{port} is not a port from 0 to 65535"
 
 
 def _network_problems(key: str, networks: Iterable[str]) -> Iterator[tuple[str, str]]:

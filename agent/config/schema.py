@@ -216,6 +216,27 @@ class AgentConfig:
         value="ip",
         normalise=announced_ip,
     )
+    advertise_port: int = setting(
+        0,
+        "Port advertised in the LAN pool, if a mapping leads from it to `ports.serf_lan`.",
+        default_text="-serf-lan-port",
+        flag="advertise-port",
+        value="port",
+    )
+    advertise_port_wan: int = setting(
+        0,
+        "Port advertised in the WAN pool, if a mapping leads from it to `ports.serf_wan`.",
+        default_text="-serf-wan-port",
+        flag="advertise-port-wan",
+        value="port",
+    )
+    advertise_port_server: int = setting(
+        0,
+        "Server port advertised in both pools, if a mapping leads from it to `ports.server`.",
+        default_text="-server-port",
+        flag="advertise-port-server",
+        value="port",
+    )
     client_addr: str = setting(
         "127.0.0.1",
         "IP addresses for the HTTP interface, separated by spaces. `::` covers IPv4 and IPv6.",

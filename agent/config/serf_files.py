@@ -92,7 +92,7 @@ def _bind(text: str) -> dict[str, Any]:
 
 def _advertise(text: str) -> dict[str, Any]:
     ip, port = _split_port(text)
-    return {"advertise_addr": ip, "advertise_port": port}
+    return {"advertise_addr": ip} | ({"advertise_port": port} if port else {})
 
 
 def _interface(name: str) -> dict[str, Any]:
@@ -116,7 +116,7 @@ def _keyring_file(path: str) -> dict[str, Any]:
 
 
 TRANSLATED: Mapping[str, tuple[str, Callable[[str], dict[str, Any]]]] = {
-    "advertise": ("`advertise_addr`", _advertise),
+    "advertise": ("`advertise_addr` and `advertise_port`", _advertise),
     "interface": ("`bind_addr`, the address of the interface", _interface),
     "bind": ("`bind_addr` and `ports.serf_lan`", _bind),
     "encrypt_key": ("`encrypt`", lambda text: {"encrypt": text}),
@@ -191,12 +191,6 @@ def translate(document: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, st
             names |= dict.fromkeys(found, key)
     if (attempts := "retry_max_attempts") in given:
         given["retry_max"], names["retry_max"] = given.pop(attempts), attempts
-    port = given.pop("advertise_port", 0)
-    if port not in {0, given.get("ports.serf_lan", DEFAULTS["ports.serf_lan"])}:
-        errors.append(
-            f"key advertise: port {port} differs from the port "
-            "of bind, which is always the one advertised"
-        )
     return given, names, errors
 
 

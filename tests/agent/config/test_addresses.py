@@ -119,8 +119,8 @@ def test_r35_an_invalid_http_address_is_rejected_and_quoted_as_typed(
     ("flag", "port"),
     [
         ("bind", "ports.serf_lan"),
-        ("advertise", "ports.serf_lan"),
-        ("advertise-wan", "ports.serf_wan"),
+        ("advertise", "advertise_port"),
+        ("advertise-wan", "advertise_port_wan"),
         ("client", "ports.http"),
     ],
 )

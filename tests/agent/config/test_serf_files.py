@@ -91,8 +91,8 @@ def test_a_profile_sets_the_pace_of_gossip(tmp_path: Path) -> None:
         ({"tags": {"role": "consul"}}, "key tags.role: 'consul' is reserved for servers"),
         ({"profile": "fast"}, 'key profile: "fast" is not lan, wan or local'),
         (
-            {"bind": "127.0.0.1", "advertise": "10.0.0.1:1"},
-            "key advertise: port 1 differs from the port of",
+            {"bind": "127.0.0.1", "advertise": "10.0.0.1:70000"},
+            "key advertise: 70000 is not a port",
         ),
         ({"bind": "127.0.0.1", "nod_name": "a"}, 'unknown key nod_name (value "a"); did you mean'),
         (

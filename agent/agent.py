@@ -155,6 +155,8 @@ class Agent:
             wan_pool = self._claiming(wan_pool or config.wan_gossip_config(node_id))
             self.wan = WanPool(config, wan_pool, self.cluster, give_up=self._give_up)
         self._pools: list[Pool] = [self.lan, *([self.wan] if self.wan else [])]
+        for one in self._pools:
+            one.cluster.on_address_lost = self._lose_address
         self._server_port: int | None = None
         self.local = LocalState(config, config.local_dir)
         self.servers = Servers(
@@ -294,6 +296,10 @@ class Agent:
     def _give_up(self) -> None:
         self._finish(1)
 
+    def _lose_address(self, reason: str) -> None:
+        log.error("shutting down reason=%s", Value(reason))
+        self._finish(1)
+
     def _finish(self, code: int) -> None:
         if not self.finished.done():
             self.finished.set_result(code)
@@ -323,7 +329,7 @@ class Agent:
     @property
     def wan_port(self) -> int:
         """The port of the WAN pool, or -1 without one."""
-        return self.wan.cluster.local_address[1] if self.wan else -1
+        return (self.config.ports.serf_wan or self.wan.cluster.local_address[1]) if self.wan else -1
 
     async def join(self, address: str, *, wan: bool = False) -> int:
         """Join a node's pool and return how many of its addresses answered.

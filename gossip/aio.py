@@ -35,6 +35,7 @@ from gossip.serf.node import Node
 from gossip.serf.outgoing_queries import Question
 from gossip.snapshot_file import SnapshotWriter
 from gossip.subscriptions import Subscription
+from gossip.swim.comeback import name_in_use
 from gossip.view import PoolView
 from gossip.wire.address import join_host_port, normal_ip, parse_ip, parse_seed
 from gossip.wire.keyring import Keyring
@@ -104,6 +105,8 @@ class Cluster(PoolView):
         )
         self.keys = KeyManager(self)
         """Changes the keys of the whole pool."""
+        self.on_address_lost: Callable[[str], None] | None = None
+        """Set before `start`: gets the reason if our address is gone and no other can be chosen."""
         self._handlers = QueryHandlers(self.respond, self._clock, self._stats)
         self._notices = NoticeLog(self._clock, self._stats)
         self._left: asyncio.Future[None] | None = None
@@ -153,7 +156,9 @@ class Cluster(PoolView):
             port = await self._driver.bind(machine, normal_ip(self.config.bind), self.config.port)
             if self._closed:
                 raise GossipError("the cluster was closed while it started")
-            self._own_address = OwnAddress(machine, self.config.bind, self._driver.wake)
+            self._own_address = OwnAddress(
+                machine, normal_ip(self.config.bind), self._driver.wake, self.on_address_lost
+            )
             advertise = self.config.advertise or self._own_address.find()
             rng = self._rng or machine.dice()
             admit: Admit | None = self._admit
@@ -268,6 +273,7 @@ class Cluster(PoolView):
                 )
         if not joined:
             raise JoinError(listed(errors))
+        await self._come_back(node)
         return joined
 
     async def retry_join(
@@ -534,6 +540,18 @@ class Cluster(PoolView):
         if not here:
             raise GossipError("the cluster may be used only on the event loop that started it")
         return node
+
+    async def _come_back(self, node: Node) -> None:
+        """After a join that found our name and ID at another address, wait for the ping to it.
+
+        Raises:
+            JoinError: a process answers there, so this node stays outside the pool.
+        """
+        comeback = node.membership.comeback
+        while comeback.step is not None and not comeback.step.done and not self._closed:
+            await _finished(comeback.step)
+        if comeback.rival is not None and node.membership.table.alive == 1:
+            raise JoinError(name_in_use(comeback.rival))
 
     async def _keyring(self) -> Keyring | None:
         keys = self.config.keys

@@ -99,7 +99,7 @@ class Config:
     """Health scores run from 0 to this - 1 and stretch the probe interval by up to this factor."""
     dead_node_reclaim_time: float = 0.0
     """Time after which a dead member's name may be reused at another address. With 0, only names of
-    members that left may be reused."""
+    members that left may be reused. A node with the dead member's ``id`` tag does not wait."""
 
     # Dissemination
     gossip_interval: float = 0.2

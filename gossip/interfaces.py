@@ -26,6 +26,7 @@ __all__ = [
     "InterfaceAddress",
     "candidates",
     "interface_addresses",
+    "is_on_an_interface",
     "is_own",
     "watch_network",
 ]
@@ -113,6 +114,14 @@ def is_own(ip: IPv4Address | IPv6Address) -> bool:
     except OSError:  # there is no route
         return False
     return answer is not None and _ROUTE.unpack_from(answer)[7] == _LOCAL
+
+
+def is_on_an_interface(ip: IPv4Address | IPv6Address) -> bool:
+    """Whether an address is loopback or on an interface that is up; True if that is unknown."""
+    try:
+        return ip.is_loopback or any(a.ip.ip == ip and a.flags & UP for a in interface_addresses())
+    except OSError:
+        return True
 
 
 def candidates(addresses: Sequence[InterfaceAddress], version: int) -> list[InterfaceAddress]:

@@ -13,6 +13,7 @@ import time
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from gossip.dialing import connect
+from gossip.interfaces import watch_network
 from gossip.sockets import bound_socket, is_routed, own_ip
 from gossip.worker import Worker
 
@@ -58,6 +59,10 @@ class Machine:
     def is_settled(self, bind: str) -> bool:
         """Whether `own_ip` will not find a better address later; see `gossip.sockets.is_routed`."""
         return is_routed(bind)
+
+    def watch_network(self) -> socket.socket | None:
+        """Return a socket that reports changes; see `gossip.interfaces.watch_network`."""
+        return watch_network()
 
 
 @runtime_checkable

@@ -1,8 +1,8 @@
-"""Chooses the address to advertise when none is configured.
+"""Chooses the address to advertise when none is configured, and follows the network's changes.
 
-A node that starts before the network is up advertises loopback. It checks again on each network
-change until there is a default route. The address can change only while the node is alone, because
-other members would see a name conflict.
+A node that starts before the network is up advertises loopback. Until there is a default route, it
+takes a better address, but only while it is alone. Later it keeps its address for as long as the
+machine has it. An address that stays away for `MOVE_AFTER` is replaced.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError
-from gossip.interfaces import watch_network
+from gossip.interfaces import is_on_an_interface
 from gossip.wire.address import parse_ip
 
 if TYPE_CHECKING:
@@ -28,19 +28,39 @@ __all__ = ["OwnAddress"]
 
 logger = logging.getLogger(__name__)
 
+MOVE_AFTER = 3.0
+"""Seconds for which an address may be missing, as during the renewal of a lease."""
+GIVE_UP_AFTER = 20.0
+"""Seconds without the address, and with several to choose from, until the owner is notified."""
+
 
 class OwnAddress:
-    """Finds a node's address and watches the network until the address is final.
+    """Finds a node's address and watches the network for a reason to change it.
 
-    `wake` is called after the node's address has changed.
+    Args:
+        machine: has the addresses.
+        bind: the bind address.
+        wake: called after the node's address has changed.
+        give_up: called with the reason when the address is gone and the user has to choose another.
     """
 
-    def __init__(self, machine: Machine, bind: str, wake: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        machine: Machine,
+        bind: str,
+        wake: Callable[[], None],
+        give_up: Callable[[str], None] | None = None,
+    ) -> None:
         self._machine = machine
         self._bind = bind
         self._wake = wake
+        self._give_up = give_up
         self._changes: socket.socket | None = None
         self._problem = ""
+        self._settled = False
+        self._stopgap = False  # the address replaced another while there was no default route
+        self._missing_since: float | None = None
+        self._timer: asyncio.TimerHandle | None = None
 
     def find(self) -> str:
         """The address to announce.
@@ -51,11 +71,11 @@ class OwnAddress:
         return self._machine.own_ip(self._bind)
 
     def follow(self, node: Node) -> None:
-        """Have a running node announce a better address as soon as there is one."""
-        if self._machine.is_settled(self._bind):
+        """Have a running node announce another address when it needs one."""
+        if not ip_address(self._bind).is_unspecified:
             return
         try:
-            self._changes = watch_network()
+            self._changes = self._machine.watch_network()
         except OSError as error:  # a sandbox may forbid it
             logger.debug("cannot watch for network changes: %s", error)
         announced, _ = node.membership.own.info.address
@@ -71,6 +91,8 @@ class OwnAddress:
 
     def close(self) -> None:
         """Stop following. Idempotent."""
+        if self._timer is not None:
+            self._timer.cancel()
         if self._changes is not None:
             asyncio.get_running_loop().remove_reader(self._changes)
             self._changes.close()
@@ -82,25 +104,74 @@ class OwnAddress:
             while self._changes.recv(65536):
                 pass
         announced, _ = node.membership.own.info.address
+        found, choice = "", ""
         try:
             found = self.find()
         except ConfigError as error:
-            if ip_address(announced).is_loopback and str(error) != self._problem:
-                self._problem = str(error)
-                logger.warning("still announcing %s: %s", announced, error)
+            choice = str(error)
+        if found and ip_address(found).is_loopback:
+            found = ""
+        routed = self._machine.is_settled(self._bind)
+        if found != announced and not is_on_an_interface(ip_address(announced)):
+            self._handle_loss(node, announced, found, choice)
             return
-        if found != announced and not ip_address(found).is_loopback:
-            if node.move(parse_ip(found), self._machine.clock()):
-                logger.info("announcing %s instead of %s", found, announced)
-                self._wake()
-            else:
-                if ip_address(announced).is_loopback:
-                    logger.warning(
-                        "other members know this node at %s: restart it to announce %s",
-                        announced,
-                        found,
-                    )
-                self.close()
-                return
-        if self._machine.is_settled(self._bind):
+        if self._missing_since is not None:
+            self._missing_since, self._problem = None, ""
+        if choice and ip_address(announced).is_loopback:
+            self._warn(f"still announcing {announced}: {choice}")
+        elif found and found != announced:
+            if self._stopgap and routed:
+                self._replace(node, announced, found)
+            elif not self._settled:
+                self._improve(node, announced, found)
+        self._settled |= routed
+        self._stopgap &= not routed
+
+    def _improve(self, node: Node, announced: str, found: str) -> None:
+        if node.move(parse_ip(found), self._machine.clock()):
+            logger.info("announcing %s instead of %s", found, announced)
+            self._wake()
+            return
+        self._settled = True
+        if ip_address(announced).is_loopback:
+            logger.warning(
+                "other members know this node at %s: restart it to announce %s", announced, found
+            )
+
+    def _handle_loss(self, node: Node, announced: str, found: str, choice: str) -> None:
+        """Replace a missing address once it has been missing for long enough."""
+        now = self._machine.clock()
+        if self._missing_since is None:
+            self._missing_since = now
+        missing = now - self._missing_since
+        gone = f"the announced address {announced} is gone"
+        if missing < MOVE_AFTER:
+            self._look_in(MOVE_AFTER - missing, node)
+        elif found:
+            self._replace(node, announced, found)
+        elif not choice:
+            self._warn(f"{gone}, and there is no other: waiting for the network")
+        elif missing < GIVE_UP_AFTER or self._give_up is None:
+            self._warn(f"{gone}: {choice}")
+            if self._give_up is not None:
+                self._look_in(GIVE_UP_AFTER - missing, node)
+        else:
             self.close()
+            self._give_up(f"{gone}: {choice}")
+
+    def _replace(self, node: Node, announced: str, found: str) -> None:
+        logger.warning("the network has changed: announcing %s instead of %s", found, announced)
+        self._missing_since, self._problem = None, ""
+        self._stopgap = not self._machine.is_settled(self._bind)
+        node.replace_address(parse_ip(found), self._machine.clock())
+        self._wake()
+
+    def _look_in(self, seconds: float, node: Node) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = asyncio.get_running_loop().call_later(seconds, self._look_again, node)
+
+    def _warn(self, problem: str) -> None:
+        if problem != self._problem:
+            self._problem = problem
+            logger.warning("%s", problem)

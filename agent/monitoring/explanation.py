@@ -10,6 +10,7 @@ from agent.monitoring import witnesses
 from agent.monitoring.outages import check_story
 from gossip.stories import NOTABLE_STALL, TCP, Story, blame, duration, listing, redact, tell
 from gossip.swim.evidence import Path, Probe, State
+from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -53,6 +54,10 @@ async def explain(
     if episode := history.flapping().get(last.member):
         notes.insert(0, story := episode.story(last.member))
         step = step if last.after is State.FAILED else story.next
+    if claimed := _claim(pool, last):
+        notes.append(claimed)
+        step = claimed.next
+        shown[-1]["Next"] = step  # the stored advice does not know of the claim
     own = [check for check in outages.checks.listed if check.node == last.member]
     notes += [Story(check_story(check)) for check in own[:MAX_CHECKS]]
     problems = [finding.summary for finding in (*outages.severe(), *outages.lesser())]
@@ -73,6 +78,26 @@ async def explain(
 
 def _shows(visible: Callable[[str], bool] | None, name: str) -> bool:
     return visible is None or visible(name)
+
+
+def _claim(pool: Pool, last: Change) -> Story | None:
+    """Describe a process that wants the member's name at another address, if there is one."""
+    cluster = pool.cluster
+    claim = cluster.node.membership.claims.current(last.member, time.monotonic())
+    member = cluster.member(last.member)
+    if claim is None or member is None:
+        return None
+    new, old = join_host_port(*claim.address), join_host_port(member.addr, member.port)
+    if claim.same_id:
+        text = f"A process at {new} claims this name with the same node ID."
+        step = f"Wait: {last.member} moves to {new} as soon as {old} has failed."
+    else:
+        reserved = duration(cluster.config.dead_node_reclaim_time)
+        text = f"A process at {new} claims this name with another node ID."
+        step = f"Wait: the name is free {reserved} after {old} has failed."
+    if last.after is State.ALIVE:
+        step += " If both processes run, stop one, or give it a name and node ID of its own."
+    return Story(text, step)
 
 
 def _present(pool: Pool, last: Change, visible: Callable[[str], bool] | None) -> Iterator[Story]:

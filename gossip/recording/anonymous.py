@@ -15,9 +15,11 @@ from typing import TYPE_CHECKING, Any
 
 from gossip.errors import RecordError, WireError
 from gossip.recording.cleaning import MESSAGES, blank, stream_message
+from gossip.recording.format import ADDRESS_INPUTS
 from gossip.serf.incoming_queries import IN_THE_CLEAR, INTERNAL_PREFIX
 from gossip.serf.outgoing_queries import KEY_QUERIES
 from gossip.serf.tags import encode_own_tags, is_our_kind, tags_of
+from gossip.swim.claims import ID_TAG
 from gossip.swim.exchange import TIMED_OUT
 from gossip.wire import serf
 from gossip.wire.address import format_address, is_usable
@@ -29,7 +31,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Anonymizer"]
 
-_WORDS = {"", TIMED_OUT, "_serf_ping", "_serf_conflict", *KEY_QUERIES}
+_WORDS = {"", ID_TAG, TIMED_OUT, "_serf_ping", "_serf_conflict", *KEY_QUERIES}
 _VOCABULARY = {"stats", "_stats", "counters", "samples", "_internal", "operation"}
 """Fields whose text is chosen by the core."""
 _ADDRESSES = {"addr", "source_addr", "dest_addr", "target"}
@@ -56,7 +58,7 @@ class Anonymizer:
     def step(self, step: Step) -> Step:
         """Replace the names and addresses in a step."""
         name, number, values, effects = step
-        values = self._value("addr" if name == "move" else "", values)
+        values = self._value("addr" if name in ADDRESS_INPUTS else "", values)
         return name, number, values, tuple(map(self._effect, effects))
 
     def _effect(self, effect: Effect) -> Effect:

@@ -11,6 +11,7 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Any
 
 from gossip.errors import GossipError, RecordError, WireError
+from gossip.recording.format import ADDRESS_INPUTS
 from gossip.serf.views import is_view_payload
 from gossip.wire import serf
 from gossip.wire.body import BodyReader
@@ -69,7 +70,7 @@ class Cleaner:
     def step(self, step: Step) -> Step:
         """Clean a step."""
         name, number, values, effects = step
-        if name != "move":  # whose bytes are an address
+        if name not in ADDRESS_INPUTS:
             values = tuple(self._payload(v) if isinstance(v, bytes) else v for v in values)
         return name, number, values, tuple(map(self._effect, effects))
 

@@ -30,7 +30,7 @@ from gossip.errors import RecordError
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-__all__ = ["Effect", "Step", "packer", "read", "unpack_all", "write"]
+__all__ = ["ADDRESS_INPUTS", "Effect", "Step", "packer", "read", "unpack_all", "write"]
 
 MAGIC = b"gossip record\n"
 VERSION = 2
@@ -42,6 +42,8 @@ MAX_VALUE = 16 << 20
 """Most bytes in one step or checkpoint."""
 MAX_ITEMS = 1 << 18
 """Most items in one array or map."""
+ADDRESS_INPUTS = ("move", "replace_address")
+"""The steps whose bytes are an address instead of a payload."""
 
 Effect: TypeAlias = tuple[Any, ...]
 Step: TypeAlias = tuple[str, int, tuple[Any, ...], tuple[Effect, ...]]

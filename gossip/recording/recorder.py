@@ -18,6 +18,7 @@ from weakref import WeakValueDictionary, ref
 
 from gossip.errors import RecordError, WireError
 from gossip.recording.checkpoint import capture
+from gossip.recording.format import ADDRESS_INPUTS
 from gossip.recording.ring import Ring
 from gossip.wire.messages import Message, UserMessage
 
@@ -58,7 +59,7 @@ _OTHER_INPUTS: dict[str, _Arguments] = {
     "respond": lambda query, payload, now: (now, query.name, payload, query.ltime, query.id),
     "set_tags": lambda tags, now: (now, dict(tags)),
     "set_reconnect_timeout": lambda seconds, now: (now, seconds),
-    "move": lambda addr, now: (now, addr),
+    **dict.fromkeys(ADDRESS_INPUTS, lambda addr, now: (now, addr)),
 }  # fmt: skip
 """The inputs by method name. Each function turns a call's arguments into those of its step."""
 NODE_INPUTS = {"receive_packet", "handle_timeout", *_OTHER_INPUTS}

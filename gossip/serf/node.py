@@ -328,6 +328,12 @@ class Node:
         self.membership.update_address(addr, self.enter(now))
         return True
 
+    def replace_address(self, addr: bytes, now: float) -> None:
+        """Give up the advertised address for another. Members see this node leave and join."""
+        now = self.enter(now)
+        self.membership.comeback.give_up_address(now)
+        self.membership.update_address(addr, now)
+
     @property
     def rejoining(self) -> bool:
         """Whether this node is alone and its snapshot lists peers to rejoin."""

@@ -11,10 +11,13 @@ Feed it packets, exchanges and time, then drain packets and dials. All times her
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
 from gossip.swim.awareness import Awareness
+from gossip.swim.claims import Claims
+from gossip.swim.comeback import Comeback
 from gossip.swim.dissemination import Dissemination
 from gossip.swim.evidence import Way
 from gossip.swim.examination import Examiner
@@ -123,6 +126,18 @@ class Membership(Outbox):
         self.inbound = Inbound(self)
         self.own = Record(info, 0.0)  # placeholder until start()
 
+    # These two are made on first use, because flight records of earlier releases lack them.
+
+    @cached_property
+    def claims(self) -> Claims:
+        """The claims to other members' names."""
+        return Claims(self)
+
+    @cached_property
+    def comeback(self) -> Comeback:
+        """The claim to our own name, while the pool has it at another address."""
+        return Comeback(self)
+
     # Inputs
 
     def start(self, now: float) -> None:
@@ -199,9 +214,13 @@ class Membership(Outbox):
         self._update(NodeInfo(info.name, info.addr, info.port, meta, info.vsn), now)
 
     def update_address(self, addr: bytes, now: float) -> None:
-        """Advertise a new address. Members that know the old one would see a name conflict."""
+        """Advertise a new address. Members that know the old one need `Comeback` to accept it."""
         info = self.own.info
         self._update(NodeInfo(info.name, addr, info.port, info.meta, info.vsn), now)
+
+    def raise_incarnation(self, incarnation: int) -> None:
+        """Raise our incarnation to at least this one, without a broadcast."""
+        self.own.incarnation = max(self.own.incarnation, incarnation)
 
     def _update(self, info: NodeInfo, now: float) -> None:
         self.own.info = info
@@ -242,6 +261,10 @@ class Membership(Outbox):
         """Send a message to up to `FAREWELL_FANOUT` members at once, one packet each."""
         for record in self.table.choose(FAREWELL_FANOUT, self.is_reachable):
             self.send_to(record, [message])
+
+    def own_alive(self) -> bytes:
+        """Encode an alive message about this node."""
+        return self._alive(self.own)
 
     def broadcast_fits(self, message: bytes) -> bool:
         """Whether a message can travel in a gossip packet at all."""
@@ -311,13 +334,17 @@ class Membership(Outbox):
             case Suspect():
                 self.handle_suspect(message, source, now)
             case Dead():
-                self.handle_dead(message, source, now)
+                self._receive_dead(message, source, now)
             case IndirectPing():
                 self.responder.handle_indirect_ping(message, source, now)
             case Nack():
                 self.prober.handle_nack(message, source)
             case _:
                 self.stats[f"messages_unexpected_{raw[0]}"] += 1
+
+    def _receive_dead(self, dead: Dead, source: Address, now: float) -> None:
+        if dead.node != self.config.name or not self.comeback.handle_dead(dead, now):
+            self.handle_dead(dead, source, now)
 
     def handle_alive(self, alive: Alive, source: Address | None, now: float) -> None:
         """Apply an alive message."""
@@ -347,9 +374,7 @@ class Membership(Outbox):
             self.dissemination.resize(nodes=len(self.table))
             self.state_exchange.learned(now)
         elif not stays:
-            if not self._may_move(record, now):
-                self.stats["name_conflicts"] += 1
-                self.delegate.notify_conflict(record.info, info, now)
+            if not self.claims.grant(record, info, alive.incarnation, now):
                 return
             record.former = max(record.former, record.incarnation)
         self._accept_alive(record, info, alive.incarnation, source, now)
@@ -408,6 +433,7 @@ class Membership(Outbox):
             self._say_farewell(dead, now)
         else:
             self._broadcast(dead.node, dead.encode(), source, now)
+            self.claims.notify(record, now)
             if status is Status.DEAD:
                 self._reminders.add(record, now)
                 self.examiner.note_death(now)
@@ -425,18 +451,12 @@ class Membership(Outbox):
             return None
         return record
 
-    def _may_move(self, record: Record, now: float) -> bool:
-        """Whether a name may be taken over from another address."""
-        reclaim = self.config.dead_node_reclaim_time
-        return record.status is Status.LEFT or (
-            record.status is Status.DEAD and 0 < reclaim < now - record.changed_at
-        )
-
     def _hear_about_ourselves(self, alive: Alive, info: NodeInfo, now: float) -> None:
         own = self.own
         if not own.info.lives_at(info.addr, info.port):
             self.stats["name_conflicts"] += 1
-            self.delegate.notify_conflict(own.info, info, now)
+            if not self.comeback.is_former(info):  # that is a conflict only if it answers a ping
+                self.delegate.notify_conflict(own.info, info, now)
         elif alive.incarnation > own.incarnation or (
             alive.incarnation == own.incarnation
             and (alive.meta, alive.vsn) != (own.info.meta, own.info.vsn)

@@ -10,9 +10,10 @@ from math import ceil, log2
 from typing import TYPE_CHECKING
 
 from gossip.errors import JoinError
+from gossip.swim.comeback import name_in_use
 from gossip.swim.exchange import PushPullExchange
 from gossip.swim.members import NodeInfo, Record, Status
-from gossip.wire.address import format_address, is_usable, join_host_port
+from gossip.wire.address import is_usable
 from gossip.wire.messages import Alive, Dead, PushPull, PushPullNode, Suspect
 
 if TYPE_CHECKING:
@@ -113,7 +114,8 @@ class StateExchange:
         """Validate and merge a peer's state.
 
         As in memberlist, a member that the delegate rejects fails a whole join. A periodic exchange
-        skips only that member.
+        skips only that member. If the state has this node at a former address, a join succeeds at
+        once, and `gossip.swim.comeback` completes it when the name is free.
 
         Raises:
             JoinError: the state was rejected and nothing was merged.
@@ -121,13 +123,24 @@ class StateExchange:
         membership = self._membership
         if state.skipped:
             membership.stats["records_skipped"] += state.skipped
+        former = membership.comeback.find(state.nodes)
         try:
             verify_versions(state.nodes, membership.table)
             if join:
-                self._verify_members(state.nodes, our_name_must_be_free=dialed)
+                self._verify_members(state.nodes, our_name_must_be_free=dialed and not former)
         except JoinError:
             membership.stats["merges_refused"] += 1
             raise
+        # A node that joins us with our own name and ID is the one that has to wait.
+        is_ours = dialed or not join or len(membership.table) == 1
+        if (
+            former
+            and is_ours
+            and membership.comeback.defers(
+                former, state.nodes, now, joining=join and dialed, ignore_old=ignore_old
+            )
+        ):
+            return
         for node in state.nodes:
             self._merge_node(node, now)
         if state.user_state:
@@ -151,8 +164,8 @@ class StateExchange:
                 elsewhere = (node.addr, port) != (own.addr, own.port)
                 if our_name_must_be_free and elsewhere and node.state == Status.ALIVE:
                     # Joining anyway could make the other node shut down.
-                    where = join_host_port(*format_address(node.addr, port))
-                    raise JoinError(f"the name {own.name!r} is in use by a member at {where}")
+                    holder = NodeInfo(node.name, node.addr, port, node.meta, node.vsn)
+                    raise JoinError(name_in_use(holder))
             elif not self._is_admitted(node, port):
                 info = NodeInfo(node.name, node.addr, port, node.meta, node.vsn)
                 newcomers.append((info, node.state))

@@ -53,6 +53,8 @@ class Responder:
         piggyback = source == reply_to and membership.dissemination.pending
         member = membership.member_at(ping.source_node, source) if piggyback else None
         membership.send(ack, reply_to, now, member)
+        if ping.source_node == self._config.name:
+            membership.comeback.handle_ping(ping, now)
 
     def handle_indirect_ping(self, request: IndirectPing, source: Address, now: float) -> None:
         """Ping a third node for a member that cannot reach it."""

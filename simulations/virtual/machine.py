@@ -156,9 +156,8 @@ class VirtualMachine(Machine):
         """Return the bind address, or the machine's address for a wildcard."""
         return self.ip if bind in WILDCARDS else normal_ip(bind)
 
-    def is_settled(self, bind: str) -> bool:  # noqa: ARG002 - its address never changes
-        """Whether the address is final."""
-        return True
+    def watch_network(self) -> None:
+        """Watch nothing, because the address never changes."""
 
     def release(self, sock: VirtualSocket) -> None:
         """Unbind a closed socket."""

@@ -297,6 +297,11 @@ class _WatchedMembership(Membership):
         super().update_meta(meta, now)
         self._report(self.own.info.name, before, "tags")
 
+    def raise_incarnation(self, incarnation: int) -> None:
+        before = _view(self.own)
+        super().raise_incarnation(incarnation)
+        self._report(self.own.info.name, before, "comeback")
+
     def next_to_probe(self, now: float) -> Record | None:
         rows = len(self.table)
         gone = rows > self.table.alive  # only then can anybody be reaped

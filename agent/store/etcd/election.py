@@ -136,8 +136,8 @@ class Election:
         marker = self._follower.markers.get(name)
         if marker is None or (marker.lease, marker.value) != (self._lease, value):
             await self._client.call("kv/txn", {"success": [put(root + name, value, self._lease)]})
-        if self._own_term() and not may_lead:
-            await self.withdraw()
+        if self._own_term() and (not may_lead or self._follower.markers[LEADER].value != value):
+            await self.withdraw()  # the marker of a new term also has a changed address
             return
         read = [{"request_range": span(root + MARKERS)}]
         stands = may_lead and LEADER not in self._follower.markers

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from gossip import Cluster, Config, ConfigError, MemberUpdated
+from gossip import Cluster, Config, ConfigError, MemberUpdated, own_address
 from gossip.interfaces import is_own
 from gossip.wire.address import join_host_port
 from tests.support.agents import eventually, running
@@ -122,6 +122,75 @@ async def test_address_does_not_change_once_peers_know_it(caplog: pytest.LogCapt
         async with asyncio.timeout(10):
             await until(lambda: caplog.text.count("restart it to announce 172.18.0.5") == 2)
         assert {member.addr for member in one.members()} == {"127.0.0.1"}
+
+
+@pytest.fixture
+def _short_grace(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(own_address, "MOVE_AFTER", 0.1)
+    monkeypatch.setattr(own_address, "GIVE_UP_AFTER", 0.3)
+
+
+@pytest.mark.usefixtures("_short_grace")
+async def test_an_address_that_is_gone_is_replaced_in_both_pools_and_the_catalog() -> None:
+    ip(f"addr add {LAN}")
+    async with (
+        server("one", "dc1", bind_addr=ALL, bootstrap=True) as one,
+        server("two", "dc1") as two,
+    ):
+        await one.agent.join(address(two.agent.cluster))
+        await eventually(lambda: two.agent.wan.cluster.member("one.dc1"))
+
+        ip("addr flush dev eth0", "addr add 172.18.0.6/16 dev eth0")
+
+        async def moved() -> bool:
+            node = (await one.get("/v1/catalog/node/one")).json["Node"]
+            seen = two.agent.cluster.member("one"), two.agent.wan.cluster.member("one.dc1")
+            addresses = {member.addr for member in seen} | {*node["TaggedAddresses"].values()}
+            return addresses == {"172.18.0.6"}
+
+        await eventually(moved)
+
+
+async def test_a_brief_absence_or_a_second_address_changes_nothing() -> None:
+    ip(f"addr add {LAN}", "route add default via 172.18.0.1")
+    async with Cluster(Config.lan("x", port=0)) as cluster:
+        watcher = cluster._own_address
+        ip("addr add 10.1.0.5/24 dev eth1", "route replace default via 10.1.0.1")
+        ip("addr flush dev eth0")
+        await eventually(lambda: watcher._missing_since is not None)
+
+        ip(f"addr add {LAN}")
+
+        await eventually(lambda: watcher._missing_since is None)
+        assert (cluster.local_address[0], cluster.incarnation) == ("172.18.0.5", 1)
+
+
+@pytest.mark.usefixtures("_short_grace")
+async def test_the_address_of_a_bridge_is_announced_only_until_the_default_route_is_back() -> None:
+    uplink = f"addr add {LAN}", "route add default via 172.18.0.1"
+    ip(*uplink, "addr add 10.1.0.5/24 dev eth1")
+    async with Cluster(Config.lan("x", port=0)) as cluster:
+        ip("addr flush dev eth0")
+        await eventually(lambda: cluster.local_address[0] == "10.1.0.5")
+
+        ip(*uplink)
+
+        await eventually(lambda: cluster.local_address[0] == "172.18.0.5")
+
+
+@pytest.mark.usefixtures("_short_grace")
+async def test_without_a_clear_replacement_an_agent_exits_and_a_cluster_warns(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    ip(f"addr add {LAN}")
+    async with running("web", bind_addr=ALL) as web, Cluster(Config.lan("x", port=0)) as cluster:
+        ip("addr add 10.1.0.5/24 dev eth1", "addr add 10.2.0.5/24 dev eth1", "addr flush dev eth0")
+
+        async with asyncio.timeout(10):
+            assert await web.agent.finished == 1
+
+        assert 'shutting down reason="the announced address 172.18.0.5 is gone' in caplog.text
+        assert not cluster.closed.done()
 
 
 async def test_a_server_that_started_first_has_its_address_in_the_catalog_and_as_leader() -> None:

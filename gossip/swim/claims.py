@@ -1,0 +1,110 @@
+"""Claims: a member's name was announced from another address, and is not free yet.
+
+A name moves to another address when its holder has left, or has been dead for
+`gossip.config.Config.dead_node_reclaim_time`. A claimant with the holder's node ID (the tag ``id``)
+need not wait that long, which memberlist does not know. It is notified when the holder is declared
+dead, and takes the name by answering with a higher incarnation; see `gossip.swim.comeback`. A
+stored claim alone never moves a name, because its process may have ended since.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from gossip.errors import WireError
+from gossip.swim.members import Status
+from gossip.wire.messages import Dead
+from gossip.wire.values import decode_tags
+
+if TYPE_CHECKING:
+    from gossip.swim.members import NodeInfo, Record
+    from gossip.swim.membership import Membership
+    from gossip.wire.address import Address
+
+__all__ = ["ID_TAG", "MAX_CLAIMS", "Claim", "Claims", "have_same_id"]
+
+ID_TAG = "id"
+MAX_CLAIMS = 1024
+"""Names with a stored claim, one each. The oldest is evicted and counted."""
+CLAIM_TIMEOUT = 35.0
+"""Seconds for which a claim counts. Its process repeats it sooner."""
+
+
+def have_same_id(meta: bytes, other: bytes) -> bool:
+    """Whether two metas have a node ID, and the same one."""
+    try:
+        node_id = decode_tags(meta).get(ID_TAG)
+        return bool(node_id) and node_id == decode_tags(other).get(ID_TAG)
+    except WireError:
+        return False
+
+
+@dataclass(slots=True, frozen=True)
+class Claim:
+    """A process that wants a member's name. `expires_at` is local time."""
+
+    address: Address
+    same_id: bool
+    expires_at: float
+
+
+class Claims:
+    """Decides for one `Membership` whether a name moves, and remembers the refused claims."""
+
+    def __init__(self, membership: Membership) -> None:
+        self._membership = membership
+        self._claims: dict[str, Claim] = {}
+
+    def get(self, name: str, now: float) -> Claim | None:
+        """Return the current claim to a name, if any."""
+        claim = self._claims.get(name)
+        return claim if claim is not None and now < claim.expires_at else None
+
+    def current(self, name: str, at: float) -> Claim | None:
+        """`get` for the application, whose `at` is the driver's time."""
+        claim = self._claims.get(name)
+        return claim if claim and at < self._membership.driver_time(claim.expires_at) else None
+
+    def grant(self, record: Record, claimant: NodeInfo, incarnation: int, now: float) -> bool:
+        """Return whether the record moves to the claimant's address. If not, store the claim."""
+        membership, name = self._membership, claimant.name
+        same_id = have_same_id(record.info.meta, claimant.meta)
+        if self._is_free(record, now) or (
+            same_id and record.status is Status.DEAD and incarnation > record.incarnation
+        ):
+            membership.stats["names_moved_by_id" if same_id else "names_moved"] += 1
+            self._claims.pop(name, None)
+            return True
+        membership.stats["name_conflicts"] += 1
+        if same_id and incarnation <= record.former:
+            return False  # old news from the address that the member has moved away from
+        known = self.get(name, now)
+        if not (same_id and known and known.address == claimant.address):
+            membership.delegate.notify_conflict(record.info, claimant, now)
+        if same_id or not (known and known.same_id):
+            self._store(name, Claim(claimant.address, same_id, now + CLAIM_TIMEOUT))
+        if same_id and record.gone:
+            self.notify(record, now)
+        return False
+
+    def notify(self, record: Record, now: float) -> None:
+        """Tell a claimant with the same ID, if there is one, that the holder is gone."""
+        membership, name = self._membership, record.info.name
+        if (claim := self.get(name, now)) and claim.same_id:
+            sender = name if record.status is Status.LEFT else membership.config.name
+            membership.send(Dead(record.incarnation, name, sender).encode(), claim.address, now)
+
+    def _is_free(self, record: Record, now: float) -> bool:
+        """Whether any node may take the name. This is memberlist's rule."""
+        reclaim = self._membership.config.dead_node_reclaim_time
+        return record.status is Status.LEFT or (
+            record.status is Status.DEAD and 0 < reclaim < now - record.changed_at
+        )
+
+    def _store(self, name: str, claim: Claim) -> None:
+        self._claims.pop(name, None)
+        if len(self._claims) >= MAX_CLAIMS:
+            del self._claims[next(iter(self._claims))]
+            self._membership.stats["claims_dropped"] += 1
+        self._claims[name] = claim

@@ -1,0 +1,286 @@
+"""Takes this node's name back from its former address. `gossip.swim.claims` is the other side.
+
+    a peer's state has our name and node ID at another address
+        |
+        v       the pool declares it dead, and it does not answer our ping
+     waiting ------------------------------------------------------------> released
+                                                                              ^
+    this process gives up its address ----------------------------------------'
+
+A waiting node does not merge the pool's state. It may be a copy of a live member, and inside the
+pool its leave or its registration would be taken for that member's. It only sends its claim to the
+members, which notify it of the verdict. A released node raises its incarnation and joins.
+
+In both states, rounds repeat the message to the members and join one of them, until that one no
+longer lists the former address. This covers lost packets, and members that know nothing of claims.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from gossip.swim.claims import have_same_id
+from gossip.swim.members import NodeInfo, Status
+from gossip.swim.outbox import Routine
+from gossip.swim.validation import MAX_INCARNATION
+from gossip.wire.address import is_usable, join_host_port
+from gossip.wire.messages import Dead
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from gossip.swim.exchange import Exchange, PingExchange
+    from gossip.swim.membership import Membership
+    from gossip.swim.timers import Timer
+    from gossip.wire.messages import Ping, PushPullNode
+
+__all__ = ["Comeback", "name_in_use"]
+
+MAX_PEERS = 1024
+"""Members that are told directly. Gossip reaches the others."""
+PING_TIMEOUT = 1.0
+"""Seconds to wait for the former address, or for a peer, to answer a ping."""
+FIRST_PAUSE = 1.0
+MAX_PAUSE = 10.0
+"""Seconds between rounds. The pause doubles after each."""
+MAX_MISSES = 8
+"""Rounds in a row that reach no peer, after which the rounds end."""
+
+
+def name_in_use(holder: NodeInfo) -> str:
+    """Return the error for a join under a name that a live member has."""
+    return f"the name {holder.name!r} is in use by a member at {join_host_port(*holder.address)}"
+
+
+class Comeback:
+    """The move of one `Membership` to its present address.
+
+    Attributes:
+        rival: the holder of our name and ID, if it answered our last ping.
+        step: the latest ping or join. Each begins the next one before it reports that it is done.
+    """
+
+    def __init__(self, membership: Membership) -> None:
+        self.rival: NodeInfo | None = None
+        self.step: Exchange | None = None
+        self._membership = membership
+        self._former: NodeInfo | None = None
+        self._incarnation = 0  # the former address's, as far as we know
+        self._released = 0  # it is gone up to this incarnation
+        self._waiting = self._declared_dead = self._listed = False
+        self._verdict: Dead | None = None
+        self._deferred = self._ignore_old = False  # a join is still to be made, and how
+        self._peers: dict[str, NodeInfo] = {}
+        self._informer = ""
+        self._check_seq_no: int | None = None
+        self._timer: Timer | None = None
+        self._pause, self._misses = FIRST_PAUSE, 0
+
+    def is_former(self, info: NodeInfo) -> bool:
+        """Whether our name at another address is probably an earlier life of this node."""
+        return have_same_id(info.meta, self._membership.own.info.meta) or (
+            self._former is not None and self._former.lives_at(info.addr, info.port)
+        )
+
+    def find(self, nodes: Sequence[PushPullNode]) -> PushPullNode | None:
+        """Return our former address in a state, unless it has left or is the only live member."""
+        own = self._membership.own.info
+        for node in nodes:
+            if node.name == own.name:
+                elsewhere = is_usable(node.addr, node.port) and not own.lives_at(
+                    node.addr, node.port
+                )
+                holds = node.state != Status.LEFT and node.incarnation < MAX_INCARNATION
+                if elsewhere and holds and self.is_former(_info(node)):
+                    return node if any(_is_peer(other, own.name) for other in nodes) else None
+        return None
+
+    # Inputs
+
+    def defers(
+        self,
+        former: PushPullNode,
+        nodes: Sequence[PushPullNode],
+        now: float,
+        *,
+        joining: bool,
+        ignore_old: bool,
+    ) -> bool:
+        """Note the result of `find`, and return whether the state must not be merged yet."""
+        membership = self._membership
+        self._listed, self._misses = True, 0
+        self._remember(_info(node) for node in nodes if _is_peer(node, former.name))
+        if self._timer is None:
+            self._schedule(FIRST_PAUSE, now)
+        if former.incarnation <= self._released:
+            return False
+        is_new = not self._waiting
+        if is_new or former.incarnation > self._incarnation:
+            self._verdict, self._declared_dead = None, False
+            self._former, self._incarnation = _info(former), former.incarnation
+        self._waiting = True
+        self._declared_dead |= former.state == Status.DEAD
+        defer = joining or len(membership.table) == 1
+        self._deferred |= defer
+        self._ignore_old |= defer and ignore_old
+        # A claim at the holder's incarnation is not old news, and does not yet take the name.
+        membership.raise_incarnation(former.incarnation)
+        if is_new:
+            where = join_host_port(*_info(former).address)
+            membership.notice(
+                Routine(f"the pool has this node at {where}: waiting until that fails")
+            )
+            self._tell()
+        self._check(now)
+        return defer
+
+    def give_up_address(self, now: float) -> None:
+        """Release the advertised address, which the caller is about to replace."""
+        membership, own = self._membership, self._membership.own
+        self._former, self._released, self._waiting = own.info, own.incarnation, False
+        # Every implementation lets a name move at once after its holder has left.
+        self._verdict = Dead(own.incarnation, own.info.name, own.info.name)
+        live = (r for r in membership.table if not r.gone and r is not own)
+        self._remember(record.info for record in live)
+        self._misses = 0
+        self._schedule(0.0, now)
+
+    def handle_dead(self, dead: Dead, now: float) -> bool:
+        """Process a dead message about our name. Return whether it needs no refutation."""
+        membership = self._membership
+        sender = membership.table.get(dead.sender)
+        if dead.sender in self._peers:
+            self._informer = dead.sender
+        if self._waiting and self._incarnation <= dead.incarnation < MAX_INCARNATION:
+            self._verdict, self._declared_dead = dead, True
+            self._incarnation = dead.incarnation
+            if dead.sender == dead.node and self._deferred:  # it may answer until it has shut down
+                self._release(now)
+                return True
+            self._check(now)
+            return sender is None
+        if 0 < dead.incarnation <= self._released and not membership.leaving:
+            info = self._peers.get(dead.sender) or (sender.info if sender else None)
+            if info is not None and dead.sender != dead.node:
+                membership.send(membership.own_alive(), info.address, now)
+        return False
+
+    def handle_ping(self, ping: Ping, now: float) -> None:
+        """Process a ping in our name. If it is our own, the former address leads to this process.
+
+        It would then answer the pool's probes, and never be declared dead.
+        """
+        own = self._membership.own.info
+        is_ours = own.lives_at(ping.source_addr, ping.source_port)
+        if self._waiting and is_ours and ping.seq_no == self._check_seq_no:
+            self._verdict = Dead(self._incarnation, own.name, own.name)
+            self._release(now)
+
+    # The former address
+
+    def _check(self, now: float) -> None:
+        """Ping the former address, unless a ping is on its way."""
+        if self._check_seq_no is None and self._former is not None:
+            membership, prober = self._membership, self._membership.prober
+            seq_no = self._check_seq_no = prober.next_seq_no()
+            membership.send(prober.ping(seq_no, self._former.name), self._former.address, now)
+            self.step = ping = prober.dial_ping(self._former, seq_no, now + PING_TIMEOUT)
+            ping.on_done(partial(self._checked, self._former, ping))
+
+    def _checked(self, former: NodeInfo, ping: PingExchange, _: Exchange, now: float) -> None:
+        membership = self._membership
+        self._check_seq_no = None
+        if not self._waiting:
+            return
+        self.rival = former if ping.answered else None
+        if ping.answered:
+            self._verdict, self._declared_dead = None, False
+            membership.notice_refusal(
+                f"{name_in_use(former)}, which runs with this node's ID: was it copied?", now
+            )
+            if membership.table.alive > 1:
+                membership.delegate.notify_conflict(membership.own.info, former, now)
+        elif self._declared_dead:
+            self._release(now)
+
+    def _release(self, now: float) -> None:
+        self._waiting, self.rival, self._released = False, None, self._incarnation
+        if not self._deferred:
+            self._verdict = None  # members that have us at this address would apply it to us
+        self._membership.raise_incarnation(self._released + 1)
+        self._tell()
+        self._visit(now)
+        self._schedule(FIRST_PAUSE, now)
+
+    # Rounds
+
+    def _remember(self, peers: Iterable[NodeInfo]) -> None:
+        self._peers = {info.name: info for info in list(peers)[:MAX_PEERS]}
+
+    def _schedule(self, pause: float, now: float) -> None:
+        timers = self._membership.timers
+        timers.cancel(self._timer)
+        self._pause, self._timer = pause, timers.call_at(now + pause, self._round)
+
+    def _round(self, now: float) -> None:
+        if self._misses >= MAX_MISSES or not self._peers or self._membership.leaving:
+            self._end()
+            return
+        if not self._misses:  # otherwise the addresses may be out of date
+            self._tell()
+        self._misses += 1
+        self._visit(now)
+        self._schedule(min(max(2 * self._pause, FIRST_PAUSE), MAX_PAUSE), now)
+
+    def _tell(self) -> None:
+        """Send our address to the peers, after the verdict on the former one if it is released.
+
+        Our alive message replaces the verdict in gossip, so some members would miss it.
+        """
+        membership = self._membership
+        if membership.leaving:
+            return
+        parts = [membership.own_alive()]
+        if self._verdict is not None and not self._waiting:
+            parts.insert(0, self._verdict.encode())
+        for peer in self._peers.values():
+            membership.send_packet(parts, peer.address)
+
+    def _visit(self, now: float) -> None:
+        """Join a peer, after a ping has shown that its address is still its own."""
+        membership, prober = self._membership, self._membership.prober
+        if self._peers:
+            peer = self._peers.get(self._informer) or membership.rng.choice([*self._peers.values()])
+            self._informer = ""
+            self.step = ping = prober.dial_ping(peer, prober.next_seq_no(), now + PING_TIMEOUT)
+            ping.on_done(partial(self._join, ping))
+
+    def _join(self, ping: PingExchange, _: Exchange, now: float) -> None:
+        if ping.answered and not self._membership.leaving:
+            self._listed = False
+            self.step = self._membership.join(ping.address, now, ignore_old=self._ignore_old)
+            self.step.on_done(self._joined)
+
+    def _joined(self, exchange: Exchange, _now: float) -> None:
+        if exchange.error is not None or (self._waiting and self._listed):
+            return
+        # A peer may accept us before the others have been told twice.
+        if not self._listed and (self._waiting or self._pause > FIRST_PAUSE):
+            self._end()
+        self._deferred = self._ignore_old = False
+
+    def _end(self) -> None:
+        self._membership.timers.cancel(self._timer)
+        self._timer = self._verdict = self.rival = None
+        self._waiting = self._deferred = self._ignore_old = False
+        self._peers = {}
+
+
+def _info(node: PushPullNode) -> NodeInfo:
+    return NodeInfo(node.name, node.addr, node.port, node.meta, node.vsn)
+
+
+def _is_peer(node: PushPullNode, own_name: str) -> bool:
+    is_live = node.state in {Status.ALIVE, Status.SUSPECT}
+    return is_live and node.name != own_name and is_usable(node.addr, node.port)

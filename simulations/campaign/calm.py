@@ -8,8 +8,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from gossip.events import MemberFailed, MemberStatus, UserEvent
+from gossip.swim.claims import ID_TAG
 from gossip.swim.members import Status
 from simulations.campaign.bounds import Bounds
+from simulations.campaign.plan import Step
 from simulations.world.watch import Checker
 from simulations.world.world import NotReachedError
 
@@ -18,6 +20,7 @@ if TYPE_CHECKING:
     from random import Random
 
     from gossip.events import Event
+    from gossip.swim.members import Record
     from simulations.campaign.faults import Faults
     from simulations.world.host import Host
     from simulations.world.watch import Watch
@@ -33,9 +36,12 @@ PROMISES = {
     "L7": "all queues are empty again",
     "L8": "all members see each other alive",
     "L9": "a force-leave reaches every member",
+    "L12": "a failed member that moved is alive",
 }
 """The liveness invariants that have deadlines. `Accuracy` checks L2."""
 LOOK_EVERY = 0.1
+MOVE_TIME = 5.0
+"""Seconds from the verdict on a member's old address until it is alive at the new one."""
 QUIET = 15.0
 """Seconds for which a converged pool must stay unchanged."""
 
@@ -89,7 +95,7 @@ class Calm:
         self._world.run(QUIET)
         if not self.agree():
             self._watch.violated("L3", "views diverged after converging")
-        for check in (self._event, self._death, self._leave):
+        for check in (self._event, self._move, self._death, self._leave):
             if self._watch.violations:
                 return
             check()
@@ -116,6 +122,31 @@ class Calm:
             )
 
         self._reach("L4", self.bounds.spread, arrived, f"the event at {ltime} is not everywhere")
+
+    def _move(self) -> None:
+        hosts = self._hosts()
+        if len(hosts) < 2 or ID_TAG not in self._faults.plan.settings.get("tags", ()):
+            return
+        old = self._rng.choice(hosts)
+        name, others = old.name, [host for host in hosts if host is not old]
+        self._faults.do(Step(at=0, do="restart", nodes=name, with_memory=True, new_address=True))
+        new = self._world.hosts[name]
+        self._world.join(new, self._rng.choice(others), ignore_old=False)
+        accuracy = self._watch.accuracy
+        accuracy.active = False  # the old address is meant to fail
+
+        def views() -> list[Record]:
+            return [record for host in others if (record := host.node.membership.table.get(name))]
+
+        def failed() -> bool:
+            return any(record.gone or record.info.address == new.address for record in views())
+
+        def moved() -> bool:
+            return all(record.info.address == new.address for record in views()) and self.agree()
+
+        if self._reach("L1", self.bounds.detect, failed, f"{name} moved and does not fail"):
+            self._reach("L12", MOVE_TIME, moved, f"{name} is not alive at its new address")
+        accuracy.active = True
 
     def _death(self) -> None:
         hosts = self._hosts()

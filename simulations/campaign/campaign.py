@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from simulations.campaign.calm import Accuracy, Calm
 from simulations.campaign.checkers import CHECKERS
 from simulations.campaign.faults import Faults
+from simulations.campaign.moves import with_moves
 from simulations.campaign.plan import Plan, Step
 from simulations.world.trace import Trace
 from simulations.world.watch import Watch
@@ -65,6 +66,7 @@ COVERAGE = {
     "refuted": "a node refuted a suspicion",
     "stalls": "a node noticed that it had been stopped",
     "probes_failed": "a probe failed",
+    "names_moved_by_id": "a member moved to a new address with its node ID",
     "name_conflicts": "two nodes had the same name",
     "events_duplicate": "an event reached a node again",
 }
@@ -125,13 +127,11 @@ def plan_of(seed: int, minutes: float) -> tuple[Plan, str]:
         steps.append(make(rng, at, nodes, bool(settings["dead_node_reclaim_time"])))
         at += rng.expovariate(1 / 6.0)
     encrypted = profile == "keys" or rng.random() < 0.3
-    return (
-        Plan(
-            name=f"seed {seed}", nodes=nodes, seconds=seconds, settings=settings,
-            encrypted=encrypted, steps=tuple(steps),
-        ),
-        profile,
+    plan = Plan(
+        name=f"seed {seed}", nodes=nodes, seconds=seconds, settings=settings,
+        encrypted=encrypted, steps=tuple(steps),
     )  # fmt: skip
+    return with_moves(plan, seed), profile
 
 
 class _Maker:

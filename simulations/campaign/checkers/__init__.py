@@ -24,6 +24,7 @@ from simulations.campaign.checkers.membership import (
     SelfAlive,
     UniqueName,
 )
+from simulations.campaign.checkers.moves import LiveHolderStays
 from simulations.campaign.checkers.telling import (
     Events,
     EventsMatchTable,
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
 __all__ = ["CHECKERS"]
 
 CHECKERS: tuple[type[Checker], ...] = (
+    LiveHolderStays,
     IncarnationMonotonic, OnlyOwnerIncrements, NoResurrection, LegalTransitions,
     OneMetaPerIncarnation, SelfAlive, UniqueName, LTimes, Events, NoForeignMember, BoundedState,
     BoundedAmplification, NoPlaintextLeak, IndexMonotonic, EventsMatchTable, LeaveIsFinal,

@@ -9,6 +9,7 @@ from gossip.serf.leave import Departure
 from gossip.serf.members import MemberRegistry
 from gossip.serf.ring import EventRing
 from gossip.serf.snapshot import Snapshot
+from gossip.swim import claims as claims_module
 from gossip.swim import membership as membership_module
 from gossip.swim.broadcast import TransmitQueue
 from gossip.swim.exchange import Exchange
@@ -25,6 +26,7 @@ from simulations.campaign.planted.experiments import (
     EVENTS,
     FLOOD,
     LEAVES,
+    MOVING,
     OPEN_STRANGERS,
     PARTED,
     PAUSED,
@@ -179,6 +181,14 @@ PLANTED: tuple[Planted, ...] = (
     Planted(
         "a firewall is taken for a closed port (S21)", "S21",
         replacing(Exchange, refuse_by_icmp=Exchange.refuse_by_reset), CALM, rejecting_firewall,
+    ),
+    Planted(
+        "a claim replaces a live holder (R-11)", "S23",
+        replacing(claims_module.Claims, grant=lambda *_claim: True), MOVING,
+    ),
+    Planted(
+        "a name is reserved against its own node ID (R-11)", "L12",
+        replacing(claims_module, have_same_id=lambda *_metas: False), MOVING,
     ),
     Planted(
         "suspects are never declared dead", "L1",

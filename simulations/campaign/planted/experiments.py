@@ -6,6 +6,7 @@ from random import Random
 
 from simulations.campaign.checkers import CHECKERS
 from simulations.campaign.faults import Faults
+from simulations.campaign.moves import NODE_ID
 from simulations.campaign.plan import Plan, Step
 from simulations.world.network import Rejection
 from simulations.world.watch import Watch
@@ -17,6 +18,7 @@ __all__ = [
     "EVENTS",
     "FLOOD",
     "LEAVES",
+    "MOVING",
     "OPEN_STRANGERS",
     "PARTED",
     "PAUSED",
@@ -46,6 +48,8 @@ TROUBLE = Plan(
     ),
 )
 CALM = Plan(nodes=4, seconds=10)
+MOVING = Plan(nodes=4, seconds=10, settings={"tags": NODE_ID})
+"""The calm phase moves a member of a pool that has node IDs."""
 KEPT = {"gossip_to_the_dead_time": 3600.0}
 """Keep dead records, because reaping them would hide that a member cannot return."""
 SLANDERED = Plan(

@@ -104,6 +104,8 @@ class Cluster(PoolView):
         """Changes the keys of the whole pool."""
         self.joiner = Joiner(self._usable, self._driver.wake)
         """Carries out `join` and `retry_join`. The agent configures it directly."""
+        self.on_address_lost: Callable[[str], None] | None = None
+        """Set before `start`: gets the reason if our address is gone and no other can be chosen."""
         self._handlers = QueryHandlers(self.respond, self._clock, self._stats)
         self._notices = NoticeLog(self._clock, self._stats)
         self._left: asyncio.Future[None] | None = None
@@ -153,7 +155,9 @@ class Cluster(PoolView):
             port = await self._driver.bind(machine, normal_ip(self.config.bind), self.config.port)
             if self._closed:
                 raise GossipError("the cluster was closed while it started")
-            self._own_address = OwnAddress(machine, self.config.bind, self._driver.wake)
+            self._own_address = OwnAddress(
+                machine, normal_ip(self.config.bind), self._driver.wake, self.on_address_lost
+            )
             advertise = self.config.advertise or self._own_address.find()
             rng = self._rng or machine.dice()
             admit: Admit | None = self._admit

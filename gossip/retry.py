@@ -18,6 +18,7 @@ from gossip.errors import JoinError, LimitError, listed
 from gossip.resolve import MAX_RESOLVED, Resolver
 from gossip.seeking import WAVE_INTERVAL, Seeker
 from gossip.serf.leave import Lifecycle
+from gossip.swim.comeback import name_in_use
 from gossip.swim.tcp_only import some_of
 from gossip.tasks import Tasks
 from gossip.wire.address import join_host_port, parse_seed
@@ -127,6 +128,8 @@ class Joiner:
         targets = dict.fromkeys(at for lookup in lookups.values() for at in lookup.addresses)
         exchanges = node.join(list(targets)[:MAX_RESOLVED], self._clock(), ignore_old=ignore_old)
         if reached := await self._count_answers(exchanges):
+            if problem := self._name_problem():
+                raise JoinError(problem)
             return reached
         errors = [lookup.error for lookup in lookups.values() if lookup.error]
         errors += (f"Failed to join {join_host_port(*e.address)}: {e.error}" for e in exchanges)
@@ -213,7 +216,7 @@ class Joiner:
             else:
                 dials = seeker.join_again(seeds, since, self._clock())
             reached = await self._count_answers(dials)
-            if reached := reached or self._count_reached(seeds):
+            if not self._name_problem() and (reached := reached or self._count_reached(seeds)):
                 if seeker.is_alone:
                     self.log.info("no other member found yet, the seeds will be tried again")
                 else:
@@ -229,7 +232,7 @@ class Joiner:
         """Return how many addresses of the seeds are in the pool, if a round got an answer."""
         seeker = self._seeker
         addresses = seeker.addresses(seeds)
-        if seeker.answered.isdisjoint(addresses):
+        if seeker.answered.isdisjoint(addresses) or self._name_problem():
             return 0
         return sum(at in seeker.answered or seeker.is_member(at) for at in addresses)
 
@@ -257,7 +260,17 @@ class Joiner:
     async def _count_answers(self, exchanges: Sequence[Exchange]) -> int:
         self._wake()
         await asyncio.gather(*map(_finished, exchanges))
+        # If the pool has our name and ID at another address, find out whether that one answers.
+        comeback = self._node.membership.comeback
+        while comeback.step is not None and not comeback.step.done and self._is_running:
+            await _finished(comeback.step)
         return sum(exchange.error is None for exchange in exchanges)
+
+    def _name_problem(self) -> str:
+        """Return the reason if a process with our name and ID keeps this node out of the pool."""
+        membership = self._node.membership
+        rival = membership.comeback.rival
+        return name_in_use(rival) if rival and membership.table.alive == 1 else ""
 
     def _check_alive(self) -> None:
         if self._usable().lifecycle is not Lifecycle.ALIVE:
@@ -352,6 +365,8 @@ class Joiner:
 
     def _reason(self, seeds: list[str]) -> str:
         """Say in one line why these seeds have not answered."""
+        if problem := self._name_problem():
+            return problem
         errors = [error for seed in seeds if (error := self._lookup_errors.get(seed))]
         errors += self._seeker.errors(seeds)
         more = f"; and {len(errors) - LISTED} more" if len(errors) > LISTED else ""

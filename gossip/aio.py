@@ -258,17 +258,25 @@ class Cluster(PoolView):
         exchanges = node.join(targets, self._clock(), ignore_old=ignore_old)
         self._driver.wake()
         await asyncio.gather(*(_finished(exchange) for exchange in exchanges))
-        joined = 0
-        for exchange in exchanges:
-            if exchange.error is None:
-                joined += 1
-            else:
-                errors.append(
-                    f"Failed to join {join_host_port(*exchange.address)}: {exchange.error}"
-                )
-        if not joined:
-            raise JoinError(listed(errors))
-        return joined
+        return _count_joined(exchanges, errors)
+
+    async def join_members(self, members: Mapping[str, str]) -> int:
+        """`join` through addresses that may be out of date, given by the name of their member.
+
+        A node that has another name is not joined. Old events are delivered.
+        """
+        node = self._usable()
+        peers, errors = [], []
+        for name, address in members.items():
+            targets, failures = await resolve_all([address], self.local_address[1])
+            peers += [(name, target) for target in targets]
+            errors += failures
+        if self._usable().lifecycle is not Lifecycle.ALIVE:
+            raise JoinError("the node has left and cannot join again; start another one")
+        ended: asyncio.Queue[Exchange] = asyncio.Queue()
+        node.join_members(peers, self._clock(), on_done=lambda last, _now: ended.put_nowait(last))
+        self._driver.wake()
+        return _count_joined([await ended.get() for _ in peers], errors)
 
     async def retry_join(
         self,
@@ -565,6 +573,14 @@ class Cluster(PoolView):
         self._history.look(node)
         if self._snapshot is not None:
             self._snapshot.look()
+
+
+def _count_joined(exchanges: Sequence[Exchange], errors: list[str]) -> int:
+    """Return how many exchanges worked. If none did, raise `JoinError` with all reasons."""
+    if joined := sum(exchange.error is None for exchange in exchanges):
+        return joined
+    failures = [f"Failed to join {join_host_port(*e.address)}: {e.error}" for e in exchanges]
+    raise JoinError(listed(errors + failures) or "there is no address to join")
 
 
 async def _finished(exchange: Exchange) -> None:

@@ -100,10 +100,10 @@ class Driver:
             if handle is not None:
                 handle.cancel()
         self._datagrams.close()
+        await self._streams.close()  # first, because an exchange that ends may queue another
         if self._node is not None:
             for exchange in self._node.take_dials():  # callers may be waiting for these
                 exchange.fail("the node is closing", self._clock())
-        await self._streams.close()
         await self._tasks.cancel()
 
     def wake(self) -> None:

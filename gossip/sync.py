@@ -235,6 +235,10 @@ class SyncCluster:
         """Join the pool of any of these nodes; see `gossip.Cluster.join`."""
         return self.call(lambda c: c.join(addresses, ignore_old_events=ignore_old_events))
 
+    def join_members(self, members: Mapping[str, str]) -> int:
+        """Join only through nodes with these names; see `gossip.Cluster.join_members`."""
+        return self.call(lambda c: c.join_members(members))
+
     def retry_join(
         self,
         addresses: Sequence[str],

@@ -118,11 +118,16 @@ class WanPool(Pool):
                     await self._server_came.wait()
 
     async def _flood(self) -> None:
-        addresses = [address for m in self._lan.members() if (address := self._missing(m))]
-        if not addresses:
+        # The LAN pool lists a dead server as alive for a while, and its address may be reused.
+        servers = {
+            f"{member.name}.{self._datacenter}": address
+            for member in self._lan.members()
+            if (address := self._missing(member))
+        }
+        if not servers:
             return
         try:
-            count = await self.cluster.join(addresses)
+            count = await self.cluster.join_members(servers)
         except JoinError as error:
             self.log.warning("servers of the LAN pool do not answer error=%s", Value(error))
         else:

@@ -49,6 +49,7 @@ _OTHER_INPUTS: dict[str, _Arguments] = {
     **dict.fromkeys(("leave", "event_pause", "close_queries"), lambda now: (now,)),
     "accept": lambda addr, now: (now, addr),
     "join": lambda addresses, now, ignore_old=True: (now, addresses, ignore_old),
+    "join_members": lambda peers, now, **_: (now, peers),
     "force_leave": lambda name, now, prune=False, **_: (now, name, prune),
     "user_event": lambda name, payload, now, coalesce=True: (now, name, payload, coalesce),
     "query": lambda q, now, **_: (

@@ -63,8 +63,11 @@ USER = bytes((MessageType.USER,))
 class _Join:
     """Announces a join once, after the first of its exchanges has succeeded."""
 
-    def __init__(self, node: Node) -> None:
+    _then: Callable[[Exchange, float], None] | None = None
+
+    def __init__(self, node: Node, then: Callable[[Exchange, float], None] | None = None) -> None:
         self._node = node
+        self._then = then
         self._announced = False
 
     def exchanged(self, exchange: Exchange, now: float) -> None:
@@ -72,6 +75,8 @@ class _Join:
         if exchange.error is None and staying and not self._announced:
             self._announced = True
             self._node.intents.announce_join(now)
+        if self._then is not None:
+            self._then(exchange, now)
 
 
 class Node:
@@ -216,19 +221,36 @@ class Node:
         Returns:
             The exchanges: each ends ``done``, with ``error`` None if it worked.
         """
-        return self.join_pool(addresses, self.enter(now), ignore_old=ignore_old)
-
-    def join_pool(
-        self, addresses: Sequence[Address], now: float, *, ignore_old: bool
-    ) -> list[Exchange]:
-        """`join` at local time."""
-        join = _Join(self)
+        now, join = self.enter(now), _Join(self)
         exchanges: list[Exchange] = []
         for address in addresses:
             exchange = self.membership.join(address, now, ignore_old=ignore_old)
             exchange.on_done(join.exchanged)
             exchanges.append(exchange)
         return exchanges
+
+    def join_members(
+        self,
+        peers: Sequence[tuple[str, Address]],
+        now: float,
+        *,
+        on_done: Callable[[Exchange, float], None] | None = None,
+    ) -> None:
+        """`join` the nodes that answer to these names at these addresses, and no others.
+
+        `on_done` gets the last exchange with each, whose ``error`` is None if it worked.
+        """
+        self.join_remembered(peers, self.enter(now), on_done)
+
+    def join_remembered(
+        self,
+        peers: Sequence[tuple[str, Address]],
+        now: float,
+        on_done: Callable[[Exchange, float], None] | None = None,
+    ) -> list[Exchange]:
+        """`join_members` at local time. Return the pings that check the names."""
+        join, dial = _Join(self, on_done), self.membership.state_exchange.join_member
+        return [dial(name, address, join.exchanged, now) for name, address in peers]
 
     def leave(self, now: float) -> None:
         """Leave gracefully; `lifecycle` is LEFT when it is done and the driver may stop."""

@@ -8,9 +8,10 @@
                      in company --a few rounds for peers still missing--> settled
 
 A round tries peers in random order, previously alive ones first, in groups of 1, 2, 4 and 8 until
-one answers. Serf makes a single round, so after a full outage nodes give up before the others are
-back (R-15). We retry for as long as the node is alone. Peers still missing after a join may have
-formed a separate pool, so they are tried too.
+one answers to its name. A silent group delays the next one by a probe timeout, and may still answer
+later. Serf makes a single round, so after a full outage nodes give up before the others are back
+(R-15). We retry for as long as the node is alone. Peers still missing after a join may have formed
+a separate pool, so they are tried too.
 
 As in Serf, events from before the rejoin are delivered if they are newer than the previous run's
 last event. The ring's `min_time` enforces this.
@@ -18,6 +19,7 @@ last event. The ring's `min_time` enforces this.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.events import MemberStatus
@@ -29,6 +31,7 @@ if TYPE_CHECKING:
     from gossip.serf.node import Node
     from gossip.serf.snapshot import Snapshot
     from gossip.swim.exchange import Exchange
+    from gossip.swim.timers import Timer
     from gossip.wire.address import Address
 
 __all__ = ["Rejoin"]
@@ -40,7 +43,7 @@ FIRST_PAUSE = 1.0
 MAX_PAUSE = 20.0
 """Longest pause between rounds, in seconds. It bounds recovery from a full outage."""
 MAX_TOGETHER = 8
-"""Peers tried at the same time."""
+"""Peers in one group."""
 MAX_PER_ROUND = 128
 """Peers tried in one round; the next one may try others."""
 SETTLE_TIME = 2.0
@@ -54,12 +57,16 @@ MISSING_TOGETHER = 3
 class Rejoin:
     """Searches for a `Node`'s former peers, from construction until the node leaves."""
 
+    _group = 0
+    """The number of the current group. Results of earlier groups do not advance the round."""
+    _patience: Timer | None = None
+
     def __init__(self, node: Node, snapshot: Snapshot, rng: Random, now: float) -> None:
         self._node = node
         self._snapshot = snapshot
         self._rng = rng
         self._pause = FIRST_PAUSE
-        self._waiting: list[Address] = []
+        self._waiting: list[tuple[str, Address]] = []
         self._together = 1
         self._trying = 0
         self._missing_rounds = MISSING_ROUNDS
@@ -106,14 +113,14 @@ class Rejoin:
         alive, failed = (
             self._shuffled(peers) for peers in (self._snapshot.alive, self._snapshot.failed)
         )
-        self._waiting = list(dict.fromkeys((*alive, *failed)))[:MAX_PER_ROUND]
+        self._waiting = [*alive, *failed][:MAX_PER_ROUND]
         self._together = 1
         self._next_group(now)
 
-    def _shuffled(self, peers: dict[str, Address]) -> list[Address]:
-        """Return the addresses of the other peers in random order."""
+    def _shuffled(self, peers: dict[str, Address]) -> list[tuple[str, Address]]:
+        """Return the other peers in random order."""
         own = self._node.membership.own.info
-        others = [at for name, at in peers.items() if name != own.name and at != own.address]
+        others = [(n, at) for n, at in peers.items() if n != own.name and at != own.address]
         self._rng.shuffle(others)
         return others
 
@@ -126,13 +133,29 @@ class Rejoin:
             self._pause = min(2 * self._pause, MAX_PAUSE)
             return
         self._trying = len(group)
-        for exchange in self._node.join_pool(group, now, ignore_old=False):
-            exchange.on_done(self._tried)
+        node = self._node
+        self._patience = node.membership.timers.call_at(
+            now + node.config.probe_timeout, self._end_group
+        )
+        for ping in node.join_remembered(group, now, partial(self._tried, self._group)):
+            ping.on_done(self._pinged)
 
-    def _tried(self, _exchange: Exchange, now: float) -> None:
-        self._trying -= 1
-        if self._trying:
+    def _pinged(self, ping: Exchange, _now: float) -> None:
+        if ping.error is None:  # a large state takes time, and one copy is enough
+            self._node.membership.timers.cancel(self._patience)
+
+    def _tried(self, group: int, _exchange: Exchange, now: float) -> None:
+        if group == self._group:
+            self._trying -= 1
+        elif not self._trying:
             return
+        if not self._trying or not self._alone():
+            self._end_group(now)
+
+    def _end_group(self, now: float) -> None:
+        self._node.membership.timers.cancel(self._patience)
+        self._group += 1
+        self._trying = 0
         if self._alone() and self._node.lifecycle is Lifecycle.ALIVE:
             self._next_group(now)
         else:
@@ -160,6 +183,6 @@ class Rejoin:
             known.give_up(list(missing))
             self._look_at(now + LOOK_INTERVAL)
             return
-        self._node.join_pool(self._shuffled(missing)[:MISSING_TOGETHER], now, ignore_old=False)
+        self._node.join_remembered(self._shuffled(missing)[:MISSING_TOGETHER], now)
         done = MISSING_ROUNDS - self._missing_rounds
         self._look_at(now + min(2.0**done, MAX_PAUSE) * self._rng.uniform(0.75, 1.25))

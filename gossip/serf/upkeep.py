@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from random import Random
 
     from gossip.serf.node import Node
+    from gossip.swim.exchange import Exchange
 
 __all__ = ["Upkeep"]
 
@@ -63,5 +64,9 @@ class Upkeep:
             return
         others = len(node.members) - len(failed) - node.members.counts[MemberStatus.LEFT]
         if self._rng.random() < len(failed) / max(others, 1):
-            member = failed[self._rng.randrange(len(failed))]
-            node.membership.join(member.info.address, now, ignore_old=False)
+            info = failed[self._rng.randrange(len(failed))].info
+            node.membership.state_exchange.join_member(info.name, info.address, self._tried, now)
+
+    def _tried(self, exchange: Exchange, _now: float) -> None:
+        if exchange.error is not None:
+            self._node.stats["reconnects_failed"] += 1

@@ -198,7 +198,7 @@ class PushPullExchange(Exchange):
 
 
 class PingExchange(Exchange):
-    """The fallback ping over TCP of a probe whose direct ping was not answered."""
+    """A ping over TCP: the fallback of a probe, or the check of a remembered address."""
 
     def __init__(
         self, membership: Membership, address: Address, deadline: float, ping: bytes, seq_no: int
@@ -267,6 +267,10 @@ class InboundExchange(Exchange):
     def _handle(self, message: Message, now: float) -> None:
         membership = self._membership
         match message:
+            case PushPull() if not membership.state_exchange.is_for_us(message):
+                membership.stats["states_for_another_name"] += 1
+                self._fail("the state is meant for another node", now)
+                return
             case PushPull():
                 # Answer before merging. Even if we reject its state, the peer needs ours to refute
                 # claims about itself.

@@ -25,6 +25,7 @@ from gossip.swim.meter import Meter
 from gossip.swim.outbox import Outbox
 from gossip.swim.probe import Prober
 from gossip.swim.push_pull import StateExchange
+from gossip.swim.recipients import Recipients, addressed_to
 from gossip.swim.reminders import Reminders
 from gossip.swim.responder import Responder
 from gossip.swim.suspicion import Suspicions
@@ -82,6 +83,9 @@ class Membership(Outbox):
         journal_size: changes kept. 0 turns the journal and the meter off.
     """
 
+    recipients: Recipients | None = None
+    """None in flight records of release 0.2.0, which trusted addresses and replays that way."""
+
     def __init__(
         self,
         config: Config,
@@ -112,6 +116,7 @@ class Membership(Outbox):
         self.dissemination = Dissemination(
             config, self.timers, rng, send=self._send_gossip, room=self._room
         )
+        self.recipients = Recipients(self)
         self.prober = Prober(self)
         self.responder = Responder(self)
         self.examiner = Examiner(self)
@@ -162,9 +167,14 @@ class Membership(Outbox):
                 message = decode_message(part)
             except WireError as error:
                 self.stats[f"messages_refused_{error.layer}"] += 1
-            else:
-                self.journal.learning(Way.GOSSIP, source)
-                self._handle(message, part, source, now)
+                continue
+            if isinstance(message, Ping | Nack) and message.node not in {"", self.config.name}:
+                # The sender remembers another node at our address, and may be of another pool.
+                kind = "pings" if isinstance(message, Ping) else "packets"
+                self.stats[f"{kind}_for_another_name"] += 1
+                return
+            self.journal.learning(Way.GOSSIP, source)
+            self._handle(message, part, source, now)
 
     def handle_timeout(self, now: float) -> None:
         """Run the timers that are due."""
@@ -231,7 +241,7 @@ class Membership(Outbox):
         parts = [message]
         if member is not None and self.dissemination.pending:
             room = self._room - len(message) - 2
-            parts += self._take_broadcasts(room, member, now)
+            parts += self._take_broadcasts(room, member, now, message)
         self.send_packet(parts, address)
 
     def send_to(self, member: Record, parts: Sequence[bytes]) -> None:
@@ -273,8 +283,13 @@ class Membership(Outbox):
             self.meter.count("gossip_packets")
         return bool(parts)
 
-    def _take_broadcasts(self, room: int, target: Record, now: float) -> list[bytes]:
-        parts = self.dissemination.take(room, target.info.address, now)
+    def _take_broadcasts(
+        self, room: int, target: Record, now: float, after: bytes = b""
+    ) -> list[bytes]:
+        if self.recipients:
+            parts = self.recipients.take(room, target, now, after)
+        else:
+            parts = self.dissemination.take(room, target.info.address, now)
         self._measure("msgs_sent", parts)
         return parts
 
@@ -298,6 +313,7 @@ class Membership(Outbox):
     def _handle(self, message: Message, raw: bytes, source: Address, now: float) -> None:
         match message:
             case Ping():
+                self._heard_from(message.source_node, message.node, now)
                 self.responder.handle_ping(message, source, now)
             case Ack():
                 self.prober.handle_ack(message, source, now)
@@ -309,8 +325,10 @@ class Membership(Outbox):
             case Suspect() if message.sender == message.node:
                 self.stats["accusations_refused"] += 1  # nobody suspects itself (serf issue 336)
             case Suspect():
+                self._heard_from(message.sender, message.node, now)
                 self.handle_suspect(message, source, now)
             case Dead():
+                self._heard_from(message.sender, message.node, now)
                 self.handle_dead(message, source, now)
             case IndirectPing():
                 self.responder.handle_indirect_ping(message, source, now)
@@ -318,6 +336,10 @@ class Membership(Outbox):
                 self.prober.handle_nack(message, source)
             case _:
                 self.stats[f"messages_unexpected_{raw[0]}"] += 1
+
+    def _heard_from(self, sender: str, subject: str, now: float) -> None:
+        if self.recipients and subject == self.config.name:
+            self.recipients.heard_from(sender, now)
 
     def handle_alive(self, alive: Alive, source: Address | None, now: float) -> None:
         """Apply an alive message."""
@@ -482,7 +504,8 @@ class Membership(Outbox):
         if suspect.node == own.info.name and source is not None and not self.leaving:
             accuser = self.member_at(suspect.sender, source)
             if accuser is not None:
-                self.send_to(accuser, [self._alive(own)])
+                name = [addressed_to(suspect.sender)] if self.recipients else []
+                self.send_to(accuser, [*name, self._alive(own)])
 
     def _refute(self, incarnation: int, now: float) -> None:
         self.own.incarnation = max(self.own.incarnation, incarnation) + 1

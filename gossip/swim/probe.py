@@ -183,6 +183,8 @@ class Prober:
 
     def _note_failure(self, probe: _Probe) -> None:
         tcp = probe.tcp.failure if probe.tcp else Tcp.UNTRIED
+        if recipients := self._membership.recipients:
+            recipients.ping_failed(probe.record.info.name, tcp)
         relays = tuple(probe.relays.values())
         evidence = Probe(probe.deadline - probe.started_at, tcp, relays, probe.nacked)
         self._membership.journal.unanswered(probe.record.info.name, probe.incarnation, evidence)
@@ -276,6 +278,8 @@ class Prober:
 
     def handle_nack(self, nack: Nack, source: Address) -> None:
         """A member that we asked could not reach the target either."""
+        if nack.node:
+            return  # it only names the packet's recipient
         expected = self._membership.examiner.handle_nack(nack.seq_no, source)
         for probe in (self._probe, self._failed):
             if probe is not None and nack.seq_no == probe.seq_no:

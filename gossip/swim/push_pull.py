@@ -1,6 +1,10 @@
 """Push/pull: the full state exchange over TCP that joins pools and repairs missed gossip.
 
 Members that a peer reports as dead or suspect only become suspect here, so they can refute.
+
+An address may have passed to a node of another pool, and memberlist merges with whoever answers.
+Here a remembered member must first answer a ping with its name, and a periodic exchange is refused
+if it does not list the node that accepts it.
 """
 
 from __future__ import annotations
@@ -10,7 +14,8 @@ from math import ceil, log2
 from typing import TYPE_CHECKING
 
 from gossip.errors import JoinError
-from gossip.swim.exchange import PushPullExchange
+from gossip.swim.evidence import Tcp
+from gossip.swim.exchange import PingExchange, PushPullExchange
 from gossip.swim.members import NodeInfo, Record, Status
 from gossip.wire.address import format_address, is_usable, join_host_port
 from gossip.wire.messages import Alive, Dead, PushPull, PushPullNode, Suspect
@@ -18,6 +23,7 @@ from gossip.wire.messages import Alive, Dead, PushPull, PushPullNode, Suspect
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
+    from gossip.swim.exchange import Exchange
     from gossip.swim.membership import Membership
     from gossip.swim.timers import Timer
     from gossip.wire.address import Address
@@ -95,6 +101,51 @@ class StateExchange:
         )
         self._membership.dial(exchange)
         return exchange
+
+    def join_member(
+        self, name: str, address: Address, on_done: Callable[[Exchange, float], None], now: float
+    ) -> Exchange:
+        """Join through a remembered address, if the member of that name still answers there.
+
+        The ping uses TCP whatever `Config.tcp_ping` says, so it passes wherever the push/pull can.
+        Return its exchange. `on_done` gets the push/pull, or the ping if that failed.
+        """
+        membership = self._membership
+        if membership.recipients is None:
+            exchange = self.dial(address, now, join=True)
+            exchange.on_done(on_done)
+            return exchange
+        seq_no = membership.prober.next_seq_no()
+        deadline = now + membership.config.tcp_timeout
+        ping = PingExchange(
+            membership, address, deadline, membership.prober.ping(seq_no, name), seq_no
+        )
+        ping.on_done(partial(self._pinged, name, on_done))
+        membership.dial(ping)
+        return ping
+
+    def _pinged(
+        self, name: str, on_done: Callable[[Exchange, float], None], ping: Exchange, now: float
+    ) -> None:
+        assert isinstance(ping, PingExchange)  # noqa: S101 - see join_member
+        if ping.answered:
+            self.dial(ping.address, now, join=True).on_done(on_done)
+            return
+        if recipients := self._membership.recipients:
+            recipients.ping_failed(name, ping.failure)
+        if ping.failure is Tcp.CLOSED:
+            self._membership.stats["addresses_not_confirmed"] += 1
+            self._membership.notice_refusal(
+                f"not joining {join_host_port(*ping.address)}: it does not answer as {name!r};"
+                " another node may have the address now, or its key or label differs",
+                now,
+            )
+        on_done(ping, now)
+
+    def is_for_us(self, state: PushPull) -> bool:
+        """Whether a dialer's state is a join, or comes from a node that knows our name."""
+        name = self._membership.config.name
+        return state.join or any(node.name == name for node in state.nodes)
 
     def own_state(self, *, join: bool) -> PushPull:
         """Return all records, including dead and left ones, with the delegate's state."""

@@ -42,9 +42,6 @@ class Responder:
     def handle_ping(self, ping: Ping, source: Address, now: float) -> None:
         """Answer a ping that is meant for us."""
         membership = self._membership
-        if ping.node and ping.node != self._config.name:
-            membership.stats["pings_for_another_name"] += 1
-            return
         if membership.examiner.running:
             membership.examiner.drop(ping.source_node)  # NAT may hide its address
         reply_to = _reply_address(ping.source_addr, ping.source_port, source)

@@ -152,12 +152,19 @@ class Ack:
 
 @dataclass(slots=True)
 class Nack:
-    """Reports that an indirect ping got no ack, and shows that the helper is reachable."""
+    """Reports that an indirect ping got no ack, and shows that the helper is reachable.
+
+    `node` is our extension, which memberlist ignores. A nack that has it answers no probe, and
+    names the recipient of the rest of its packet.
+    """
 
     seq_no: int
+    node: str = ""
 
     def encode(self) -> bytes:
         """Write the message with its type byte."""
+        if self.node:
+            return b"\x0b" + pack({"Node": self.node, "SeqNo": self.seq_no})
         return b"\x0b" + pack({"SeqNo": self.seq_no})
 
 
@@ -280,7 +287,7 @@ def ack_from(f: Fields) -> Ack:
 
 
 def _nack_from(f: Fields) -> Nack:
-    return Nack(u32(f, b"SeqNo"))
+    return Nack(u32(f, b"SeqNo"), name(f, b"Node"))
 
 
 def _suspect_from(f: Fields) -> Suspect:

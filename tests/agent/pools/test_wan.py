@@ -13,10 +13,11 @@ import pytest
 from agent.pools import wan
 from gossip import Cluster, Config, JoinError
 from gossip.events import Member, MemberStatus
+from gossip.wire.address import join_host_port
 from tests.support.agents import WAN, TestAgent, eventually, running
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Sequence
+    from collections.abc import AsyncIterator
 
 
 @pytest.fixture
@@ -321,18 +322,29 @@ async def test_servers_that_join_the_lan_pool_are_brought_into_the_wan_pool() ->
             await seen(agent, {"a.dc1": 1, "a2.dc1": 1, "b.dc2": 1})
 
 
+async def test_a_stranger_at_the_wan_address_of_a_server_is_not_brought_in(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with server("a") as a, server("b") as b, server("stranger") as stranger:
+        address = join_host_port(*stranger.agent.wan.cluster.local_address)
+        monkeypatch.setattr(wan, "wan_address", lambda _member: address)
+        await b.agent.join(a.gossip)
+        await eventually(lambda: "does not answer as 'b.dc1'" in caplog.text)
+        assert await statuses(stranger, "?wan=1") == {"stranger.dc1": 1}
+
+
 async def test_a_server_that_does_not_answer_is_tried_again(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(wan, "FLOOD_INTERVAL", 0.1)
-    join, answers = Cluster.join, False
+    join, answers = Cluster.join_members, False
 
-    async def join_if_it_answers(self: Cluster, addresses: Sequence[str]) -> int:
+    async def join_if_it_answers(self: Cluster, addresses: dict[str, str]) -> int:
         if self.config.name.endswith(".dc1") and not answers:
             raise JoinError("no route")
         return await join(self, addresses)
 
-    monkeypatch.setattr(Cluster, "join", join_if_it_answers)
+    monkeypatch.setattr(Cluster, "join_members", join_if_it_answers)
     async with server("a") as a, server("b") as b:
         await b.agent.join(a.gossip)
         text = "servers of the LAN pool do not answer"

@@ -286,7 +286,7 @@ def test_every_method_that_takes_the_time_is_recorded():
         timed = (name for name, method in methods if {"now", "_now"} & {*method.__annotations__})
         return {name for name in timed if not name.startswith("_")}
 
-    assert inputs(Node) - {"enter", "join_pool", "broadcast"} == {*recorder.NODE_INPUTS}
+    assert inputs(Node) - {"enter", "join_remembered", "broadcast"} == {*recorder.NODE_INPUTS}
     assert inputs(Exchange) == {*recorder.EXCHANGE_INPUTS}
 
 

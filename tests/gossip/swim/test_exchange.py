@@ -250,7 +250,7 @@ def test_a_state_is_answered_with_ours_and_the_same_flag_and_then_merged(*, join
     rig.delegate.state = b"ours"
     exchange = accepted(rig)
 
-    give(exchange, rig, PushPull(join, [row("ann")], b"theirs"))
+    give(exchange, rig, PushPull(join, [row("ann"), row("me")], b"theirs"))
 
     answer = read_stream(rig.stream_codec, exchange.data_to_send(), dialer=True)
     assert answer == PushPull(join, [row("me")], b"ours")  # as it was before
@@ -258,6 +258,16 @@ def test_a_state_is_answered_with_ours_and_the_same_flag_and_then_merged(*, join
     assert rig.delegate.merged == [(b"theirs", join, False)]
     assert exchange.done
     assert exchange.error is None
+
+
+def test_a_periodic_state_that_does_not_list_us_is_neither_answered_nor_merged() -> None:
+    rig = SwimRig()
+    exchange = accepted(rig)
+
+    give(exchange, rig, PushPull(False, [row("ann")], b"theirs"))
+
+    assert (exchange.data_to_send(), rig.status("ann"), rig.delegate.merged) == (b"", None, [])
+    assert exchange.error == "the state is meant for another node"
 
 
 def test_a_state_that_we_refuse_is_answered_too() -> None:
@@ -424,7 +434,7 @@ def test_a_large_compressed_state_is_unpacked_in_slices() -> None:
     exchange = accepted(rig)
     dice = random.Random(1)
     rows = [row(f"node-{number}", meta=dice.randbytes(80)) for number in range(3_000)]
-    data = codec(compress=True).encode(PushPull(False, rows, b"").encode(), dialer=True)
+    data = codec(compress=True).encode(PushPull(True, rows, b"").encode(), dialer=True)
 
     exchange.receive_data(data, rig.now)
     slices = 0
@@ -441,7 +451,7 @@ def test_a_peer_that_closes_after_sending_a_large_state_is_heard_to_the_end() ->
     rig = SwimRig()
     exchange = accepted(rig)
     rows = [row(f"node-{number}", meta=bytes(300)) for number in range(1_000)]
-    data = codec(compress=True).encode(PushPull(False, rows, b"").encode(), dialer=True)
+    data = codec(compress=True).encode(PushPull(True, rows, b"").encode(), dialer=True)
     exchange.receive_data(data, rig.now)
 
     exchange.receive_eof(rig.now)

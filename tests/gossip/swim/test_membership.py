@@ -8,7 +8,7 @@ import pytest
 
 from gossip.errors import ConfigError
 from gossip.swim.members import Status
-from gossip.wire.messages import Alive, Dead, Message, Suspect
+from gossip.wire.messages import Alive, Dead, Message, Nack, Suspect
 from tests.support.rigs import PORT, STRANGER, VSN, SwimRig, address_of, alive, info_of, ip_of
 
 if TYPE_CHECKING:
@@ -396,7 +396,7 @@ def test_r05_an_accuser_that_missed_our_refutation_gets_it_again() -> None:
 
     rig.hear(Suspect(1, "me", "ann"), source=address_of("ann"))
 
-    assert rig.sent() == [(alive("me", 2), address_of("ann"))]
+    assert rig.packets() == [([Nack(0, "ann"), alive("me", 2)], address_of("ann"))]
     assert rig.m.own.incarnation == 2
     assert rig.news() == []
 

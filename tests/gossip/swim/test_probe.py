@@ -500,7 +500,7 @@ def test_h1_ack_goes_to_the_stated_source_if_usable(
 @pytest.mark.parametrize(
     ("name", "claimed", "source", "parts"),
     [
-        ("ann", "ann", "ann", 2),
+        ("ann", "ann", "ann", 3),  # the ack, the name of the recipient, the broadcast
         ("somebody", "ann", "ann", 1),
         ("ann", "ann", "elsewhere", 1),
         ("ann", "elsewhere", "ann", 1),

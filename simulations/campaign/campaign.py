@@ -17,6 +17,7 @@ from simulations.campaign.calm import Accuracy, Calm
 from simulations.campaign.checkers import CHECKERS
 from simulations.campaign.faults import Faults
 from simulations.campaign.plan import Plan, Step
+from simulations.campaign.strangers import reuse_steps
 from simulations.world.trace import Trace
 from simulations.world.watch import Watch
 from simulations.world.world import World
@@ -43,6 +44,7 @@ COVERAGE = {
     "did_partition": "the network was partitioned",
     "did_cut": "a link was cut",
     "did_kill": "a node was killed",
+    "addresses_reused": "a member's address passed to another pool",
     "did_leave": "a node left",
     "did_join": "a node joined a running pool",
     "did_pause": "a node was paused",
@@ -124,6 +126,8 @@ def plan_of(seed: int, minutes: float) -> tuple[Plan, str]:
         make = getattr(_Maker, rng.choice(makers))
         steps.append(make(rng, at, nodes, bool(settings["dead_node_reclaim_time"])))
         at += rng.expovariate(1 / 6.0)
+    if profile in {"mixed", "processes"}:
+        steps = sorted([*steps, *reuse_steps(seed, nodes, seconds)], key=lambda step: step.at)
     encrypted = profile == "keys" or rng.random() < 0.3
     return (
         Plan(

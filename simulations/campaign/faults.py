@@ -11,6 +11,7 @@ from gossip.wire.keyring import Keyring
 from gossip.wire.messages import Dead, Ping
 from simulations.campaign.plan import select
 from simulations.campaign.poison import Poisoner
+from simulations.campaign.strangers import reuse_address
 from simulations.world.disk import Disk
 from simulations.world.network import Weather
 
@@ -177,6 +178,11 @@ class Faults:
             remembered = step.with_memory and any(new.resumed or ())
             self.world.covered["restarts_with_memory" if remembered else "restarts_without"] += 1
             self.stay_joined(new)
+
+    def _do_reuse_address(self, step: Step) -> None:
+        for host in self._chosen(step.nodes):
+            keyrings = self._keyring(), self._keyring()
+            reuse_address(self.world, host, keyrings, **self.plan.settings)
 
     def _do_pause(self, step: Step) -> None:
         for host in self._chosen_running(step.nodes):

@@ -113,6 +113,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     "force_leave": (("nodes", "to"), ("prune",)),
     "kill": (("nodes",), ("machine",)),
     "restart": (("nodes",), ("with_memory", "new_address")),
+    "reuse_address": (("nodes",), ()),
     "pause": (("nodes", "seconds"), ()),
     "slow": (("nodes", "delay"), ("seconds",)),
     "jump": (("nodes", "seconds"), ()),
@@ -135,6 +136,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
 """The actions, implemented in `simulations.campaign.faults` and `simulations.cluster.faults`.
 
 ``join`` starts a new or stopped node without a snapshot. A running node joins the peers in ``to``.
+``reuse_address`` kills a node and gives its address to a node of another pool, until it restarts.
 """
 
 _ALWAYS = ("at", "do")

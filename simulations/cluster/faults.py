@@ -39,6 +39,7 @@ MAX_PROCESSES = 500
 _IMPOSSIBLE: Final = {
     "slow": "a process cannot be made to take longer over each input",
     "jump": "the clock of a running machine cannot be moved",
+    "reuse_address": "it needs a second pool",
     "poison": "a real agent cannot be made to send false messages",
 }
 _ON_THE_NETWORK = frozenset({"loss", "duplicate", "reorder", "delay", "cut", "partition"})

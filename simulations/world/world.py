@@ -220,6 +220,9 @@ class World:
         self.kill(host)
         if self.by_address.get(host.address) is host:
             del self.by_address[host.address]
+        heir = self.by_address.get((ip or host.address[0], host.address[1]))
+        if heir is not None and heir.pool != host.pool:
+            self.kill(heir)  # the address passes back
         disk = host.disk
         if disk is not None and not with_memory:
             disk = type(disk)()

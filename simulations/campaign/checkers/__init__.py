@@ -24,6 +24,7 @@ from simulations.campaign.checkers.membership import (
     SelfAlive,
     UniqueName,
 )
+from simulations.campaign.checkers.pools import NoForeignMessage
 from simulations.campaign.checkers.telling import (
     Events,
     EventsMatchTable,
@@ -40,6 +41,7 @@ __all__ = ["CHECKERS"]
 CHECKERS: tuple[type[Checker], ...] = (
     IncarnationMonotonic, OnlyOwnerIncrements, NoResurrection, LegalTransitions,
     OneMetaPerIncarnation, SelfAlive, UniqueName, LTimes, Events, NoForeignMember, BoundedState,
+    NoForeignMessage,
     BoundedAmplification, NoPlaintextLeak, IndexMonotonic, EventsMatchTable, LeaveIsFinal,
     NoVerdictOnTheLiving,
 )  # fmt: skip

@@ -16,6 +16,7 @@ from gossip.swim.members import Status
 from gossip.swim.membership import Membership
 from gossip.swim.probe import Prober
 from gossip.swim.push_pull import StateExchange
+from gossip.swim.recipients import Recipients
 from gossip.swim.responder import Responder
 from gossip.swim.suspicion import Suspicions
 from gossip.wire.packet import LayerSettings
@@ -32,6 +33,7 @@ from simulations.campaign.planted.experiments import (
     REAPED,
     RESTART,
     RETAGGED,
+    REUSED,
     SLANDERED,
     SLOWLY,
     STRANGERS,
@@ -47,9 +49,11 @@ from simulations.campaign.planted.mistakes import (
     crashes,
     dead_is_left,
     dies_when_told,
+    for_anybody,
     forgets_only_failed,
     goes_on_in_silence,
     intent_storm,
+    joins_anybody,
     left_fails,
     left_is_announced_failed,
     news_of_the_living_ignored,
@@ -144,6 +148,14 @@ PLANTED: tuple[Planted, ...] = (
     Planted(
         "labels are not looked at (R-24)", "S12",
         replacing(LayerSettings, check_label=nothing), CALM, two_pools,
+    ),
+    Planted(
+        "a remembered address is trusted", "S12",
+        replacing(StateExchange, join_member=joins_anybody), REUSED,
+    ),
+    Planted(
+        "broadcasts do not name their recipient", "S12",
+        replacing(Recipients, take=for_anybody), REUSED,
     ),
     Planted(
         "queues are not pruned (R-54)", "S13",

@@ -24,6 +24,7 @@ __all__ = [
     "REAPED",
     "RESTART",
     "RETAGGED",
+    "REUSED",
     "SLANDERED",
     "SLOWLY",
     "STRANGERS",
@@ -66,6 +67,13 @@ PARTED = Plan(
     steps=(
         Step(at=10, do="partition", nodes="first:2", to="last:3", seconds=25),
         Step(at=12, do="leave", nodes="last:1"),
+    ),
+)  # fmt: skip
+REUSED = Plan(
+    nodes=4, seconds=90,
+    steps=(
+        Step(at=10, do="reuse_address", nodes="last:1"),
+        Step(at=10.1, do="fire", nodes="first:1"),
     ),
 )  # fmt: skip
 LEAVES = Plan(nodes=5, seconds=30, steps=(Step(at=10, do="leave", nodes="random:2"),))

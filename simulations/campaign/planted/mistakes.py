@@ -75,6 +75,16 @@ def news_of_the_living_ignored(
     return supersedes(news, incarnation, held, held_incarnation)
 
 
+def joins_anybody(self: Any, name: str, address: Any, on_done: Any, now: float) -> Any:
+    exchange = self.dial(address, now, join=True)
+    exchange.on_done(on_done)
+    return exchange
+
+
+def for_anybody(self: Any, room: int, target: Any, now: float, after: bytes = b"") -> Any:
+    return self._membership.dissemination.take(room, target.info.address, now)
+
+
 def goes_on_in_silence(self: Suspicions, name: str) -> None:
     self._held.pop(name, None)
 

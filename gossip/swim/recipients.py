@@ -7,9 +7,9 @@ memberlist has no defence. Here there are two:
 * Broadcasts follow the name of their recipient, in a ping or in a nack that answers no probe. Our
   nodes drop what follows another name. memberlist ignores such a nack.
 * A suspect or dead member that our own TCP ping found absent gets only the accusations against it.
-  This also protects a stranger that runs memberlist. A slow member accepts the connection, so it
-  keeps getting the refutations that stop it from accusing others. The restriction is lifted for a
-  while when a suspect or dead member speaks to us, because a partition is ending.
+  This also protects a stranger that runs memberlist. Only a refused or closed connection counts: a
+  silent member may be slow, and needs the refutations that stop it from accusing others. The
+  restriction is lifted for a while when a suspect or dead member speaks to us.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Recipients:
     def ping_failed(self, name: str, failure: Tcp) -> None:
         """Note how far a TCP ping for a member got."""
         table = self._membership.table
-        if (record := table.get(name)) and failure not in {Tcp.SILENT, Tcp.UNTRIED}:
+        if (record := table.get(name)) and failure in {Tcp.REFUSED, Tcp.CLOSED}:
             self._absent[name] = record.incarnation
             if len(self._absent) > len(table):
                 self._absent = {n: i for n, i in self._absent.items() if table.get(n)}

@@ -79,7 +79,7 @@ def test_s12_a_snapshot_does_not_lead_into_another_pool():
 def test_a_member_found_absent_gets_only_its_own_accusations():
     world = World()
     *stage, old = pool_of(world, "stage", 3)
-    world.kill(old, machine=True)
+    world.kill(old)
     world.run_until(lambda: all(host.node.stats["probes_failed"] for host in stage), 10)
     world.run(0.1)
     got, codec = [], old.node.membership.packet_codec

@@ -24,7 +24,7 @@ from gossip.tasks import Tasks
 from gossip.wire.address import join_host_port, parse_seed
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from gossip.history import History
     from gossip.machine import Machine
@@ -131,9 +131,23 @@ class Joiner:
             if problem := self._name_problem():
                 raise JoinError(problem)
             return reached
-        errors = [lookup.error for lookup in lookups.values() if lookup.error]
-        errors += (f"Failed to join {join_host_port(*e.address)}: {e.error}" for e in exchanges)
-        raise JoinError(listed(errors))
+        raise _join_error(lookups, exchanges)
+
+    async def join_members(self, members: Mapping[str, str]) -> int:
+        """`join` through addresses that may be out of date, given by the name of their member.
+
+        A node that has another name is not joined. Old events are delivered.
+        """
+        node = self._usable()
+        lookups = await self._look_up(_checked(list(members.values())))
+        peers = [(name, at) for name, seed in members.items() for at in lookups[seed].addresses]
+        ended: asyncio.Queue[Exchange] = asyncio.Queue()
+        node.join_members(peers, self._clock(), on_done=lambda last, _now: ended.put_nowait(last))
+        self._wake()
+        exchanges = [await ended.get() for _ in peers]
+        if reached := sum(exchange.error is None for exchange in exchanges):
+            return reached
+        raise _join_error(lookups, exchanges)
 
     async def retry_join(
         self, addresses: Sequence[str], *, ignore_old_events: bool, max_pause: float
@@ -377,6 +391,12 @@ def _checked(addresses: Sequence[str]) -> Sequence[str]:
     if seeds := checked_names("addresses", addresses):
         return seeds
     raise JoinError("there is no address to join")
+
+
+def _join_error(lookups: Mapping[str, Lookup], exchanges: Iterable[Exchange]) -> JoinError:
+    errors = [lookup.error for lookup in lookups.values() if lookup.error]
+    errors += (f"Failed to join {join_host_port(*e.address)}: {e.error}" for e in exchanges)
+    return JoinError(listed(errors))
 
 
 async def _finished(exchange: Exchange) -> None:

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING
 from gossip.swim.claims import have_same_id
 from gossip.swim.members import NodeInfo, Status
 from gossip.swim.outbox import Routine
+from gossip.swim.recipients import addressed_to
 from gossip.swim.validation import MAX_INCARNATION
 from gossip.wire.address import is_usable, join_host_port
 from gossip.wire.messages import Dead
@@ -163,7 +164,8 @@ class Comeback:
         if 0 < dead.incarnation <= self._released and not membership.leaving:
             info = self._peers.get(dead.sender) or (sender.info if sender else None)
             if info is not None and dead.sender != dead.node:
-                membership.send(membership.own_alive(), info.address, now)
+                parts = [addressed_to(info.name), membership.own_alive()]
+                membership.send_packet(parts, info.address)
         return False
 
     def handle_ping(self, ping: Ping, now: float) -> None:
@@ -245,7 +247,7 @@ class Comeback:
         if self._verdict is not None and not self._waiting:
             parts.insert(0, self._verdict.encode())
         for peer in self._peers.values():
-            membership.send_packet(parts, peer.address)
+            membership.send_packet([addressed_to(peer.name), *parts], peer.address)
 
     def _visit(self, now: float) -> None:
         """Join a peer, after a ping has shown that its address is still its own."""

@@ -18,6 +18,7 @@ from simulations.campaign.checkers import CHECKERS
 from simulations.campaign.faults import Faults
 from simulations.campaign.moves import with_moves
 from simulations.campaign.plan import Plan, Step
+from simulations.campaign.strangers import reuse_steps
 from simulations.world.trace import Trace
 from simulations.world.watch import Watch
 from simulations.world.world import World
@@ -45,6 +46,7 @@ COVERAGE = {
     "seed_lookups_changed": "the seed name gave other addresses",
     "did_cut": "a link was cut",
     "did_kill": "a node was killed",
+    "addresses_reused": "a member's address passed to another pool",
     "did_leave": "a node left",
     "did_join": "a node joined a running pool",
     "did_pause": "a node was paused",
@@ -128,6 +130,7 @@ def plan_of(seed: int, minutes: float) -> tuple[Plan, str]:
         steps.append(make(rng, at, nodes, bool(settings["dead_node_reclaim_time"])))
         at += rng.expovariate(1 / 6.0)
     if profile in {"mixed", "processes"}:
+        steps = sorted([*steps, *reuse_steps(seed, nodes, seconds)], key=lambda step: step.at)
         steps += _seed_name_changes(random.Random(f"seed name {seed}"), seconds)
     encrypted = profile == "keys" or rng.random() < 0.3
     plan = Plan(

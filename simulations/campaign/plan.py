@@ -113,6 +113,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     "force_leave": (("nodes", "to"), ("prune",)),
     "kill": (("nodes",), ("machine",)),
     "restart": (("nodes",), ("with_memory", "new_address")),
+    "reuse_address": (("nodes",), ()),
     "pause": (("nodes", "seconds"), ()),
     "slow": (("nodes", "delay"), ("seconds",)),
     "jump": (("nodes", "seconds"), ()),
@@ -137,6 +138,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
 
 ``join`` starts a new or stopped node without a snapshot. A running node joins the peers in ``to``.
 ``seed_name`` makes the seed name give each node itself, ``nodes`` and ``count`` dead addresses.
+``reuse_address`` kills a node and gives its address to a node of another pool, until it restarts.
 """
 
 _ALWAYS = ("at", "do")

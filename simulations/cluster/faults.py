@@ -40,6 +40,7 @@ _IMPOSSIBLE: Final = {
     "seed_name": "real agents are given the addresses of their seeds, not a name",
     "slow": "a process cannot be made to take longer over each input",
     "jump": "the clock of a running machine cannot be moved",
+    "reuse_address": "it needs a second pool",
     "poison": "a real agent cannot be made to send false messages",
 }
 _ON_THE_NETWORK = frozenset({"loss", "duplicate", "reorder", "delay", "cut", "partition"})

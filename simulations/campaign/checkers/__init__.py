@@ -25,6 +25,7 @@ from simulations.campaign.checkers.membership import (
     UniqueName,
 )
 from simulations.campaign.checkers.moves import LiveHolderStays
+from simulations.campaign.checkers.pools import NoForeignMessage
 from simulations.campaign.checkers.telling import (
     Events,
     EventsMatchTable,
@@ -42,6 +43,7 @@ CHECKERS: tuple[type[Checker], ...] = (
     LiveHolderStays,
     IncarnationMonotonic, OnlyOwnerIncrements, NoResurrection, LegalTransitions,
     OneMetaPerIncarnation, SelfAlive, UniqueName, LTimes, Events, NoForeignMember, BoundedState,
+    NoForeignMessage,
     BoundedAmplification, NoPlaintextLeak, IndexMonotonic, EventsMatchTable, LeaveIsFinal,
     NoVerdictOnTheLiving,
 )  # fmt: skip

@@ -18,6 +18,10 @@ if TYPE_CHECKING:
 
 __all__ = ["Upkeep"]
 
+SETTLE_PAUSE = 0.3
+"""Seconds between a failed member's answer and the exchange with it. A member that has just woken
+releases its false accusations, and a state taken before they are refuted would confirm them."""
+
 
 class Upkeep:
     """Runs the periodic tasks for the lifetime of a `Node`."""
@@ -65,7 +69,9 @@ class Upkeep:
         others = len(node.members) - len(failed) - node.members.counts[MemberStatus.LEFT]
         if self._rng.random() < len(failed) / max(others, 1):
             info = failed[self._rng.randrange(len(failed))].info
-            node.membership.state_exchange.join_member(info.name, info.address, self._tried, now)
+            node.membership.state_exchange.join_member(
+                info.name, info.address, self._tried, now, pause=SETTLE_PAUSE
+            )
 
     def _tried(self, exchange: Exchange, _now: float) -> None:
         if exchange.error is not None:

@@ -104,12 +104,19 @@ class StateExchange:
         return exchange
 
     def join_member(
-        self, name: str, address: Address, on_done: Callable[[Exchange, float], None], now: float
+        self,
+        name: str,
+        address: Address,
+        on_done: Callable[[Exchange, float], None],
+        now: float,
+        *,
+        pause: float = 0.0,
     ) -> Exchange:
         """Join through a remembered address, if the member of that name still answers there.
 
         The ping uses TCP whatever `Config.tcp_ping` says, so it passes wherever the push/pull can.
-        Return its exchange. `on_done` gets the push/pull, or the ping if that failed.
+        Return its exchange. `on_done` gets the push/pull, or the ping if that failed. `pause`
+        is the seconds between the two.
         """
         membership = self._membership
         if membership.recipients is None:
@@ -121,16 +128,25 @@ class StateExchange:
         ping = PingExchange(
             membership, address, deadline, membership.prober.ping(seq_no, name), seq_no
         )
-        ping.on_done(partial(self._pinged, name, on_done))
+        ping.on_done(partial(self._pinged, name, pause, on_done))
         membership.dial(ping)
         return ping
 
     def _pinged(
-        self, name: str, on_done: Callable[[Exchange, float], None], ping: Exchange, now: float
+        self,
+        name: str,
+        pause: float,
+        on_done: Callable[[Exchange, float], None],
+        ping: Exchange,
+        now: float,
     ) -> None:
         assert isinstance(ping, PingExchange)  # noqa: S101 - see join_member
         if ping.answered:
-            self.dial(ping.address, now, join=True).on_done(on_done)
+            join = partial(self._join, ping.address, on_done)
+            if pause:
+                self._membership.timers.call_at(now + pause, join)
+            else:
+                join(now)
             return
         if recipients := self._membership.recipients:
             recipients.ping_failed(name, ping.failure)
@@ -142,6 +158,11 @@ class StateExchange:
                 now,
             )
         on_done(ping, now)
+
+    def _join(
+        self, address: Address, on_done: Callable[[Exchange, float], None], now: float
+    ) -> None:
+        self.dial(address, now, join=True).on_done(on_done)
 
     def is_for_us(self, state: PushPull) -> bool:
         """Whether a dialer's state is a join, or comes from a node that knows our name."""

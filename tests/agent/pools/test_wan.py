@@ -12,6 +12,7 @@ import pytest
 
 from agent.pools import wan
 from gossip import Cluster, Config, JoinError
+from gossip.retry import Joiner
 from gossip.events import Member, MemberStatus
 from gossip.wire.address import join_host_port
 from tests.support.agents import WAN, TestAgent, eventually, running
@@ -339,8 +340,8 @@ async def test_a_server_that_does_not_answer_is_tried_again(
     monkeypatch.setattr(wan, "FLOOD_INTERVAL", 0.1)
     join, answers = Joiner.join_members, False
 
-    async def join_if_it_answers(self: Cluster, addresses: dict[str, str]) -> int:
-        if self.config.name.endswith(".dc1") and not answers:
+    async def join_if_it_answers(self: Joiner, addresses: dict[str, str]) -> int:
+        if not answers:
             raise JoinError("no route")
         return await join(self, addresses)
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextvars import copy_context
 from typing import TYPE_CHECKING
 
 from gossip.datagrams import Datagrams, Inbox
@@ -89,7 +90,7 @@ class Driver:
 
     def run(self, node: Node) -> None:
         """Drive this node from now on."""
-        self._node = node
+        self._node, self._context = node, copy_context()
         self._tasks.spawn(self._receive(node))
         self.wake()
 
@@ -110,11 +111,12 @@ class Driver:
         """Schedule a turn.
 
         Deferring the turn batches inputs, and lets waiting packets be processed before their
-        senders time out.
+        senders time out. It runs in the context of `run`, not the caller's: in virtual time, the
+        context says which machine's pause applies.
         """
         if self._next_turn is None and self._node is not None and not self._closed:
             loop = asyncio.get_running_loop()
-            self._next_turn = loop.call_soon(self._turn, self._node)
+            self._next_turn = loop.call_soon(self._turn, self._node, context=self._context)
 
     def _accept(self, address: Address) -> Exchange | None:
         if self._node is None or self._closed:

@@ -36,8 +36,13 @@ class SeedName:
         """Return the addresses that a node gets now."""
         if self._wrong is not None:
             self._world.covered["seed_lookups_changed"] += 1
-            return [host.address, *self._wrong]
+            return [host.address, *filter(self._is_ours, self._wrong)]
         return [one.address for one in self._world.running() if one.pool == self._pool][:SEEDS]
+
+    def _is_ours(self, address: Address) -> bool:
+        """A name that led to another pool would ask for a merge."""
+        holder = self._world.by_address.get(address)
+        return holder is None or holder.pool == self._pool
 
     def retry_join(self, host: Host) -> None:
         """Have a node join through the name and stay joined, as `gossip.Cluster.retry_join` does."""

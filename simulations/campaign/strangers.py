@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 __all__ = ["reuse_address", "reuse_steps"]
 
-SHARE = 0.4
+SHARE = 0.8
 """The share of generated plans that get this fault."""
 
 

@@ -75,7 +75,7 @@ def news_of_the_living_ignored(
     return supersedes(news, incarnation, held, held_incarnation)
 
 
-def joins_anybody(self: Any, name: str, address: Any, on_done: Any, now: float) -> Any:
+def joins_anybody(self: Any, name: str, address: Any, on_done: Any, now: float, **_: Any) -> Any:
     exchange = self.dial(address, now, join=True)
     exchange.on_done(on_done)
     return exchange

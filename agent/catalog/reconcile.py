@@ -9,6 +9,10 @@ Member events are applied as they arrive, and a write that fails is repeated eve
 over all members repairs any differences at startup, after lost events, and every
 `RECONCILE_INTERVAL`.
 
+The write that makes serfHealth critical ends the sessions that depend on it, except after an early
+verdict (`agent.catalog.grace`). Nothing about those is stored: every leader ends the sessions that
+it finds on a failed or unknown node, once their time is up.
+
 Gossip does not tell a restarted leader about members that failed meanwhile, and the leader finds
 the live ones gradually. An unknown node is therefore never removed while the leader is isolated,
 unless its leave was announced. Unknown nodes without a serfHealth check were registered externally
@@ -22,10 +26,12 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 from agent.catalog.definitions import CONSUL_SERVICE
+from agent.catalog.grace import keeps_sessions
 from agent.logs.lines import Value
 from agent.pools.servers import server_of
 from agent.pools.user_events import NEW_LEADER
@@ -40,6 +46,7 @@ from agent.store.entries import (
     are_two_nodes,
     folded,
 )
+from agent.store.writes import EndSessions
 from gossip.errors import GossipError
 from gossip.events import (
     MemberFailed,
@@ -80,7 +87,8 @@ MAX_REFUSED = 256
 ALIVE = "Agent alive and reachable"
 FAILED = "Agent not live or unreachable"
 
-Decision: TypeAlias = "Callable[[], CatalogWrite | None]"
+NodeWrite: TypeAlias = "CatalogWrite | EndSessions"
+Decision: TypeAlias = "Callable[[], NodeWrite | None]"
 """Returns the write that one node needs at the time of the call, if any."""
 
 
@@ -306,21 +314,46 @@ class Reconciler:
     def _is_undecided(self, name: str) -> bool:
         """Whether a member may come to need a write without any event.
 
-        A leaving member may refute its leave, and an agent with a custom role may register itself.
+        A leaving member may refute its leave, an agent with a custom role may register itself, and
+        the sessions of a failed member run out of time.
         """
         member, catalog = self._cluster.member(name), self._store.catalog
+        if member is not None and member.status is MemberStatus.FAILED:
+            return self._ending(name) is not None
         if member is None or member.status is not MemberStatus.ALIVE:
             return member is not None and member.status is MemberStatus.LEAVING
         return "id" in member.tags and not _is_agent(member, catalog, self._datacenter)
 
-    def _wanted(self, name: str) -> CatalogWrite | None:
+    def _wanted(self, name: str) -> NodeWrite | None:
         """Return the write for a member's current state, which may be newer than the event."""
         member = self._cluster.member(name)
         if member is None:
             return None
         if name == self._own_name and member.status is not MemberStatus.ALIVE:
             return None  # a leaving leader does not deregister itself
-        return wanted(member, self._store.catalog, self._datacenter)
+        write = wanted(member, self._store.catalog, self._datacenter)
+        ending = self._ending(name) if member.status is MemberStatus.FAILED else None
+        if ending is None or not self._owns_node(member):
+            return write
+        if not keeps_sessions(self._cluster, name):
+            return write or ending
+        return replace(write, keep_sessions=True) if isinstance(write, Registration) else None
+
+    def _owns_node(self, member: Member) -> bool:
+        """Whether the catalog's node of this name is this member."""
+        catalog = self._store.catalog
+        node = catalog.node_entry(member.name)
+        is_agent = _is_agent(member, catalog, self._datacenter)
+        return is_agent and node is not None and _is_of(node, member)
+
+    def _ending(self, name: str) -> EndSessions | None:
+        """Return the write that ends a node's sessions that depend on serfHealth, if it has any."""
+        ids = tuple(
+            session.id
+            for session in self._store.sessions.on_node(name)
+            if SERF_CHECK in (*session.node_checks, *session.service_checks)
+        )
+        return EndSessions(ids) if ids else None
 
     def _reaped(self, member: Member) -> CatalogWrite | None:
         if self._cluster.member(member.name) is not None:
@@ -362,7 +395,7 @@ class Reconciler:
             self._find_unknown()  # some may have joined since the list was made
             await self._write(map(self._verdict, self._unknown))
 
-    def _verdict(self, unknown: tuple[str, str]) -> CatalogWrite | None:
+    def _verdict(self, unknown: tuple[str, str]) -> NodeWrite | None:
         """Return the write that an unknown node needs now, if any."""
         name, node_id = unknown
         node = self._store.catalog.node_entry(name)
@@ -371,7 +404,7 @@ class Reconciler:
         if self._cluster.leave_announced(name):
             return Deregistration(node=name, node_id=node_id)
         if self._clock() >= self._unknown[unknown] + UNKNOWN_TIMEOUT:
-            return _critical(node, self._store.catalog)
+            return _critical(node, self._store.catalog) or self._ending(name)
         return None
 
     def _look_for_rivals(self) -> None:
@@ -389,7 +422,7 @@ class Reconciler:
                     Value(member.name),
                 )
 
-    async def _write(self, writes: Iterable[CatalogWrite | None]) -> None:
+    async def _write(self, writes: Iterable[NodeWrite | None]) -> None:
         todo = [write for write in writes if write is not None]
         for at in range(0, len(todo), TOGETHER):
             batch = map(self._write_one, todo[at : at + TOGETHER])
@@ -400,7 +433,7 @@ class Reconciler:
                     self._refused.append(str(error))
                     log.warning("cannot reconcile a member, trying again error=%s", Value(error))
 
-    async def _write_one(self, write: CatalogWrite) -> None:
+    async def _write_one(self, write: NodeWrite) -> None:
         await self._store.write(write, as_leader=True)
         match write:
             case Registration(node=node, checks=checks):
@@ -408,3 +441,5 @@ class Reconciler:
                 log.info("member in the catalog node=%s status=%s", Value(node.node), status)
             case Deregistration(node=name, service_id=""):
                 log.info("member gone from the catalog node=%s", Value(name))
+            case EndSessions(ids=ids):
+                log.info("sessions of a failed member ended sessions=%d", len(ids))

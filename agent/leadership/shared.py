@@ -15,7 +15,7 @@ from agent.config.store_rules import etcd_settings
 from agent.leadership.claims import ELECTED, LEAD_TAG, MAX_TERM, Claim
 from agent.local.anti_entropy.catalogs import CatalogOfNode, StoredCatalog
 from agent.logs.lines import Value
-from agent.pools.servers import tag_port
+from agent.pools.servers import GRACE_TAG, tag_port
 from agent.store.etcd.election import Peer
 from agent.store.etcd.engine import EtcdEngine
 from agent.store.etcd.records import MARKERS
@@ -65,9 +65,10 @@ class SharedServer:
 
     @property
     def tags(self) -> dict[str, str]:
-        """The gossip tag. A successor outranks a dead leader that gossip still shows as alive."""
+        """The gossip tags. A successor outranks a dead leader that gossip still shows as alive."""
         term = self._announced_term
-        return {LEAD_TAG: Claim(ELECTED, term % MAX_TERM).tag(leads=bool(term))}
+        # Both together are shorter than `LONGEST_TAG`, for which the configuration leaves room.
+        return {LEAD_TAG: Claim(ELECTED, term % MAX_TERM).tag(leads=bool(term)), GRACE_TAG: "1"}
 
     def catalog_of_node(self, _others: CatalogOfNode) -> CatalogOfNode:
         """Return the catalog for anti-entropy: this server writes its own entries."""

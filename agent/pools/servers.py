@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 __all__ = [
     "FORWARD_TAG",
     "FORWARD_VERSION",
+    "GRACE_TAG",
     "Server",
     "Servers",
     "leader_of",
@@ -36,6 +37,8 @@ __all__ = [
 FORWARD_TAG = "gapi"
 """Short, because all tags of a member share 512 bytes."""
 FORWARD_VERSION = 1
+GRACE_TAG = "gkeep"
+"""Marks a server on etcd that ends the sessions which an earlier leader kept on a failed node."""
 
 
 @dataclass(slots=True, frozen=True)

@@ -245,6 +245,7 @@ class Registration:
         keep_details: keep the node's tagged addresses and metadata, which gossip does not carry.
         owns_name: no other pool member has exactly this name. A stored agent with this name and
             another ID is therefore a predecessor, and is replaced.
+        keep_sessions: its critical checks end no sessions. The writer has to end them later.
     """
 
     node: NodeEntry
@@ -253,6 +254,7 @@ class Registration:
     keep_node: bool = False
     keep_details: bool = False
     owns_name: bool = False
+    keep_sessions: bool = False
 
 
 @dataclass(slots=True, frozen=True, kw_only=True)

@@ -40,6 +40,8 @@ def apply(draft: Draft, write: Write) -> Sequence[Result]:  # noqa: C901 - one c
             return keys.apply(draft, write)
         case Txn():
             return txn.apply(draft, write)
+        case Registration(keep_sessions=True):
+            CatalogRules(draft).apply(write)
         case Registration() | Deregistration():
             with sessions.following_catalog(draft):
                 CatalogRules(draft).apply(write)

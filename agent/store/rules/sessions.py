@@ -1,7 +1,8 @@
 """Rules for sessions. A session lasts only while its node and checks exist and no check is critical.
 
 This is what ties locks to gossip: the write that marks serfHealth critical also ends the node's sessions
-and frees their locks, so no reader sees a failed node that still holds one.
+and frees their locks, so no reader sees a failed node that still holds one. The exception is an early
+verdict, after which the leader ends them in a later write; see `agent.catalog.grace`.
 """
 
 from __future__ import annotations

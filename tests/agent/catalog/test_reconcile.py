@@ -18,8 +18,11 @@ from agent.store.entries import (
     NodeEntry,
     Registration,
     ServiceEntry,
+    SessionEntry,
+    StoreError,
 )
 from agent.store.store import Store
+from agent.store.writes import CreateSession
 from gossip.events import (
     Gap,
     Member,
@@ -544,3 +547,52 @@ async def test_an_agent_with_a_custom_role_gets_serf_health_once_it_has_register
         pool.table["web"] = failed(tags=tags)
         await reconciler.full_pass()
         assert serf_check(store) == ("critical", FAILED)
+
+
+async def with_sessions(store: Store) -> None:
+    """Register web with one session that depends on serfHealth and one that does not."""
+    await follow(store, member())
+    for name, checks in (("bound", ("serfHealth",)), ("free", ())):
+        await store.write(CreateSession(SessionEntry(id=name, node="web", node_checks=checks)))
+
+
+def sessions(store: Store) -> list[str]:
+    return [session.id for session in store.sessions.all()]
+
+
+@pytest.mark.parametrize("successor", [[failed()], []], ids=["failed", "unknown"])
+async def test_the_next_leader_ends_kept_sessions_although_a_write_fails(
+    monkeypatch: pytest.MonkeyPatch, successor: list[Member]
+) -> None:
+    monkeypatch.setattr("agent.catalog.reconcile.TICK", 0.01)
+    monkeypatch.setattr("agent.catalog.reconcile.UNKNOWN_TIMEOUT", 0.01)
+    monkeypatch.setattr("agent.catalog.reconcile.keeps_sessions", lambda *_: True)
+    async with reconciling(failed()) as (_, store, reconciler):
+        await with_sessions(store)
+        await reconciler.full_pass()
+        assert (serf_check(store), sessions(store)) == (("critical", FAILED), ["bound", "free"])
+
+        write, errors = store.write, [StoreError("the disk is full")] * 2
+
+        async def failing(*args: Any, **options: Any) -> Any:
+            if errors:
+                raise errors.pop()
+            return await write(*args, **options)
+
+        monkeypatch.setattr(store, "write", failing)
+        monkeypatch.setattr("agent.catalog.reconcile.keeps_sessions", lambda *_: False)
+        second = Reconciler(FakePool(*successor), store, "dc1", is_isolated=lambda: True)
+        running = asyncio.ensure_future(second.run())
+        await eventually(lambda: sessions(store) == ["free"])
+        running.cancel()
+        await asyncio.gather(running, return_exceptions=True)
+
+
+async def test_a_forced_leave_ends_kept_sessions_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("agent.catalog.reconcile.keeps_sessions", lambda *_: True)
+    async with reconciling(failed()) as (pool, store, reconciler):
+        await with_sessions(store)
+        await reconciler.full_pass()
+        pool.table["web"] = left()
+        await reconciler.full_pass()
+        assert sessions(store) == []

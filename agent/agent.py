@@ -15,6 +15,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from agent.acl.resolver import Resolver
+from agent.forward.cache import Cache
 from agent.forward.forwarder import Forwarder
 from agent.local.anti_entropy.catalogs import ForwardedCatalog
 from agent.local.anti_entropy.own_entry import node_entry
@@ -96,6 +97,7 @@ class Agent:
         coordinate_table: the coordinates served while leading; None if this agent cannot lead.
         servers: the known servers of each datacenter.
         forwarder: sends requests to those servers.
+        cache: their answers to ``?cached`` reads.
         acl: resolves tokens to permissions.
         tls: certificates for connections between agents, if configured.
         sync: keeps the catalog in step with `local`.
@@ -169,6 +171,7 @@ class Agent:
             source="" if ip_address(config.bind_addr).is_unspecified else config.bind_addr,
             tls=lambda: self.tls,
         )
+        self.cache = Cache(lambda: self.config.acl_ttl)
         self.acl = Resolver(lambda: self.config, lambda: self.serving_store, self.forwarder)
         catalog = ForwardedCatalog(self.forwarder, lambda: self.config)
         self.sync = Syncer(
@@ -287,6 +290,7 @@ class Agent:
         """Stop immediately. Without a prior `leave`, other members see a failure. Idempotent."""
         await self._tasks.cancel()
         await self.local.stop()
+        await self.cache.close()
         await self.acl.close()
         await self.forwarder.close()
         for pool in reversed(self._pools):

@@ -132,6 +132,7 @@ class HttpConfig:
     response_headers: Mapping[str, str] = setting(
         {}, "Headers added to every response, for example for CORS."
     )
+    use_cache: bool = setting(True, "Answer `?cached` reads from the agent's cache.")
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -34,6 +34,7 @@ from agent.forward.messages import Answer
 from agent.http.access import OPEN, run_authorized
 from agent.http.access_log import redact
 from agent.http.answers import Renderer
+from agent.http.cached import answer_cached, is_cached
 from agent.http.endpoint import NOTHING, Forwards
 from agent.http.error_responses import HttpError
 from agent.http.guard import Caller, Guard
@@ -176,6 +177,8 @@ class Dispatcher:
 
     async def _serve(self, route: Route, call: Call) -> Answer:
         try:
+            if is_cached(route, call):
+                return await answer_cached(route, call, self.dispatch)
             return await self._handle_or_forward(route, call)
         except GossipError as error:
             answer = _error_answer(error)

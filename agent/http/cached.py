@@ -1,0 +1,121 @@
+"""``?cached``: answers a read from the agent's cache (`agent.forward.cache`), as Consul does."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING
+
+from agent.durations import parse_duration
+from agent.forward.cache import Freshness
+from agent.forward.messages import TOKEN_HEADER, Answer
+from agent.http.access import OPEN
+from agent.http.endpoint import Call
+from agent.http.error_responses import HttpError
+from agent.http.query import blocking, token_of, unquote
+from agent.http.reading import WAIT
+from agent.secrets.credentials import digest
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from agent.forward.cache import Fetch
+    from agent.http.endpoint import Route
+
+__all__ = ["answer_cached", "is_cached"]
+
+_PATHS = frozenset(
+    {
+        "/v1/catalog/connect/",
+        "/v1/catalog/datacenters",
+        "/v1/catalog/service/",
+        "/v1/catalog/services",
+        "/v1/health/connect/",
+        "/v1/health/ingress/",
+        "/v1/health/service/",
+    }
+)
+"""The routes that Consul 1.8 caches. The others ignore ``?cached``."""
+_NOT_IN_KEY = frozenset({"", "cached", "index", "wait", "token"})
+
+
+def is_cached(route: Route, call: Call) -> bool:
+    """Whether a request is for the cache. Older agents forward ``?cached``, which is ignored."""
+    wants = call.has("cached") and route.path in _PATHS
+    return wants and not call.hops and call.agent.config.http_config.use_cache
+
+
+async def answer_cached(
+    route: Route, call: Call, dispatch: Callable[[Call], Awaitable[Answer]]
+) -> Answer:
+    """Answer from the cache, which sends the request without ``?cached`` through `dispatch`.
+
+    Raises:
+        HttpError: 400 with Consul's text.
+        GossipError: the token is unknown or cannot be checked.
+    """
+    if call.has("consistent"):
+        raise HttpError(400, "Cannot specify ?cached with ?consistent, conflicting semantics.")
+    freshness = _freshness(call.headers.get("Cache-Control", ""))
+    if route.blocks:  # Consul serves these during an outage, whatever the header says
+        freshness = freshness._replace(stale_if_error=inf)
+    cache, target = call.agent.cache, _plain_target(call)
+    fetch, key = _fetcher(call, target, dispatch), await _key(route, call, target)
+    if route.blocks and (query := blocking(call.parameters, default=WAIT)).index:
+        answer, age = await cache.wait(key, fetch, query.index, query.wait)
+        if (current := await _key(route, call, target)) != key:  # its rights changed meanwhile
+            answer, age = await cache.read(current, fetch, freshness)
+    else:
+        answer, age = await cache.read(key, fetch, freshness)
+    headers = dict(answer.headers)
+    if answer.status == 200:
+        headers |= {"X-Cache": "MISS"} if age is None else {"X-Cache": "HIT", "Age": str(int(age))}
+    return Answer(answer.status, answer.body, headers)
+
+
+def _plain_target(call: Call) -> str:
+    """Return the target without the parameters that leave the content of the answer unchanged."""
+    path, _, query = call.target.partition("?")
+    kept = (one for one in query.split("&") if unquote(one.partition("=")[0]) not in _NOT_IN_KEY)
+    return f"{path}?{'&'.join(kept)}"
+
+
+async def _key(route: Route, call: Call, target: str) -> str:
+    """Check the token and return the key. A token whose rules changed gets another entry."""
+    has_acls = call.agent.config.acl_datacenter and route.access is not OPEN
+    rights = hash(await call.agent.acl.grant(call.token)) if has_acls else 0
+    return f"{digest(call.token).hex()} {rights} {target}"
+
+
+def _fetcher(call: Call, target: str, dispatch: Callable[[Call], Awaitable[Answer]]) -> Fetch:
+    """Return a function that repeats the request, also after its client has gone."""
+    agent, token, from_client = call.agent, call.token, call.from_client
+    headers = {TOKEN_HEADER: token} if token_of(call.parameters, call.headers) else {}
+
+    async def fetch(index: int, wait: float) -> Answer:
+        query = f"&index={index}&wait={wait:.3f}s" if index else ""
+        again = Call(agent, "GET", target + query, headers, _no_body, from_client=from_client)
+        if again.token != token:
+            return Answer(403, b"Permission denied: the agent's default token has changed")
+        return await dispatch(again)
+
+    return fetch
+
+
+async def _no_body(_limit: int) -> bytes:
+    return b""
+
+
+def _freshness(header: str) -> Freshness:
+    """Parse ``Cache-Control``. Unknown directives are ignored."""
+    seconds = {"max-age": inf, "stale-if-error": 0.0}
+    revalidates = False
+    for directive in header.lower().split(","):
+        name, _, value = directive.strip().partition("=")
+        revalidates |= name in {"must-revalidate", "no-cache"}
+        if name in seconds:
+            try:
+                seconds[name] = parse_duration(f"{value}s")
+            except ValueError:
+                raise HttpError(400, "Invalid Cache-Control header.") from None
+    max_age = inf if seconds["max-age"] < 0 else seconds["max-age"]
+    return Freshness(0.0 if revalidates else max_age, seconds["stale-if-error"])

@@ -45,11 +45,21 @@ class Rules:
 
     Attributes:
         policies: by resource, then by prefix. ``operator`` and ``keyring`` have the empty prefix.
-        ignored: resources that the legacy system does not have, such as ``key_prefix``.
+        ignored: resources that the legacy system does not have, such as ``key_prefix``, and
+            unknown fields of rules, such as ``service.intentions``.
+        ignored_denials: those of `ignored` that say ``deny``.
     """
 
     policies: dict[str, dict[str, Policy]] = field(default_factory=dict)
     ignored: list[str] = field(default_factory=list)
+    ignored_denials: list[str] = field(default_factory=list)
+
+    def ignore(self, name: str, value: Any) -> None:
+        """Note a rule or field that has no effect."""
+        self.ignored.append(name)
+        # There are no intentions here, so denying them takes nothing away.
+        if name.lower() != "service.intentions" and _denies(value):
+            self.ignored_denials.append(name)
 
     def add(self, resource: str, prefix: str, policy: Policy) -> None:
         """Add a rule. For a repeated prefix ``deny`` wins, and otherwise the higher level."""
@@ -79,9 +89,26 @@ def parse_rules(text: str) -> Rules:
             for prefix, block in _items(value, resource):
                 for policy in _policies(resource, prefix, block):
                     rules.add(resource, prefix, policy)
+                for key, other in _items(block, resource):
+                    if key.lower() != "policy":
+                        rules.ignore(f"{resource}.{key}", other)
         else:
-            rules.ignored.append(name)
+            rules.ignore(name, value)
     return rules
+
+
+def _denies(value: Any) -> bool:
+    """Whether ``deny`` is a value anywhere in a block."""
+    pending = [value]
+    while pending:
+        match pending.pop():
+            case str(text) if text.strip().lower() == "deny":
+                return True
+            case list(items):
+                pending += items
+            case dict() | tuple() as block:
+                pending += (inner for _, inner in _items(block, ""))
+    return False
 
 
 def _document(text: str) -> Any:

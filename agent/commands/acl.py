@@ -38,6 +38,7 @@ def run(context: Context) -> int:
     if action == "update" and not changes:
         raise UsageError(["update expects at least one of -name, -type and -rules"])
     with heading(f"Error running acl {action}"):
+        _check_rules(context, changes.get("Rules", ""))
         client = context.client()
         if action == "list":
             _print_list(context, client.get("/v1/acl/list").objects())
@@ -90,6 +91,25 @@ def _changes(context: Context) -> dict[str, str]:
         if not changes["Rules"]:  # most likely a failed command earlier in a pipeline
             raise UsageError(["flag -rules: the input is empty; use -rules= for no rules"])
     return changes
+
+
+def _check_rules(context: Context, text: str) -> None:
+    """Name the rules that the server would ignore, and refuse them if one is a ``deny``."""
+    if not text:
+        return
+    from agent.acl.rules import RuleError, parse_rules  # noqa: PLC0415 - slow to import
+
+    try:
+        rules = parse_rules(text)
+    except RuleError:
+        return  # the server refuses them with the reason
+    names = dict.fromkeys(rules.ignored_denials or rules.ignored)
+    listed = ", ".join(json.dumps(name[:60]) for name in names)
+    advice = 'legacy rules, such as key "app/" { policy = "deny" }, already match prefixes'
+    if rules.ignored_denials:
+        raise CommandError(f"a deny in {listed} would be ignored, so nothing was saved; {advice}")
+    if rules.ignored:
+        context.note(f"Warning: the rules for {listed} are ignored; {advice}")
 
 
 def _find(client: Client, token_id: str) -> dict[str, Any] | None:

@@ -85,3 +85,25 @@ def test_errors_change_nothing_and_hide_the_id(acl, token, line, error):
     assert error in result.err
     assert token not in result.err
     assert fields(acl, token) == ("app", "client", RULES)
+
+
+@pytest.mark.parametrize(
+    ("rules", "name"),
+    [
+        ('key "" { policy = "read" }\nkey_prefix "a/" { policy = "deny" }', "key_prefix"),
+        ('{"keys": {"a/": {"policy": "Deny"}}}', "keys"),
+        ('key "a/" { policy = "read" polcy = "deny" }', "key.polcy"),
+    ],
+)
+def test_rules_with_an_ignored_deny_are_refused(acl, token, rules, name):
+    for argv in (("create", f"-rules={rules}"), ("update", f"-rules={rules}", token)):
+        code, out, err = acl(*argv)
+        assert (code, out) == (1, "")
+        assert f'a deny in "{name}" would be ignored' in err
+    assert fields(acl, token)[2] == RULES
+
+
+def test_other_ignored_rules_are_named(acl):
+    code, out, err = acl("create", '-rules=session_prefix "deny" { policy = "write" }')
+    assert (code, len(out.split())) == (0, 1)
+    assert '"session_prefix" are ignored' in err

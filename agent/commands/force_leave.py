@@ -30,6 +30,8 @@ def run(context: Context) -> int:
         # The agent answers 200 for any name, and a token may hide all names from this command.
         if not _send(context, client, name, query) and members and name not in members:
             if name not in nodes:
+                if not wan:
+                    _refuse_wan_member(client, name)
                 listing = f"gossip members{' -wan' if wan else ''}"
                 raise CommandError(unknown("node", name, sorted({*members, *nodes}), listing))
             _refuse_external(client, name)
@@ -53,6 +55,13 @@ def _send(context: Context, client: Client, name: str, query: dict[str, object])
     if remark := response.text.strip():
         context.note(remark)
     return response.headers.get("X-Node-Found") == "true"
+
+
+def _refuse_wan_member(client: Client, name: str) -> None:
+    """Fail for a server that only the WAN pool has, named with or without its datacenter."""
+    for one in _names(client, "/v1/agent/members", "Name", {"wan": "1"}):
+        if name.lower() in {one.lower(), one.lower().rpartition(".")[0]}:
+            raise CommandError(f'"{one}" is in the WAN pool: use `gossip force-leave -wan {one}`')
 
 
 def _refuse_external(client: Client, name: str) -> None:

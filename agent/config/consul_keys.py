@@ -100,6 +100,7 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "acl_disabled_ttl",
         "enable_acl_replication",
     ),
+    "it is deprecated, and Consul ignores it too": ("acl_enforce_version_8",),
     "metrics are served over HTTP, not pushed": (
         "dogstatsd_addr",
         "dogstatsd_tags",
@@ -153,7 +154,6 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "discovery_max_stale",
         "enable_agent_tls_for_checks",
         "http_config.max_header_bytes",
-        "http_config.use_cache",
         "limits.https_handshake_timeout",
         "limits.request_limits",
         "limits.rpc_client_timeout",
@@ -329,6 +329,8 @@ def _without_effect(values: Mapping[str, Any]) -> Iterator[str]:
 
 def _is_already_so(key: str, value: Any) -> bool:
     """Whether a value describes what this agent does anyway."""
+    if key == "acl_enforce_version_8":
+        return False  # any value gets a warning, as in Consul
     if key == "ui_config":
         return value in ({}, {"enabled": True})
     return value is True if key == "ui" or key in _DISABLED else _asks_for_nothing(value)

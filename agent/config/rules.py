@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
     from agent.config.schema import AgentConfig
 
-__all__ = ["find_problems", "find_warnings"]
+__all__ = ["find_problems", "find_warnings", "reserved_tags"]
 
 LOG_LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERR")
 MIN_RECONNECT_TIMEOUT = 8 * 3600.0  # Consul's floor: a maintenance window must not erase members
@@ -76,7 +76,28 @@ RESERVED_TAGS = frozenset(
     ]
 )
 """Tags that this agent or Consul sets itself and reads from other members."""
+_SERVER_TAGS = frozenset(
+    [
+        "bootstrap",
+        "expect",
+        "grpc_port",
+        "grpc_tls_port",
+        "nonvoter",
+        "port",
+        "raft_vsn",
+        "read_replica",
+        "use_tls",
+        "wan_join_port",
+    ]
+)
+"""Reserved tags that are read only from members with the role of a server."""
 _NO_NODE_ID = "00000000-0000-0000-0000-000000000000"
+
+
+def reserved_tags(config: AgentConfig) -> frozenset[str]:
+    """Return the tags that users may not set. A custom role or a file of Serf frees some."""
+    is_custom = config.role not in {"", "node"} or config.data_dir_optional
+    return RESERVED_TAGS - _SERVER_TAGS if is_custom and not config.server else RESERVED_TAGS
 
 
 def find_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
@@ -148,7 +169,7 @@ def _tag_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
     elif not config.role.isprintable() or config.role == "consul":
         yield "role", f"{config.role!r} is reserved for servers, or has control characters"
     for name, value in config.tags.items():
-        if name in RESERVED_TAGS:
+        if name in reserved_tags(config):
             yield "tags", f'"{name}" is a tag that the agent sets itself'
         elif not name or not name.isprintable() or not value.isprintable():
             yield "tags", f"{name!r} or its value is empty or has control characters"
@@ -381,6 +402,7 @@ def find_warnings(config: AgentConfig, encrypted: bool) -> Iterator[str]:  # noq
             "gossip is not encrypted and may be reachable from outside: "
             "set encrypt on every member (`gossip keygen` makes a key)"
         )
+    yield from _idle_warnings(config)
     yield from _family_warnings(config)
     yield from _telemetry_warnings(config)
     announced = config.advertise_addr or config.lan_bind
@@ -410,6 +432,24 @@ def find_warnings(config: AgentConfig, encrypted: bool) -> Iterator[str]:  # noq
         if getattr(config.limits, key) > MAX_BODY:
             yield f"limits.{key} is lowered to {MAX_BODY} bytes, the largest request between agents"
     yield from _definition_warnings(config)
+
+
+def _idle_warnings(config: AgentConfig) -> Iterator[str]:
+    """Warn about settings that cannot have their effect without another one."""
+    if config.bootstrap_expect > 1 and not config.store:
+        yield (
+            f"bootstrap_expect {config.bootstrap_expect} elects no leader, because there is no Raft:"
+            " give all servers -store (etcd) for an election, or start one of them with -bootstrap"
+            " instead"
+        )
+    if not config.log_file and (config.log_rotate_bytes or config.log_rotate_max_files):
+        yield "log_rotate_bytes and log_rotate_max_files have no effect without log_file"
+    if config.acl_replication_token:
+        yield "acl_replication_token has no effect: tokens are not replicated"
+    if config.enable_debug and not config.dev:
+        yield "enable_debug has no effect: no profiles are served"
+    if config.rpc_auth and not config.rpc_addr:
+        yield "rpc_auth has no effect without rpc_addr"
 
 
 def _telemetry_warnings(config: AgentConfig) -> Iterator[str]:

@@ -118,8 +118,8 @@ class AgentConfig:
     )
     bootstrap_expect: int = setting(
         0,
-        "Announce how many servers are expected before the first election. 0 announces nothing; 1"
-        " is the same as -bootstrap.",
+        "Announce how many servers are expected. 1 is the same as -bootstrap. More elect a leader"
+        " only with -store.",
         flag="bootstrap-expect",
         value="count",
     )

@@ -5,6 +5,8 @@ They are recognised by keys that Consul lacks. Shared keys, such as ``node_name`
 
 from __future__ import annotations
 
+import json
+import re
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -47,6 +49,7 @@ SAME = (
 )
 """Keys with the same name and meaning here."""
 
+_EVERYWHERE = "0.0.0.0"  # noqa: S104 - Serf's default
 _TAGS = {"dc": "datacenter", "role": "role"}
 """Reserved tags that a Serf file may set, and the setting for each."""
 
@@ -87,7 +90,7 @@ _PROFILES: Mapping[str, Mapping[str, Any]] = {
 
 def _bind(text: str) -> dict[str, Any]:
     ip, port = _split_port(text)
-    return {"bind_addr": ip or "0.0.0.0"} | ({"ports.serf_lan": port} if port else {})  # noqa: S104 - Serf's default
+    return {"bind_addr": ip or _EVERYWHERE} | ({"ports.serf_lan": port} if port else {})
 
 
 def _advertise(text: str) -> dict[str, Any]:
@@ -96,7 +99,17 @@ def _advertise(text: str) -> dict[str, Any]:
 
 
 def _interface(name: str) -> dict[str, Any]:
-    return {"bind_addr": f'{{{{ GetInterfaceIP "{name}" }}}}'}
+    """Bind to the interface's first address that is not link-local, as Serf does."""
+    if not name:
+        return {}
+    steps = (
+        "GetAllInterfaces",
+        f'include "name" {json.dumps(f"^{re.escape(name)}$")}',
+        'exclude "flags" "link-local unicast"',
+        'sort "type"',
+        'attr "address"',
+    )
+    return {"bind_addr": f"{{{{ {' | '.join(steps)} }}}}"}
 
 
 def _profile(name: str) -> dict[str, Any]:
@@ -187,6 +200,8 @@ def translate(document: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, st
         except ValueError as error:
             errors.append(f"key {key}: {error}")
         else:
+            if found.get("bind_addr") == _EVERYWHERE and "bind_addr" in names:
+                del found["bind_addr"]  # the interface gives the address, and `bind` only the port
             given |= found
             names |= dict.fromkeys(found, key)
     if (attempts := "retry_max_attempts") in given:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Any
 
-from agent.config.rules import RESERVED_TAGS
+from agent.config.rules import reserved_tags
 from agent.logs.lines import Value
 from agent.process.runtime import runtime_stats
 from agent.rpc.command_error import RpcError
@@ -131,7 +131,7 @@ async def tags(session: Session, request: Request) -> Body:
     """
     agent = session.agent
     wanted, deleted = text_map(request.body, b"Tags"), texts(request.body, b"DeleteTags")
-    if reserved := [tag for tag in (*wanted, *deleted) if tag in RESERVED_TAGS]:
+    if reserved := [tag for tag in (*wanted, *deleted) if tag in reserved_tags(agent.config)]:
         raise RpcError(f"tag {reserved[0]!r} belongs to the agent and cannot be changed")
     kept = {k: v for k, v in agent.cluster.local_member().tags.items() if k not in deleted}
     await agent.cluster.set_tags(kept | wanted)

@@ -560,3 +560,13 @@ def test_the_environment_is_only_read(gossip: Any) -> None:
     before = dict(os.environ)
     gossip("members", "-http-addr=127.0.0.1:1")
     assert dict(os.environ) == before
+
+
+@pytest.mark.parametrize("name", ["w.west", "w"])
+def test_force_leave_of_a_wan_member_points_to_the_flag(
+    fake: FakeAgent, gossip: Any, name: str
+) -> None:
+    fake.answer("/v1/agent/members", Answer.of([member("e")]), Answer.of([member("w.west")]))
+    code, _, err = gossip("force-leave", name)
+    assert code == 1
+    assert "`gossip force-leave -wan w.west`" in err

@@ -324,3 +324,18 @@ def test_each_pool_may_have_an_address_of_its_own(tmp_path: Path) -> None:
 def test_invalid_values_of_consul_flags_are_reported(tmp_path: Path, argv: str, error: str) -> None:
     (found,) = errors_of(tmp_path, argv=(*DATA, argv))
     assert found.startswith(error)
+
+
+@pytest.mark.parametrize(
+    ("text", "warning"),
+    [
+        ("server = true bootstrap_expect = 3", "give all servers -store"),
+        ("acl_enforce_version_8 = false", "acl_enforce_version_8 (it is deprecated"),
+        ("log_rotate_bytes = 1000", "no effect without log_file"),
+        ('acl_replication_token = "secret"', "tokens are not replicated"),
+        ("enable_debug = true", "no profiles are served"),
+    ],
+)
+def test_a_setting_that_cannot_have_its_effect_gets_a_warning(text: str, warning: str) -> None:
+    config = parse(["-data-dir=/nonexistent", f"-hcl={text}"])
+    assert warning in "\n".join(config.warnings())

@@ -41,6 +41,20 @@ FULL = {
 }
 
 
+@pytest.mark.parametrize("tags", [{"role": "shop", "port": "8080"}, {"port": "8080"}])
+def test_the_tags_of_servers_are_free_for_other_roles(tmp_path: Path, tags: Any) -> None:
+    config = load(tmp_path, {"bind": "127.0.0.1:7946", "tags": tags})
+    assert config.member_tags(ID)["port"] == "8080"
+    with pytest.raises(AgentConfigError, match='"port" is a tag that the agent sets itself'):
+        parse(["-dev", "-tag=port=8080"])
+
+
+@pytest.mark.parametrize("bind", [{}, {"bind": "0.0.0.0:7000"}])
+def test_an_interface_gives_the_address_even_if_it_is_loopback(tmp_path: Path, bind: Any) -> None:
+    config = load(tmp_path, {"interface": "lo"} | bind)
+    assert (config.bind_addr, config.ports.serf_lan) == ("127.0.0.1", 7000 if bind else 7946)
+
+
 def test_a_file_of_serf_is_understood(tmp_path: Path) -> None:
     config = load(tmp_path, FULL)
     assert (config.node_name, config.bind_addr, config.ports.serf_lan) == (

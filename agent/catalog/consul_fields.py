@@ -59,7 +59,6 @@ SERVICE = (
 CHECK = (
     SCOPE
     | _fields("ID CheckID ServiceID Interval")  # read only for some checks
-    | _fields("GRPC GRPCUseTLS", "gRPC checks are not run")
     | _fields("H2PING H2PingUseTLS", "HTTP/2 ping checks are not run")
     | _fields("UDP", "UDP checks are not run")
     | _fields("OSService", "checks of system services are not run")

@@ -28,6 +28,7 @@ __all__ = [
     "MAINTENANCE",
     "MAX_CHECKS",
     "MAX_SERVICES",
+    "NOT_RUN",
     "CheckDefinition",
     "DefinitionError",
     "ServiceDefinition",
@@ -36,6 +37,7 @@ __all__ = [
     "service_definition",
     "service_entry",
     "status_of",
+    "target_fields",
     "weights_problem",
 ]
 
@@ -57,16 +59,25 @@ _KINDS = {
     "TTL": "ttl",
     "HTTP": "http",
     "TCP": "tcp",
-    "UDP": "",
-    "GRPC": "",
-    "DockerContainerID": "",
-    "OSService": "",
+    "UDP": "udp",
+    "GRPC": "grpc",
+    "DockerContainerID": "docker",
+    "OSService": "os_service",
     "Args": "script",
-    "H2PING": "",
+    "H2PING": "h2ping",
     "AliasService": "alias",
 }
-"""The keys that select the kind of a check, or "" for a kind that this agent cannot run. Of
-several keys, Consul uses the first in this order."""
+"""The keys that select the kind of a check. Of several, Consul uses the first in this order."""
+NOT_RUN = {
+    "udp": "UDP checks are not supported: use a script or TTL check",
+    "docker": "Docker checks are not supported: use a script check that runs docker exec",
+    "os_service": "OSService checks are not supported: use a script or TTL check",
+    "h2ping": "H2PING checks are not supported: use a TCP, HTTP or gRPC check",
+}
+"""The kinds that this agent cannot run, with their output. Such a check is always critical.
+Rejecting it would reject its service, and Nomad's retries would then delay other services."""
+_TARGET_KEYS = {kind: key for key, kind in _KINDS.items() if kind == "grpc" or kind in NOT_RUN}
+_PERIODIC = frozenset(_KINDS.values()) - {"ttl", "alias"}
 _SETTLED = (Status.PASSING, Status.WARNING, Status.CRITICAL)
 
 
@@ -82,7 +93,8 @@ class CheckDefinition:
 
     Attributes:
         id: unique on the agent.
-        kind: ``ttl``, ``http``, ``tcp``, ``script``, ``alias``, or ``maintenance`` (never run).
+        kind: ``ttl``, ``http``, ``tcp``, ``grpc``, ``script``, ``alias``, ``maintenance`` (never
+            run), or one of `NOT_RUN`.
         service_id: empty for a node check.
         status: the initial status.
         ttl: how long a client's update stays valid.
@@ -93,6 +105,8 @@ class CheckDefinition:
         tls_server_name: the name expected in the certificate; defaults to the host.
         tcp: the ``host:port`` of a TCP check.
         tcp_tls: the TCP check also performs a TLS handshake.
+        target: the ``host:port[/service]`` of a gRPC check, or the subject of a `NOT_RUN` kind.
+        grpc_tls: the gRPC check uses TLS.
         alias_service: the ID of the service that an alias check mirrors; empty for the whole node.
         alias_node: the node that an alias check mirrors; empty for this node.
         deregister_after: deregister the service once it has been critical this long.
@@ -123,6 +137,8 @@ class CheckDefinition:
     tls_server_name: str = ""
     tcp: str = ""
     tcp_tls: bool = False
+    target: str = field(default="", repr=False)
+    grpc_tls: bool = False
     alias_service: str = ""
     alias_node: str = ""
     deregister_after: float = 0.0
@@ -225,6 +241,11 @@ def service_entry(body: Body, node: str, name_key: str) -> ServiceEntry:
     )
 
 
+def target_fields(check: CheckDefinition) -> dict[str, str]:
+    """Return a check's `target` under the key that `check_definition` reads it from."""
+    return {_TARGET_KEYS[check.kind]: check.target} if check.target else {}
+
+
 def status_of(text: str, problem: str) -> Status:
     """Parse passing, warning or critical. Otherwise raise `DefinitionError(problem)`."""
     if text not in _SETTLED:
@@ -283,15 +304,13 @@ def _unlike_url(id_: str) -> Iterator[str]:
         yield "the ID cannot be used in a URL, so no request can update or deregister it"
 
 
-def _kind(body: Body, supported: Mapping[str, object]) -> str:
-    """Select the kind that Consul would run, or "". `supported` has the values of our kinds."""
-    keys = [key for key, kind in _KINDS.items() if (supported[key] if kind else body.is_set(key))]
+def _kind(body: Body, parsed: Mapping[str, object]) -> str:
+    """Select the kind that Consul would run, or "". `parsed` has the values read so far."""
+    keys = [key for key in _KINDS if (parsed[key] if key in parsed else body.is_set(key))]
     if not keys:
         return MAINTENANCE if body.truth("Maintenance") else ""
     first, *others = keys
     kind = _KINDS[first]
-    if not kind:
-        raise DefinitionError(f"Invalid check: {first} is not supported")
     if kind == "ttl" and body.duration("Interval") > 0:
         raise DefinitionError("Invalid check: Interval and TTL cannot both be specified")
     # Consul allows several kinds only if all have an interval. A container alone is no kind.
@@ -299,7 +318,11 @@ def _kind(body: Body, supported: Mapping[str, object]) -> str:
         raise DefinitionError(f"Invalid check: {both[0]} and TTL cannot both be specified")
     if "AliasService" in others:
         raise DefinitionError(f"Invalid check: {first} and AliasService cannot both be specified")
-    unused = [key for key in others if _KINDS[key]]
+    if kind in NOT_RUN:
+        return kind
+    unused = [key for key in others if _KINDS[key] not in NOT_RUN]
+    if "GRPC" in unused:
+        unused.append("GRPCUseTLS")
     if "Args" in unused:
         unused += ["ScriptArgs", "Script"]
     body.ignore(dict.fromkeys(unused, f"only the {first} check is run"))
@@ -319,7 +342,7 @@ def _definition(
     alias_service, alias_node = body.text("AliasService"), body.text("AliasNode")
     alias = alias_service or alias_node
     kind = _kind(body, {"TTL": ttl, "HTTP": url, "TCP": tcp, "Args": args, "AliasService": alias})
-    runs = kind in {"script", "http", "tcp"}
+    runs = kind in _PERIODIC
     warnings = list(_unlike_url(check_id))
     check = CheckDefinition(
         id=check_id,
@@ -340,6 +363,8 @@ def _definition(
         tls_server_name=body.text("TLSServerName"),
         tcp=tcp if kind == "tcp" else "",
         tcp_tls=body.truth("TCPUseTLS"),
+        target=body.text(_TARGET_KEYS[kind]) if kind in _TARGET_KEYS else "",
+        grpc_tls=body.truth("GRPCUseTLS"),
         alias_service=alias_service,
         alias_node=alias_node,
         deregister_after=_raised(
@@ -368,14 +393,16 @@ def _check_kind(check: CheckDefinition) -> None:
     match check.kind:
         case "":
             raise DefinitionError("Invalid check: TTL must be > 0 for TTL checks")
-        case "http" | "tcp" | "script" if check.interval <= 0:
+        case kind if kind in _PERIODIC and check.interval <= 0:
             raise DefinitionError(
                 "Invalid check: Interval must be > 0 for Script, HTTP, or TCP checks"
             )
         case "http":
             _check_request(check)
         case "tcp":
-            _check_target(check.tcp)
+            _check_address(check.tcp, "TCP is not host:port")
+        case "grpc":
+            _check_address(check.target.partition("/")[0], "GRPC is not host:port[/service]")
         case "script" if any("\0" in arg for arg in check.args):
             raise DefinitionError("Invalid check: an argument has a NUL character")
 
@@ -397,8 +424,8 @@ def _check_request(check: CheckDefinition) -> None:
             raise DefinitionError("Invalid check: a Header cannot be sent")
 
 
-def _check_target(tcp: str) -> None:
-    host, colon, port = tcp.rpartition(":")
+def _check_address(address: str, problem: str) -> None:
+    host, colon, port = address.rpartition(":")
     numeric = port.isascii() and port.isdigit() and len(port) <= 5 and 0 < int(port) <= 65535
-    if not colon or not numeric or not tcp.isprintable() or (":" in host and host[:1] != "["):
-        raise DefinitionError("Invalid check: TCP is not host:port")
+    if not colon or not numeric or not address.isprintable() or (":" in host and host[:1] != "["):
+        raise DefinitionError(f"Invalid check: {problem}")

@@ -7,7 +7,9 @@ import logging
 from collections import Counter
 from typing import TYPE_CHECKING, Protocol
 
+from agent.catalog.definitions import NOT_RUN
 from agent.check_runners.alias import ALIAS, ask_catalog
+from agent.check_runners.grpc_check import NEEDS_EXTRA, GrpcClient
 from agent.check_runners.http_check import ask
 from agent.check_runners.names import Names
 from agent.check_runners.periodic import Periodic, Result
@@ -33,12 +35,12 @@ log = logging.getLogger(__name__)
 MAX_SCRIPTS = 32
 """Limit on concurrent script checks. Further checks wait."""
 MAX_CONNECTIONS = 256
-"""Limit on concurrent HTTP and TCP checks. Each uses a file descriptor."""
+"""Limit on concurrent HTTP, TCP and gRPC checks. Each uses a file descriptor."""
 ALIAS_INTERVAL = 10.0
 """Seconds between polls of another node's checks."""
 SCRIPT_TIMEOUT = 30.0
 CONNECT_TIMEOUT = 10.0
-"""The default timeout of TCP and HTTP checks, in seconds."""
+"""The default timeout of TCP, HTTP and gRPC checks, in seconds."""
 
 
 class Runner(Protocol):
@@ -61,6 +63,7 @@ class Runners:
         self.stats: Counter[str] = Counter(runs=0, timeouts=0, waited=0)
         self._names = Names()
         self._dialer = Dialer(self._names)
+        self._grpc = GrpcClient(self._dialer)
         self._scripts = asyncio.Semaphore(MAX_SCRIPTS)
         self._connections = asyncio.Semaphore(MAX_CONNECTIONS)
         self._tasks = Tasks(log)
@@ -69,6 +72,12 @@ class Runners:
         """Stop the periodic checks and kill their programs. Idempotent."""
         await self._tasks.cancel()
         self._names.close()
+
+    def obstacle(self, check: CheckDefinition) -> str:
+        """Return why this agent cannot run a check, or ""."""
+        if check.kind == "grpc" and not self._grpc.is_installed:
+            return NEEDS_EXTRA
+        return NOT_RUN.get(check.kind, "")
 
     def start(
         self,
@@ -83,7 +92,7 @@ class Runners:
         match check.kind:
             case "ttl":
                 return TtlClock(check.ttl, expire)
-            case "script" | "http" | "tcp":
+            case "script" | "http" | "tcp" | "grpc":
                 return Periodic(self._probe(check), check.interval, report, self._tasks)
             case "alias" if check.alias_node and self.ask_catalog is not None:
                 return Periodic(self._probe(check), ALIAS_INTERVAL, report, self._tasks)
@@ -115,6 +124,8 @@ class Runners:
         if check.kind == "tcp":
             tls = Tls(verify=not check.skip_verify, name=check.tls_server_name)
             return connect(check.tcp, within, self._dialer, tls if check.tcp_tls else None)
+        if check.kind == "grpc":
+            return self._grpc.ask(check, within)
         if check.kind == ALIAS:
             assert self.ask_catalog is not None  # noqa: S101 - see `start`
             return ask_catalog(check, self.ask_catalog)

@@ -108,11 +108,15 @@ class Checks:
         """Add or replace a check, and return its entry.
 
         A replaced check keeps its status and output. A new one starts from `state`, if given.
+        A check that cannot run is critical from the start.
         """
         old = self._by_id.get(definition.id)
         if old is not None:
             state = State(old.entry.status, old.entry.output)
             self._forget(old)
+        if obstacle := self._runners.obstacle(definition):
+            log.warning("check cannot run id=%s reason=%s", Value(definition.id), Value(obstacle))
+            state = State(Status.CRITICAL, obstacle)
         state = state or State(definition.status, "")
         entry = CheckEntry(
             node=self._node,
@@ -219,7 +223,7 @@ class Checks:
         defined = check.definition
         if result.status is Status.CRITICAL:
             check.failed, check.passed = check.failed + 1, 0
-            counts = check.failed >= defined.critical_after
+            counts = check.failed >= defined.critical_after or bool(self._runners.obstacle(defined))
             if not counts and 0 < defined.warning_after <= check.failed:
                 counts, result = True, result._replace(status=Status.WARNING)
         else:

@@ -23,7 +23,13 @@ from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
-from agent.catalog.definitions import MAINTENANCE, check_definition, service_definition, status_of
+from agent.catalog.definitions import (
+    MAINTENANCE,
+    check_definition,
+    service_definition,
+    status_of,
+    target_fields,
+)
 from agent.catalog.registrations import service_fields
 from agent.decode import Body
 from agent.durations import format_duration
@@ -326,6 +332,8 @@ def check_data(check: CheckDefinition) -> dict[str, Any]:
         "TLSServerName": check.tls_server_name,
         "TCP": check.tcp,
         "TCPUseTLS": check.tcp_tls,
+        **target_fields(check),
+        "GRPCUseTLS": check.grpc_tls,
         "AliasService": check.alias_service,
         "AliasNode": check.alias_node,
         "DeregisterCriticalServiceAfter": format_duration(check.deregister_after),

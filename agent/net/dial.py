@@ -30,10 +30,12 @@ class Tls:
     Attributes:
         verify: require a certificate that this machine trusts.
         name: the name expected in the certificate; defaults to the host.
+        http2: offer HTTP/2 in the handshake (ALPN), which gRPC servers require.
     """
 
     verify: bool = True
     name: str = ""
+    http2: bool = False
 
 
 class Dialer:
@@ -41,7 +43,7 @@ class Dialer:
 
     def __init__(self, names: Names) -> None:
         self._names = names
-        self._contexts: dict[bool, ssl.SSLContext] = {}
+        self._contexts: dict[tuple[bool, bool], ssl.SSLContext] = {}
 
     async def connect(
         self, host: str, port: int, tls: Tls | None = None
@@ -56,7 +58,7 @@ class Dialer:
         failure = OSError("no address")
         try:
             found = await self._names.resolve(host or "localhost", port)
-            context = None if tls is None else await self._context(verify=tls.verify)
+            context = None if tls is None else await self._context(tls)
         except OSError as error:
             found, failure = [], error
         for one in found:
@@ -74,12 +76,15 @@ class Dialer:
         target = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         raise DialError(f"dial tcp {target}: {why_unreachable(failure)}")
 
-    async def _context(self, *, verify: bool) -> ssl.SSLContext:
+    async def _context(self, tls: Tls) -> ssl.SSLContext:
         """Return the TLS context. Loading the system's CAs is slow, so it runs in a thread."""
-        if verify not in self._contexts:
-            make = ssl.create_default_context if verify else _trusting
-            self._contexts[verify] = await asyncio.to_thread(make)
-        return self._contexts[verify]
+        key = tls.verify, tls.http2
+        if key not in self._contexts:
+            make = ssl.create_default_context if tls.verify else _trusting
+            self._contexts[key] = await asyncio.to_thread(make)
+            if tls.http2:
+                self._contexts[key].set_alpn_protocols(["h2"])
+        return self._contexts[key]
 
 
 def _trusting() -> ssl.SSLContext:

@@ -41,7 +41,7 @@ def test_pinned_versions_satisfy_the_requirements() -> None:
 
     for requirement in [*project["dependencies"], *(one for extra in extras for one in extra)]:
         if not requirement.startswith("gossip-agent["):
-            name, lowest = requirement.split(">=")
+            name, lowest = requirement.partition(",")[0].split(">=")
             assert numbers(pinned[name]) >= numbers(lowest), requirement
 
 

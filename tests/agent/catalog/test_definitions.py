@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.catalog.definitions import (
+    NOT_RUN,
     CheckDefinition,
     DefinitionError,
     ServiceDefinition,
@@ -81,11 +82,17 @@ def test_a_ttl_or_alias_check_with_another_kind_is_rejected(
 
 @pytest.mark.parametrize(
     ("key", "args"),
-    [("GRPC", []), ("UDP", []), ("H2PING", []), ("OSService", []), ("DockerContainerID", ["true"])],
+    [("UDP", []), ("H2PING", []), ("OSService", []), ("DockerContainerID", ["true"])],
 )
-def test_a_check_that_cannot_be_run_is_rejected(key: str, args: list[str]) -> None:
-    with pytest.raises(DefinitionError, match=f"^Invalid check: {key} is not supported$"):
-        check(Args=args, Status="passing", **{key: "x"}, **RUN)
+def test_a_check_that_cannot_be_run_keeps_no_program(key: str, args: list[str]) -> None:
+    found = check(Args=args, **{key: "x"}, **RUN)
+    assert (found.kind in NOT_RUN, found.args) == (True, ())
+
+
+@pytest.mark.parametrize("target", ["x", "x/a:1", "x:0/a", "::1:1", "http://x:1"])
+def test_a_grpc_target_needs_a_host_and_a_port(target: str) -> None:
+    with pytest.raises(DefinitionError, match="GRPC is not host:port"):
+        check(GRPC=target, **RUN)
 
 
 def test_a_legacy_script_is_run_by_a_shell() -> None:

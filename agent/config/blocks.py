@@ -119,7 +119,8 @@ class HttpConfig:
     )
     allow_hosts: tuple[str, ...] = setting(
         (),
-        "Name accepted in the HTTP Host header, besides localhost and the agent's addresses.",
+        "Name accepted in the HTTP Host header, besides localhost, the agent's addresses and names "
+        "under its domain.",
         flag="allow-host",
         value="name",
     )

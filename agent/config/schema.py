@@ -168,7 +168,7 @@ class AgentConfig:
     )
     domain: str = setting(
         "consul.",
-        "Domain in the names of server certificates. No DNS is served.",
+        "Domain of server certificates and of accepted HTTP host names. No DNS is served.",
         flag="domain",
         value="name",
     )

@@ -4,7 +4,7 @@ The interface has no passwords by default, and browsers send requests on behalf 
 `Guard` therefore checks each `Caller`:
 
 Host names. A foreign page can point its own name at 127.0.0.1 and read every answer (DNS
-rebinding). Only names known to be ours are served.
+rebinding). Only names known to be ours are served, and names under the agents' domain.
 
 Origins. A page can send cross-origin requests even if it cannot read the answers. Such writes are
 rejected unless the origin is listed. Browsers mark image requests as cross-site only for localhost,
@@ -124,6 +124,7 @@ class Guard:
 
     Args:
         hosts: our names and addresses, in addition to `LOCAL_NAMES`.
+        domain: names under it are ours too. Public DNS has no ``.consul``.
         write_from: networks (CIDR) that may write, in addition to this machine.
         origins: other sites whose pages may write.
         blocked: path prefixes that are blocked for all clients.
@@ -134,12 +135,15 @@ class Guard:
         self,
         *,
         hosts: Iterable[str] = (),
+        domain: str = "",
         write_from: Iterable[str] = (),
         origins: Iterable[str] = (),
         blocked: Iterable[str] = (),
         get_changes: bool = False,
     ) -> None:
         self._hosts = frozenset(_normal(name) for name in (*LOCAL_NAMES, *hosts))
+        domain = domain.strip(".").lower()
+        self._suffixes = (f".{domain}",) if domain else ()
         self._networks = tuple(ipaddress.ip_network(cidr, strict=False) for cidr in write_from)
         self._origins = frozenset(map(_split_origin, origins)) - {None}
         self._blocked = tuple(blocked)
@@ -153,6 +157,7 @@ class Guard:
         ours = (*binds, config.advertise_addr, config.advertise_addr_wan)
         return cls(
             hosts=[name for name in (*ours, *rules.allow_hosts) if name],
+            domain=config.domain,
             write_from=rules.allow_write_http_from,
             origins=rules.allow_origins,
             blocked=rules.block_endpoints,
@@ -171,8 +176,10 @@ class Guard:
         asked = caller.headers.get("Host") if host is None else host
         if asked is None:
             return
-        name = host_name(asked)
-        if name not in self._hosts and (not caller.local or name != _normal(caller.local)):
+        name = host_name(asked) or ""
+        if name in self._hosts or name.endswith(self._suffixes):
+            return
+        if not caller.local or name != _normal(caller.local):
             raise HttpError(421, MISDIRECTED)
 
     def check_path(self, path: str, node: str = "") -> None:

@@ -50,6 +50,23 @@ def test_h10_our_own_names_are_answered(host: str) -> None:
 
 
 @pytest.mark.parametrize(
+    ("domain", "host", "expected"),
+    [
+        ("consul.", "consul.service.consul:8500", 200),
+        ("consul.", "One.Node.dc1.CONSUL.", 200),
+        ("consul.", "consul:8500", 421),
+        ("consul.", "notconsul", 421),
+        ("consul.", "a.consul.example", 421),
+        ("Corp.Internal", "a.corp.internal", 200),
+        ("Corp.Internal", "a.consul", 421),
+        (".", "a.example..", 421),
+    ],
+)
+def test_names_under_the_domain_are_answered(domain: str, host: str, expected: int) -> None:
+    assert status(Guard(domain=domain).check_host, caller(host=host)) == expected
+
+
+@pytest.mark.parametrize(
     "host",
     [
         "",

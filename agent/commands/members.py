@@ -17,6 +17,7 @@ from agent.commands.support.base import (
 from agent.commands.support.client import ApiError
 from agent.commands.support.requests import follow, heading, own_name
 from agent.flags import Flag, UsageError
+from agent.version import is_ours, release_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -151,11 +152,15 @@ def _table(members: list[JsonObject]) -> Iterator[list[str]]:
         tags = _tags(member)
         row = [str(member.get("Name", "")), _address(member), _status(member)]
         kind = {"node": "client", "consul": "server"}.get(tags.get("role", ""))
+        build = tags.get("build", "")
         if kind is None:
-            yield [*row, "unknown", "", "", "", ""]
+            has_custom_role = "role" in tags and is_ours(build)
+            yield [*row, "unknown", release_of(build) if has_custom_role else "", "", "", ""]
             continue
-        build = tags.get("build", "").partition(":")[0] or "< 0.3"
-        yield [*row, kind, build, tags.get("vsn", ""), tags.get("dc", ""), _segment(member)]
+        release = release_of(build) or "< 0.3"
+        if sys.stdout.isatty() and not is_ours(build):  # piped output keeps one word per column
+            release = f"Consul {release}"
+        yield [*row, kind, release, tags.get("vsn", ""), tags.get("dc", ""), _segment(member)]
 
 
 def _detailed(members: list[JsonObject]) -> Iterator[list[str]]:
@@ -194,7 +199,7 @@ COMMAND = Command(
     "members",
     "[options]",
     "Lists the members that the agent knows, servers first. On a terminal, the agent's own row "
-    "is marked. Exits with 2 when none matches.\n\n"
+    "is marked, and Consul's releases are labelled. Exits with 2 when none matches.\n\n"
     "-watch lists the current members and then every change until interrupted: join, leaving, "
     "leave, failed, update (address or tags) and reap (forgotten).",
     flags=(

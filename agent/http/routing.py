@@ -10,6 +10,7 @@ from urllib.parse import quote, urlsplit
 from agent.http.endpoint import Methods, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import unquote
+from agent.http.unsupported import feature_at
 
 if TYPE_CHECKING:
     from collections.abc import (
@@ -125,7 +126,8 @@ class Router:
         """Return the route of a target, and the rest of the path after the route's prefix.
 
         Raises:
-            HttpError: 404, or 301 to a prefix route named without its slash.
+            HttpError: 404, 501 for a feature that only Consul has, or 301 to a prefix route named
+                without its slash.
         """
         path = target.path
         if route := self._exact.get(path):
@@ -134,6 +136,8 @@ class Router:
             raise target.redirect(route.path)
         if self._prefixes and (found := self._prefix.match(path)):
             return self._prefixes[found[0]], path[found.end() :]
+        if feature := feature_at(path):
+            raise feature.refusal()
         if "/v1/" in path:
             raise HttpError(404, "Invalid URL path: not a recognized HTTP API endpoint")
         raise HttpError(

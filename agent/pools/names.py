@@ -18,7 +18,7 @@ import re
 from typing import TYPE_CHECKING
 
 from agent.store.entries import are_two_nodes, folded
-from agent.version import REVISION
+from agent.version import is_ours
 from gossip.events import MemberStatus
 from gossip.wire.address import join_host_port
 
@@ -29,8 +29,6 @@ if TYPE_CHECKING:
 
 __all__ = ["MIN_PURGE", "Identities"]
 
-OURS = frozenset({REVISION, "pygossip"})
-"""The build revisions that identify this implementation, including earlier versions."""
 FIRST_UNIQUE = (0, 8, 5)
 """Older Consul versions derive the node ID from the host, so agents on one host share it."""
 MIN_PURGE = 64
@@ -191,8 +189,8 @@ def _has_own_id(member: Member) -> bool:
     """Whether a member runs a version that gives each agent its own node ID."""
     if not _id_of(member) or _is_gone(member):
         return False
-    version, _, revision = member.tags.get("build", "").partition(":")
-    numbers = re.match(r"v?(\d{1,9})\.(\d{1,9})\.(\d{1,9})", version, re.ASCII)
-    return revision in OURS or (
+    build = member.tags.get("build", "")
+    numbers = re.match(r"v?(\d{1,9})\.(\d{1,9})\.(\d{1,9})", build, re.ASCII)
+    return is_ours(build) or (
         numbers is not None and tuple(map(int, numbers.groups())) >= FIRST_UNIQUE
     )

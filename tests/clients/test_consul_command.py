@@ -120,6 +120,25 @@ async def test_commands_print_the_same_at_both_agents(
     assert essence(ours) == essence(theirs)
 
 
+async def test_list_peers_names_the_leader(pool: Pool, genuine: Pool) -> None:
+    _, theirs, _ = await consul(genuine.server, "operator", "raft", "list-peers")
+    for agent in (pool.server, pool.client):
+        code, ours, _ = await consul(agent, "operator", "raft", "list-peers")
+        assert code == 0
+        (head, row), (their_head, their_row) = (
+            [line.split() for line in out.splitlines()] for out in (ours, theirs)
+        )
+        assert (head, row[0], row[3:]) == (their_head, their_row[0], their_row[3:])
+
+
+async def test_exec_fails_with_the_alternative_and_leaves_nothing(pool: Pool) -> None:
+    code, out, err = await consul(pool.server, "exec", "true")
+    assert code == 1
+    assert "501" in out + err
+    assert "gossip query" in out + err
+    assert await consul(pool.server, "kv", "get", "-keys", "_rexec/") == (0, "", "")
+
+
 async def test_watch_prints_the_same_services(pool: Pool, genuine: Pool) -> None:
     ours, theirs = await both(pool, genuine, "watch", "-type=services")
     assert ours[::2] == theirs[::2] == (0, "")

@@ -163,6 +163,18 @@ async def test_with_acls_the_page_asks_for_a_token_and_shows_what_it_may_read(pa
         await expect(page.locator("#data")).to_be_hidden()
 
 
+async def test_each_release_is_named(page):
+    releases = {"0.1.0:pygossip": "0.1.0", "0.1.0:gossip-agent": "0.2.0", "1.8.7:": "Consul 1.8.7"}
+    async with staged(1) as pool:
+        for number, build in enumerate(releases):
+            pool.add(f"n{number}", build=build, vsn="2")
+        await page.goto(pool.url)
+        for number, release in enumerate(releases.values()):
+            await expect(
+                page.locator(row(f"n{number}")).get_by_text(release, exact=True)
+            ).to_have_count(1)
+
+
 async def test_hostile_names_stay_text_and_keep_the_layout(page):
     names = [
         "<img src=x onerror=alert(1)>",

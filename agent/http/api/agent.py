@@ -15,7 +15,7 @@ from agent.http.query import blocking
 from agent.logs.lines import level_of
 from agent.logs.stream import LogEntry, lost
 from agent.process.runtime import runtime_stats
-from agent.version import REVISION, VERSION
+from agent.version import API_LEVEL, REVISION, VERSION
 from gossip.events import Gap
 
 if TYPE_CHECKING:
@@ -189,7 +189,8 @@ def _config(agent: Agent) -> dict[str, Any]:
         "NodeName": config.node_name,
         "NodeID": agent.node_id,
         "Revision": REVISION,
-        "Version": VERSION,
+        "Version": API_LEVEL,
+        "Release": VERSION,
         "ClientAddr": config.client_addr,
         "BindAddr": config.bind_addr,
         "AdvertiseAddr": member.addr,

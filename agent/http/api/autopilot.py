@@ -1,4 +1,4 @@
-"""``/v1/operator/autopilot/health``: who leads, who is behind, and how many may still fail."""
+"""Reports on the servers under ``/v1/operator``: who leads, who is behind, how many may fail."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from agent.durations import format_duration
 from agent.http.access import OPEN, reads
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.pools.servers import Server, server_of
+from agent.version import release_of
 from gossip.errors import GossipError
 from gossip.events import Member, MemberStatus
 from gossip.wire.address import join_host_port
@@ -37,6 +38,13 @@ def routes() -> tuple[Route, ...]:
             reads("operator"),
             forwards=Forwards.SERVER,
         ),
+        Route(
+            "/v1/operator/raft/configuration",
+            Methods.READ,
+            configuration,
+            reads("operator"),
+            forwards=Forwards.DATACENTER,
+        ),
         Route(PROGRESS_PATH, Methods.READ, progress, OPEN, forwards=Forwards.SERVER),
     )
 
@@ -47,21 +55,39 @@ async def health(call: Call) -> Reply:
     return Reply(report, status=200 if report["Healthy"] else 429)
 
 
+async def configuration(call: Call) -> Reply:
+    """List the servers in the form of Raft peers. A voter is a server that may lead."""
+    leader, servers = call.agent.leader(), []
+    for member, server in _servers(call.agent):
+        address = join_host_port(*server.address)
+        servers.append(
+            {
+                "ID": member.tags.get("id", ""),
+                "Node": member.name,
+                "Address": address,
+                "Leader": address == leader,
+                "ProtocolVersion": member.tags.get("raft_vsn", ""),
+                "Voter": server.bootstrap,
+            }
+        )
+    return Reply({"Servers": servers, "Index": 0})  # there is no Raft log
+
+
+def _servers(agent: Agent) -> list[tuple[Member, Server]]:
+    """Return the servers that have not left, sorted by name."""
+    found = [
+        (one, server)
+        for one in agent.cluster.members()
+        if one.status is not MemberStatus.LEFT and (server := server_of(one))
+    ]
+    return sorted(found, key=lambda pair: pair[0].name)
+
+
 async def check_servers(agent: Agent) -> dict[str, Any]:
     """Ask every server and etcd member for its health."""
-    members = sorted(
-        (
-            one
-            for one in agent.cluster.members()
-            if one.tags.get("role") == "consul" and one.status is not MemberStatus.LEFT
-        ),
-        key=lambda one: one.name,
-    )
     (etcd, etcd_spare), servers = await asyncio.gather(
         _etcd(agent),
-        asyncio.gather(
-            *(_server(agent, one, server) for one in members if (server := server_of(one)))
-        ),
+        asyncio.gather(*(_server(agent, one, server) for one, server in _servers(agent))),
     )
     agent.metrics.stability.stamp(servers, agent.lan.history)
     is_healthy = bool(agent.leader()) and all(one["Healthy"] for one in (*servers, *etcd))
@@ -116,7 +142,7 @@ async def _server(agent: Agent, member: Member, server: Server) -> dict[str, Any
         "Name": member.name,
         "Address": address,
         "SerfStatus": member.status.name.lower(),
-        "Version": member.tags.get("build", "").partition(":")[0],
+        "Version": release_of(member.tags.get("build", "")),
         "Leader": address == agent.leader(),
         "LastContact": format_duration(round(found.real("Contact"), 3)),
         "LastTerm": found.number("Term"),

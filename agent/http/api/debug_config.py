@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.config.addresses import UNIX
 from agent.durations import format_duration
-from agent.version import REVISION, VERSION
+from agent.version import API_LEVEL, REVISION
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
@@ -55,7 +55,7 @@ def debug_config(agent: Agent) -> dict[str, Any]:
         "DisableHostNodeID": True,
         "DisableKeyringFile": config.disable_keyring_file,
         "DisableRemoteExec": True,
-        "EnableDebug": config.enable_debug,
+        "EnableDebug": False,  # otherwise `consul debug` saves our error messages as profiles
         "EnableLocalScriptChecks": config.enable_local_script_checks,
         "EnableRemoteScriptChecks": config.enable_script_checks,
         "EnableUI": False,
@@ -102,7 +102,7 @@ def debug_config(agent: Agent) -> dict[str, Any]:
         "VerifyIncoming": config.tls.verify_incoming,
         "VerifyOutgoing": config.tls.verify_outgoing,
         "VerifyServerHostname": config.tls.verify_server_hostname,
-        "Version": VERSION,
+        "Version": API_LEVEL,
     }
     for pool, tuning in pools.items():
         shown |= _tuning(f"Gossip{pool}", tuning)

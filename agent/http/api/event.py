@@ -12,6 +12,7 @@ from agent.http.answers import to_json
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking, parse_truth
+from agent.http.unsupported import REMOTE_EXEC
 from agent.pools.events import SIZE_LIMIT, UserEvent, check_event
 from agent.watches.progress import MISSED_HEADER, POSITION_HEADER
 
@@ -46,6 +47,8 @@ async def fire(call: Call) -> Reply:
     Serf events only.
     """
     payload = await call.read_body(SIZE_LIMIT)
+    if call.rest == "_rexec" and b'"Session"' in payload:  # `consul exec` would report success
+        raise REMOTE_EXEC.refusal()
     if _is_serf(call):
         coalesce = _truth(call, "coalesce", default=True)
         return Reply(

@@ -24,9 +24,16 @@ export const hasData = () => Boolean(state.overview && state.members);
 export const isTroubled = (row) => row.State === "failed" || row.State === "suspect";
 export const flapCounts = () =>
   new Map(state.overview.Flapping?.map(({ Name, Count }) => [Name, Count]));
-export const version = (row) => row.Tags.build?.split(":")[0] ?? "";
 export const ownTags = (row) =>
   Object.entries(row.Tags).filter(([key, value]) => value && !INTERNAL_TAGS.has(key));
+
+/** The release that a member runs; see `release_of` and `is_ours` in agent/version.py. */
+export function version({ Tags: { build = "", vsn } }) {
+  if (build === "0.1.0:gossip-agent") return "0.2.0";
+  const [release, revision] = build.split(":");
+  const isConsul = release && vsn && !["gossip-agent", "pygossip"].includes(revision);
+  return isConsul ? `Consul ${release}` : release;
+}
 
 export function roundTrip(row) {
   const answers = row.State === "alive" && row.Name !== state.overview.Node;

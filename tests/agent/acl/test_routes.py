@@ -68,6 +68,7 @@ CASES = [
     Case("GET agent/metrics", "agent:read"),
     Case("GET internal/store", "open"),
     Case("GET operator/autopilot/health", "operator:read"),
+    Case("GET operator/raft/configuration", "operator:read"),
     Case("GET agent/record", "management"),
     Case("GET agent/host", "operator:read"),
     Case("PUT agent/force-leave/x", "operator:write"),

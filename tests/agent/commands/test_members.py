@@ -44,6 +44,21 @@ def test_the_columns_are_consuls_with_servers_first(fake: FakeAgent, gossip: Any
     )
 
 
+def test_each_release_is_named(
+    fake: FakeAgent, gossip: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fake.members = [
+        member("a", build="0.1.0:pygossip"),
+        member("b", build="0.1.0:gossip-agent"),
+        member("c", build="0.3.0:gossip-agent", role="web"),
+        member("d", build="1.8.7:abcdef01"),
+    ]
+    rows = gossip("members").out.splitlines()[1:]
+    assert [row.split()[4] for row in rows] == ["0.1.0", "0.2.0", "0.3.0", "1.8.7"]
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    assert re.findall(r"Consul \S+", gossip("members").out) == ["Consul 1.8.7"]
+
+
 def test_detailed_shows_all_tags_sorted(fake: FakeAgent, gossip: Any) -> None:
     fake.members = [member("a", zone="x"), member("s", role="consul")]
     assert gossip("members", "-detailed").out == (

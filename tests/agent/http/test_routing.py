@@ -203,6 +203,7 @@ METHODS = {
     "/v1/kv/": "GET,PUT,DELETE",
     "/v1/agent/metrics": "GET,HEAD",
     "/v1/operator/autopilot/health": "GET,HEAD",
+    "/v1/operator/raft/configuration": "GET,HEAD",
     "/v1/internal/overview/catalog": "GET,HEAD",
     "/v1/internal/overview/wan": "GET,HEAD",
     "/v1/internal/store": "GET,HEAD",

@@ -53,6 +53,7 @@ FIRST_API_CONFIG = {
     "StatsiteAddr": str,
     "Protocol": int,
     "EnableDebug": bool,
+    "Release": str,
     "VerifyIncoming": bool,
     "VerifyOutgoing": bool,
     "CAFile": str,
@@ -234,7 +235,11 @@ async def test_self_has_every_key_of_the_first_api_and_of_newer_clients() -> Non
     assert config["Ports"]["HTTP"] == server.port
     assert config["Ports"]["SerfLan"] == shown["Member"]["Port"]
     assert (config["NodeName"], config["NodeID"]) == ("one", server.agent.node_id)
-    assert (config["Version"], config["Revision"]) == (VERSION, REVISION)
+    assert (config["Version"], config["Release"], config["Revision"]) == (
+        "1.8.7",
+        VERSION,
+        REVISION,
+    )
     assert config["PrimaryDatacenter"] == config["Datacenter"] == "dc1"
     assert config["AdvertiseAddr"] == "127.0.0.1"
     assert list(shown["Member"]) == MEMBER_KEYS

@@ -23,7 +23,6 @@ from simulations.local.wait import eventually
 from tests import ROOT
 from tests.support.agents import running
 from tests.support.clients import ours, settings
-from tests.support.loops import pytest_asyncio_loop_factories  # noqa: F401
 from tests.support.tls import Certificates
 
 TLS = {"GRPCUseTLS": True}

@@ -53,9 +53,9 @@ def _server_health(client: Client) -> dict[str, str]:
             state if one["LastIndex"] else f"unavailable, {one['SerfStatus']} in gossip"
         )
     for one in health["Etcd"]:
-        lines[f"etcd {one['Address']}"] = one["Problem"] or (
-            "leader" if one["Leader"] else "follower"
-        )
+        role = "leader" if one["Leader"] else "follower"
+        # Without a version, etcd has denied the member's status, and so its role is unknown.
+        lines[f"etcd {one['Address']}"] = one["Problem"] or (role if one["Version"] else "healthy")
     return lines
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import sqlite3
+import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -134,9 +135,14 @@ class Database:
         return outcome
 
 
-def attempt(db: sqlite3.Connection, write: Write, index: int) -> Outcome:
-    """Run a write after the one with `index`, in an open transaction. A rejected one is undone."""
-    draft = Draft(db, index + 1)
+def attempt(
+    db: sqlite3.Connection, write: Write, index: int, max_locks: int = sys.maxsize
+) -> Outcome:
+    """Run a write after the one with `index`, in an open transaction. A rejected one is undone.
+
+    For `max_locks`, see `Draft.spare_locks`.
+    """
+    draft = Draft(db, index + 1, spare_locks=max_locks)
     needs_savepoint = not isinstance(write, KeyOperation)  # see `agent.store.rules.keys`
     if needs_savepoint:
         db.execute("SAVEPOINT one")

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from agent.store import sqlite
 from agent.store.changes import KeysRemoved, LockDelay, SessionEnded
 from agent.store.engine import Committed, Outcome, Pending
-from agent.store.entries import DiskError, KeyEntry, StoreError
+from agent.store.entries import Deregistration, DiskError, KeyEntry, StoreError
 from agent.store.etcd.transaction import MAX_BYTES, Transaction
 from agent.store.writes import Txn
 
@@ -19,10 +19,17 @@ if TYPE_CHECKING:
     import sqlite3
     from collections.abc import Sequence
 
+    from agent.store.changes import Change
     from agent.store.etcd.replica import Replica
     from agent.store.watch import Topic
 
 __all__ = ["Batch"]
+
+MAX_LOCKS = MAX_BYTES // 100
+"""More freed locks than fit into a transaction, where each takes over 100 bytes.
+
+The rules stop there. Otherwise every step of `Batch._shrink` would go through all remaining locks.
+"""
 
 
 class Batch:
@@ -70,7 +77,7 @@ class Batch:
     def _add(self, pending: Pending) -> bool:
         """Return False if the batch has to end, because the copy has changes that are left out."""
         self.is_fenced |= pending.term is not None
-        outcome = sqlite.attempt(self._db, pending.write, self.index)
+        outcome = sqlite.attempt(self._db, pending.write, self.index, MAX_LOCKS)
         if isinstance(outcome, Committed):
             if (
                 self._size > sqlite.MAX_BYTES
@@ -93,14 +100,19 @@ class Batch:
         """Handle a write that is too large on its own.
 
         Sessions must be able to end however many locks they hold. So some of the locks are freed
-        first, and the write stays queued. Any other write is rejected.
+        first, and the write stays queued. The checks of a deregistered service go in steps too, after
+        their sessions. Any other write is rejected.
         """
         ending = LockDelay | KeyEntry | KeysRemoved | SessionEnded
+        steps: list[Change] = [change for change in outcome.changes if isinstance(change, ending)]
         rest = [change for change in outcome.changes if not isinstance(change, ending)]
-        if not isinstance(pending.write, Txn) and Transaction(self.transaction.root).add(rest):
-            for change in outcome.changes:
-                if isinstance(change, ending) and not self.transaction.add([change]):
-                    break
+        if isinstance(pending.write, Deregistration):
+            steps += rest
+        elif isinstance(pending.write, Txn) or not Transaction(self.transaction.root).add(rest):
+            steps = []
+        for change in steps:
+            if not self.transaction.add([change]):
+                break
         if self.transaction:
             self.index = outcome.index
         else:

@@ -18,7 +18,7 @@ from agent.store.etcd.address import EtcdSettings, parse_members
 from gossip.errors import ConfigError, GossipError
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterator
+    from collections.abc import AsyncGenerator, Iterable, Iterator
 
 __all__ = [
     "LARGE",
@@ -26,6 +26,7 @@ __all__ = [
     "Client",
     "DeniedError",
     "EtcdError",
+    "ForbiddenError",
     "Json",
     "RefusedError",
     "encode",
@@ -45,14 +46,15 @@ SETUP_TIMEOUT = 2.0
 LARGE = 256 * 1024
 """A larger request gets more time."""
 MAX_LINE = 64 * 1024 * 1024
-"""Bytes of one watch response. etcd splits them at about 3 MiB."""
+"""Bytes of one watch response. A server that is further behind reloads."""
+MAX_QUOTE = 120
+"""Characters of an unexpected response that an error quotes."""
 
 _EXPIRED = ("invalid auth token", "revision of auth store is old")
 _REMEDIES = {
     "user name is empty": "set store_user and store_password",
     "authentication failed": "check store_user and store_password",
     "authentication is not enabled": "run `etcdctl auth enable`, or remove store_user",
-    "permission denied": "store_user needs readwrite on the prefix gossip/<datacenter>/",
 }
 
 
@@ -74,6 +76,14 @@ class RefusedError(EtcdError):
 
 class DeniedError(RefusedError):
     """Credentials, certificates or the stored format are wrong; an operator has to act."""
+
+
+class ForbiddenError(DeniedError):
+    """The user's roles do not allow the request."""
+
+
+class GatewayError(DeniedError):
+    """The set-up of one member keeps this client from its JSON gateway. Others may differ."""
 
 
 def encode(data: bytes) -> str:
@@ -130,6 +140,7 @@ class Client:
         clock = asyncio.get_running_loop().time
         deadline, attempts, uncertain = clock() + within, 0, False
         seconds = OUTAGE / 2 if slow else min(max(MIN_TIMEOUT, 3 * self.latency), OUTAGE / 2)
+        usable = set(self.members)
         while True:
             member, began, attempts = self.members[0], clock(), attempts + 1
             try:
@@ -138,7 +149,11 @@ class Client:
                 error.uncertain = uncertain = uncertain or error.uncertain
                 self.avoid(member)
                 is_over = clock() >= deadline if within else attempts >= len(self.members)
-                if is_over or isinstance(error, RefusedError):
+                if isinstance(error, GatewayError):
+                    usable.discard(member)
+                elif isinstance(error, RefusedError):
+                    raise
+                if is_over or not usable:
                     raise
                 if clock() - began >= 0.9 * seconds:  # perhaps etcd is merely slow
                     seconds = min(1.25 * seconds, OUTAGE / 2)
@@ -162,16 +177,20 @@ class Client:
                 self._token = ""
             raise
 
-    async def watch(self, member: str, revision: int) -> AsyncGenerator[list[Json]]:
+    async def watch(
+        self, member: str, revision: int, *, deletions: bool = True
+    ) -> AsyncGenerator[list[Json]]:
         """Yield the events from a revision on. A revision is never split between two lists.
 
         Raises:
-            RefusedError: the revision has been compacted.
+            RefusedError: the revision has been compacted, or a response is too large.
             EtcdError: the watch ended for another reason.
         """
-        request = span(self.root) | {"start_revision": revision, "fragment": True}
+        # No "fragment": the time that etcd takes to fill one is quadratic in its events.
+        filters = [] if deletions else ["NODELETE"]
+        request = span(self.root) | {"start_revision": revision, "filters": filters}
         body = json.dumps({"create_request": request}).encode()
-        headers, events = _headers(await self._login(member)), []
+        headers = _headers(await self._login(member))
         # A new connection: a proxy may have dropped a pooled one silently.
         async with _new_pool(member) as pool, AsyncExitStack() as stack:
             with _translated(member):
@@ -184,10 +203,7 @@ class Client:
                     for end in ends:
                         result = _watch_result(json.loads(line + end))
                         line.clear()
-                        events += result.get("events", ())
-                        if not result.get("fragment"):
-                            yield events
-                            events = []
+                        yield result.get("events", [])
                     line += rest
                     if len(line) > MAX_LINE:
                         raise RefusedError(f"a watch response exceeds {MAX_LINE} bytes")
@@ -210,7 +226,8 @@ class Client:
         with _translated(member):
             request = self._target(member, path).post(self._pools[member], _headers(token), data)
             async with asyncio.timeout(seconds), request as (status, content):
-                return _result(member, status, await content.read())
+                secrets = token, self.settings.password
+                return _result(member, status, await content.read(), secrets)
 
     def _new_target(self, member: str, path: str) -> PostTarget:
         origin = "http://localhost" if member.startswith("/") else member
@@ -226,16 +243,25 @@ def _headers(token: str) -> dict[str, str]:
     return {"Grpc-Metadata-hasleader": "true"} | ({"Authorization": token} if token else {})
 
 
-def _result(member: str, status: int, data: bytes) -> Json:
-    answer = json.loads(data)
+def _result(member: str, status: int, data: bytes, secrets: Iterable[str]) -> Json:
+    try:
+        answer = json.loads(data)
+    except ValueError:
+        answer = None
     if not isinstance(answer, dict):
-        raise ValueError("not an object")
+        answer = {}
     # Streaming calls, such as keepalive, wrap their result or error in another object.
     failure = answer.get("error")
     result: Json = failure if isinstance(failure, dict) else answer.get("result", answer)
     if status == 200 and "header" in result:
         return result
-    text = f"{member}: {result.get('message', 'the response is not from etcd 3.4 or later')}"
+    if "message" not in result:
+        raise _unexpected(member, status, data.decode(errors="replace"), secrets)
+    text = f"{member}: {result['message']}"
+    if "permission denied" in text:
+        raise ForbiddenError(
+            f"{text}; store_user needs readwrite on the prefix gossip/<datacenter>/"
+        )
     for symptom, remedy in _REMEDIES.items():
         if symptom in text:
             raise DeniedError(f"{text}; {remedy}")
@@ -244,6 +270,23 @@ def _result(member: str, status: int, data: bytes) -> Json:
     if status in {400, 404, 412, 429}:
         raise RefusedError(text)
     raise EtcdError(text, uncertain=True)
+
+
+def _unexpected(member: str, status: int, body: str, secrets: Iterable[str]) -> EtcdError:
+    """Describe a response that does not come from the JSON gateway."""
+    for secret in filter(None, secrets):  # a proxy may quote the request
+        body = body.replace(secret, "<hidden>")
+    text = f"{member} answers {status} {body.strip()[:MAX_QUOTE]!r}"
+    if status == 400 and "CommonName" in body:
+        return GatewayError(
+            f"{text}; use a store_cert_file without a common name (CN), and log in with store_user"
+        )
+    if status == 404:
+        return GatewayError(
+            f"{text}; check that this is the client port of etcd 3.4 or later, and set"
+            " `enable-grpc-gateway: true` if etcd has a configuration file"
+        )
+    return EtcdError(f"{text}, which is not from etcd 3.4 or later", uncertain=True)
 
 
 def _watch_result(line: Json) -> Json:

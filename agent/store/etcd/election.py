@@ -10,12 +10,11 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.clock import now
 from agent.logs.lines import Value
-from agent.store.etcd.client import Client, EtcdError, Json, encode, span
+from agent.store.etcd.client import Client, EtcdError, Json, RefusedError, encode, span
 from agent.store.etcd.records import MARKERS
 from agent.store.etcd.snapshot import Item
 from agent.store.etcd.transaction import put
@@ -93,13 +92,18 @@ class Election:
 
     async def run(self, own: Callable[[], Peer], may_lead: Callable[[], bool]) -> None:
         """Keep the lease alive, and stand for election while `may_lead`, until cancelled."""
-        clock = asyncio.get_running_loop().time
+        clock, is_refused = asyncio.get_running_loop().time, False
         while True:
             deadline = clock() + RENEW_INTERVAL
             try:
                 if not self._barrier.is_down:
                     await self._renew()
                     await self._stand(own(), may_lead())
+                    is_refused = False
+            except RefusedError as error:
+                if not is_refused:
+                    log.warning("etcd keeps this server from the election error=%s", Value(error))
+                is_refused = True
             except GossipError as error:  # the barrier reports outages
                 log.debug("cannot take part in the election error=%s", Value(error))
             await self._wait_for_vacancy(deadline - clock())
@@ -114,8 +118,12 @@ class Election:
         """Give up the lease, so that another server can lead at once."""
         lease, self._lease = self._lease, ""
         if lease and not self._barrier.is_down:
-            with suppress(EtcdError):
+            try:
                 await self._client.call("lease/revoke", {"ID": lease}, within=0)
+            except EtcdError as error:
+                log.warning(
+                    "cannot give up the lease; it ends within %ds error=%s", LEASE, Value(error)
+                )
 
     def _own_term(self) -> int:
         marker = self._follower.markers.get(LEADER)

@@ -2,9 +2,13 @@
 
     load a snapshot --> watch from its revision --broken or silent--> resume at the next member
           ^                     |
-          '---------------------'  compacted, an event is missing, or etcd went back in time
+          '---------------------'  compacted, stuck, an event is missing, or etcd went back in time
 
 etcd 3.4.23 can lose and repeat events, so each transaction is checked against the chain of heads.
+
+One transaction can delete any number of records, and etcd takes seconds to encode an event for each.
+So a silent watch resumes without deletions until it has advanced. The notes describe the deleted
+records, and the election reads the markers every second.
 """
 
 from __future__ import annotations
@@ -29,9 +33,12 @@ __all__ = ["Follower"]
 log = logging.getLogger(__name__)
 
 SILENCE = 0.5
-"""Seconds without a known write arriving, after which the watch moves to another member."""
-MAX_SILENCE = 4.0
-"""That time doubles up to this one while no event arrives: a large transaction takes a while."""
+"""Seconds without a known write arriving, after which the watch moves to another member.
+
+The time doubles while no event arrives: a large transaction takes a while.
+"""
+STUCK_TIMEOUT = 4.0
+"""Seconds in which no watch has delivered a known write, after which the store is reloaded."""
 RETRY_INTERVAL = 0.1
 LOAD_INTERVAL = 1.0
 """Seconds between attempts to load a snapshot."""
@@ -59,7 +66,8 @@ class Follower:
         self._must_load = True
         self._problem = "the store has not been loaded yet"
         self._watching: asyncio.Timeout | None = None
-        self._heard_at = 0.0
+        self._watched_at = 0.0
+        self._advanced_at = 0.0
         self._silence = SILENCE
 
     async def load(self) -> None:
@@ -86,7 +94,8 @@ class Follower:
                 break
         self.reloads += bool(known.index)
         await self._replica.install(snapshot, head)
-        self.revision, self._markers_revision, self._must_load = snapshot.revision, 0, False
+        self._markers_revision, self._must_load = 0, False
+        self._advance(snapshot.revision)
         self.set_markers(snapshot.revision, snapshot.markers)
         self.changes.wake(HEAD)
 
@@ -122,10 +131,17 @@ class Follower:
         while self._must_load or (head is not None and self._replica.head.index < head.index):
             if clock() >= deadline:
                 raise EtcdError(self._problem)
-            if clock() - max(began, self._heard_at) >= self._silence and self._watching:
-                self._silence = min(2 * self._silence, MAX_SILENCE)
+            waited = clock() - max(began, self._advanced_at)
+            if waited >= STUCK_TIMEOUT:
+                self._reload(self._problem)
+            elif min(waited, clock() - self._watched_at) >= self._silence and self._watching:
+                self._silence *= 2
                 self._rewatch()
             await self.changes.wait(HEAD, clock() + RETRY_INTERVAL)
+
+    def _advance(self, revision: int) -> None:
+        self.revision, self._silence = revision, SILENCE
+        self._advanced_at = asyncio.get_running_loop().time()
 
     def _rewatch(self) -> None:
         """Move the watch to another member, because it has missed something."""
@@ -140,11 +156,11 @@ class Follower:
             self._rewatch()
 
     async def _watch(self) -> None:
-        member, clock = self._client.members[0], asyncio.get_running_loop().time
-        self._heard_at = clock()
+        member, deletions = self._client.members[0], self._silence == SILENCE
+        self._watched_at, start = asyncio.get_running_loop().time(), self.revision + 1
         try:
             async with (
-                aclosing(self._client.watch(member, self.revision + 1)) as stream,
+                aclosing(self._client.watch(member, start, deletions=deletions)) as stream,
                 asyncio.timeout(None) as self._watching,
             ):
                 async for events in stream:
@@ -156,11 +172,10 @@ class Follower:
                                 revision,
                                 [Item.of(event["kv"], self._client.root) for event in group],
                             )
-                            self.revision, self._heard_at, self._silence = (
-                                revision,
-                                clock(),
-                                SILENCE,
-                            )
+                            self._advance(revision)
+                    if not deletions and self.revision >= start:
+                        member = ""  # it works, so the next watch stays there
+                        return
         except TimeoutError:
             self._problem = f"{member}: the watch is silent"
         except RefusedError as error:

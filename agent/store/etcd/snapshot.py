@@ -8,16 +8,18 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from agent.store.entries import KeyEntry
-from agent.store.etcd.client import OUTAGE, Client, DeniedError, EtcdError, Json, encode, span
+from agent.store.etcd.client import OUTAGE, Client, DeniedError, EtcdError, Json, encode, prefix_end
 from agent.store.etcd.records import HEAD, MARKERS, NOTES, Head, Record, decode_records
 from agent.store.etcd.transaction import Transaction
 
 __all__ = ["Item", "Snapshot", "head_in", "read_head", "read_snapshot", "replace_head"]
 
 PAGE = 1000
-"""Records in one response."""
-SMALL_PAGE = 16
-"""Records in one response after a larger page took too long."""
+"""Most records in one response."""
+PAGE_BYTES = 4 * 1024 * 1024
+"""Intended size of a response. etcd needs ten times as much memory, and can limit only the count."""
+SMALL_PAGE = 8
+"""Records in a response while their size is unknown."""
 
 
 class Item(NamedTuple):
@@ -58,20 +60,28 @@ class Snapshot:
 
 async def read_snapshot(client: Client) -> Snapshot:
     """Read page by page. Raises `EtcdError`."""
-    snapshot, request = Snapshot(), span(client.root) | {"limit": PAGE}
+    snapshot, keys = Snapshot(), client.root + b"k/"
+    # The small records of the catalog say nothing about the size of the keys that follow them.
+    await _read_range(client, snapshot, client.root, keys)
+    await _read_range(client, snapshot, keys, prefix_end(client.root))
+    return snapshot
+
+
+async def _read_range(client: Client, snapshot: Snapshot, start: bytes, end: bytes) -> None:
+    request: Json = {"key": encode(start), "range_end": encode(end), "limit": SMALL_PAGE}
     while True:
         try:
             page = await client.call(
                 "kv/range", request | {"revision": snapshot.revision}, within=0, slow=True
             )
         except EtcdError as error:
-            if not error.uncertain or request["limit"] == SMALL_PAGE:
+            if not error.uncertain or request["limit"] <= SMALL_PAGE:
                 raise
             request["limit"] = SMALL_PAGE  # the values may be large
             continue
         snapshot.revision = snapshot.revision or int(page["header"]["revision"])
-        for kv in page.get("kvs", ()):
-            item = Item.of(kv, client.root)
+        items = [Item.of(kv, client.root) for kv in page.get("kvs", ())]
+        for item in items:
             if item.name == HEAD:
                 snapshot.head = Head.decode(item.value)
             elif item.name.startswith(MARKERS):
@@ -79,10 +89,11 @@ async def read_snapshot(client: Client) -> Snapshot:
             elif item.name != NOTES:
                 snapshot.values[item.name] = item.value
         if not page.get("more"):
-            return snapshot
+            return
+        size = sum(len(item.name) + len(item.value) for item in items)
         request |= {
-            "key": encode(client.root + item.name + b"\0"),
-            "limit": min(2 * request["limit"], PAGE),
+            "key": encode(client.root + items[-1].name + b"\0"),
+            "limit": min(2 * len(items), 1 + len(items) * PAGE_BYTES // size, PAGE),
         }
 
 

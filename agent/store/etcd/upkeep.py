@@ -6,11 +6,11 @@ import asyncio
 import logging
 import re
 from collections import deque
-from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.logs.lines import Value
-from agent.store.etcd.client import Client, EtcdError
+from agent.store.etcd.client import Client, EtcdError, ForbiddenError, encode
+from agent.store.etcd.records import HEAD
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -22,13 +22,21 @@ log = logging.getLogger(__name__)
 COMPACT_INTERVAL = 30.0
 KEPT_INTERVALS = 2
 """One minute of history stays. A server that is cut off for longer reloads."""
+COMPACT_TIMEOUT = 10.0
 STATUS_TIMEOUT = 1.0
+_NEEDS_ROOT = (
+    "this etcd lets only its root role compact; start etcd with --auto-compaction-retention=5m"
+    " and set store_compact = false"
+)
 _FIXED_IN = {(3, 4): 42, (3, 5): 28, (3, 6): 9}
 """First releases without stale quorum reads after a pause or a change of leader."""
 
 
 class MemberHealth(NamedTuple):
-    """The state of one etcd member. `problem` is empty if it is healthy."""
+    """The state of one etcd member. `problem` is empty if it is healthy.
+
+    `leads`, `version` and `size` are unknown if etcd reserves its status for the root role.
+    """
 
     address: str
     problem: str
@@ -41,14 +49,33 @@ class MemberHealth(NamedTuple):
 async def compact(client: Client, revision: Callable[[], int], leads: Callable[[], int]) -> None:
     """Discard old history while this server leads. By default etcd keeps it until it is full."""
     revisions: deque[int] = deque(maxlen=KEPT_INTERVALS)
-    done = 0
+    done, reported = 0, ""
     while True:
         if len(revisions) == KEPT_INTERVALS and revisions[0] != done and leads():
-            done = revisions[0]
-            with suppress(EtcdError):  # also when another program has compacted further
-                await client.call("kv/compaction", {"revision": done}, slow=True)
+            problem = await _compact(client, revisions[0])
+            if not problem:
+                done = revisions[0]
+            elif problem != reported:
+                log.warning(
+                    "cannot compact etcd, whose history grows until it is full error=%s",
+                    Value(problem),
+                )
+            reported = problem
         revisions.append(revision())
         await asyncio.sleep(COMPACT_INTERVAL)
+
+
+async def _compact(client: Client, revision: int) -> str:
+    """Return why the history before a revision stays; empty if it is gone."""
+    member = client.members[0]
+    try:
+        await client.ask(member, "kv/compaction", {"revision": revision}, COMPACT_TIMEOUT)
+    except ForbiddenError:
+        return _NEEDS_ROOT
+    except EtcdError as error:
+        if "has been compacted" not in str(error):  # else another program was first
+            return str(error)
+    return ""
 
 
 async def inspect_members(client: Client) -> tuple[list[MemberHealth], int]:
@@ -56,16 +83,19 @@ async def inspect_members(client: Client) -> tuple[list[MemberHealth], int]:
     members = await asyncio.gather(*(_inspect(client, one) for one in sorted(client.members)))
     healthy, size = {one.id: one.address for one in members if not one.problem}, len(members)
     for address in list(healthy.values())[:1]:
-        with suppress(EtcdError):
+        try:
             listed = await client.ask(address, "cluster/member/list", {}, STATUS_TIMEOUT)
             size = sum(not one.get("isLearner") for one in listed["members"])
+        except EtcdError as error:
+            log.debug("counting only the configured members of etcd error=%s", Value(error))
     return members, len(healthy) - (size // 2 + 1)
 
 
 async def log_version(client: Client) -> None:
     """Log etcd's version, and warn about known bugs and missing authentication."""
     member, settings = await _inspect(client, client.members[0]), client.settings
-    log.info("connected to etcd member=%s version=%s", Value(member.address), Value(member.version))
+    version = member.version or "unknown"
+    log.info("connected to etcd member=%s version=%s", Value(member.address), Value(version))
     if found := re.match(r"(\d+)\.(\d+)\.(\d+)", member.version):
         major, minor, patch = map(int, found.groups())
         if patch < (fixed := _FIXED_IN.get((major, minor), 0)):
@@ -83,7 +113,11 @@ async def log_version(client: Client) -> None:
 
 async def _inspect(client: Client, member: str) -> MemberHealth:
     try:
-        status = await client.ask(member, "maintenance/status", {}, STATUS_TIMEOUT)
+        try:
+            status = await client.ask(member, "maintenance/status", {}, STATUS_TIMEOUT)
+        except ForbiddenError:  # a quorum read shows that the member works
+            read = {"key": encode(client.root + HEAD)}
+            status = await client.ask(member, "kv/range", read, STATUS_TIMEOUT)
     except EtcdError as error:
         return MemberHealth(member, str(error).removeprefix(f"{member}: "))
     own = status["header"]["member_id"]
@@ -92,6 +126,6 @@ async def _inspect(client: Client, member: str) -> MemberHealth:
         "; ".join(status.get("errors", ())),
         own,
         status.get("leader") == own,
-        status["version"],
+        status.get("version", ""),
         int(status.get("dbSize", 0)),
     )

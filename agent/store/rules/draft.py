@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -28,11 +29,14 @@ class Draft:
         db: has an open transaction, which the engine ends.
         index: the write gets this index if it changes anything.
         changes: in the order in which they were made.
+        spare_locks: how many more locks ending sessions may free. An engine that sets a limit
+            must not commit all changes of a draft that has reached it.
     """
 
     db: sqlite3.Connection
     index: int
     changes: list[Change] = field(default_factory=list)
+    spare_locks: int = sys.maxsize
 
     def find(self, decode: Callable[[Any], T], query: str, *values: str) -> T | None:
         """Return the first row of a query, decoded, or None."""

@@ -27,7 +27,7 @@ MAX_LOCK_DELAY = 60.0
 
 _ONE = f"{KEYS} WHERE key = ?"
 _TREE = f"{KEYS} WHERE key >= ? AND key < ? ORDER BY key"
-_HELD = f"{KEYS} WHERE session = ? AND session != '' ORDER BY key"
+_HELD = f"{KEYS} WHERE session = ? AND session != '' ORDER BY key LIMIT ?"
 
 _Entries: TypeAlias = Sequence[KeyEntry]
 
@@ -55,7 +55,8 @@ def apply(draft: Draft, op: KeyOperation) -> _Entries:
 
 def free_locks(draft: Draft, session: SessionEntry) -> None:
     """Release or delete the keys of a session that ends, and start their lock delay."""
-    held = [key_from(row) for row in draft.db.execute(_HELD, (session.id,))]
+    held = [key_from(row) for row in draft.db.execute(_HELD, (session.id, draft.spare_locks))]
+    draft.spare_locks -= len(held)
     for entry in held:
         if seconds := min(session.lock_delay_ns / 1e9, MAX_LOCK_DELAY):
             draft.make(LockDelay(entry.key, session.id, seconds))

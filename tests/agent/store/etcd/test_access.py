@@ -1,17 +1,36 @@
 """Addresses, passwords, TLS and Unix sockets."""
 
-import pytest
+import asyncio
+import re
 
-from agent.store.etcd.address import parse_members
-from agent.store.etcd.client import span
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+
+from agent.store.etcd.address import EtcdSettings, parse_members
+from agent.store.etcd.client import Client, EtcdError, span
 from gossip.errors import ConfigError
 from simulations.local.ports import Ports
 from simulations.local.scratch import ScratchFolder
 from tests.support.agents import eventually
-from tests.support.etcd import etcd_cluster, opened, put
+from tests.support.etcd import etcd_cluster, leading, opened, put
 from tests.support.tls import Certificates
 
 LOGIN = {"user": "gossip", "password": "s3cret"}
+
+
+async def enable_auth(etcd):
+    """Create root, and the user that the documentation describes."""
+    (member,) = etcd.members
+    for name in ("root", "gossip"):
+        await member.call("auth/user/add", {"name": name, "password": "s3cret"})
+        await member.call("auth/role/add", {"name": name})
+        await member.call("auth/user/grant", {"user": name, "role": name})
+    await member.call(
+        "auth/role/grant",
+        {"name": "gossip", "perm": span(b"gossip/dc1/") | {"permType": "READWRITE"}},
+    )
+    await member.call("auth/enable")
 
 
 async def refusal(url, **settings):
@@ -49,16 +68,8 @@ async def test_a_store_connects_through_a_unix_socket():
 
 async def test_a_user_logs_in_again_and_mistakes_name_the_setting(tmp_path, caplog):
     async with etcd_cluster(tmp_path, 1, "--bcrypt-cost=4") as etcd:
-        (member,), url = etcd.members, etcd.url()
-        for name in ("root", "gossip"):
-            await member.call("auth/user/add", {"name": name, "password": "s3cret"})
-            await member.call("auth/role/add", {"name": name})
-            await member.call("auth/user/grant", {"user": name, "role": name})
-        await member.call(
-            "auth/role/grant",
-            {"name": "gossip", "perm": span(b"gossip/dc1/") | {"permType": "READWRITE"}},
-        )
-        await member.call("auth/enable")
+        url = etcd.url()
+        await enable_auth(etcd)
 
         assert "set store_user" in await refusal(url)
         assert "store_password" in await refusal(url, user="gossip", password="s3cret!")
@@ -75,6 +86,76 @@ async def test_a_user_logs_in_again_and_mistakes_name_the_setting(tmp_path, capl
             await change("auth/user/changepw", {"name": "gossip", "password": "other"})
             await eventually(lambda: "store_password" in caplog.text)
     assert "s3cret" not in caplog.text
+
+
+async def test_the_documented_user_sees_health_and_compacts_or_is_warned(
+    tmp_path, caplog, monkeypatch
+):
+    monkeypatch.setattr("agent.store.etcd.upkeep.COMPACT_INTERVAL", 0.05)
+    async with etcd_cluster(tmp_path, 1, "--bcrypt-cost=4") as etcd:
+        version = (await etcd.members[0].call("maintenance/status"))["version"]
+        major, minor, patch = map(int, re.findall(r"\d+", version)[:3])
+        needs_root = patch >= {(3, 4): 42, (3, 5): 28, (3, 6): 9}.get((major, minor), 0)
+        await enable_auth(etcd)
+        async with opened(etcd.url(), **LOGIN) as store, leading(store):
+            await store.write(put("k"))
+
+            async def is_compacted():
+                try:
+                    await store.engine.client.call(
+                        "kv/range", span(b"gossip/dc1/") | {"revision": 2}
+                    )
+                except EtcdError as error:
+                    return "compacted" in str(error)
+
+            await eventually(
+                (lambda: "cannot compact" in caplog.text) if needs_root else is_compacted
+            )
+            (member,), spare = await store.engine.inspect()
+            assert (member.problem, spare) == ("", 0)
+            assert caplog.text.count("--auto-compaction-retention") == needs_root
+            await etcd.members[0].process.kill()
+            (member,), spare = await store.engine.inspect()
+            assert (bool(member.problem), spare) == (True, -1)
+
+
+async def test_a_member_without_the_gateway_is_skipped_or_stops_the_start(tmp_path, etcd):
+    async with etcd_cluster(tmp_path / "other", 1) as other:
+        (member,) = other.members
+        await member.process.kill()
+        member.process.command.append("--enable-grpc-gateway=false")
+        await member.process.start()
+
+        async def answers_404():
+            client = Client(EtcdSettings(other.url()))
+            with pytest.raises(EtcdError) as caught:
+                await client.call("kv/range", {}, within=0)
+            await client.close()
+            return "404 page not found" in str(caught.value)
+
+        await eventually(answers_404)
+        assert "enable-grpc-gateway: true" in await refusal(other.url())
+        async with opened(f"{other.url()},{etcd.members[0].address}") as store:
+            assert (await store.write(put("k"))).index == 2
+
+
+async def test_a_foreign_response_is_quoted_without_the_password(caplog):
+    async def echo(request):
+        return web.Response(status=502, text=f"bad\ngateway {await request.text()}")
+
+    async with RawTestServer(echo) as proxy, opened(f"etcd://127.0.0.1:{proxy.port}", **LOGIN):
+        assert "answers 502 'bad" in caplog.text
+    assert "s3cret" not in caplog.text
+
+
+async def test_a_refused_lease_is_logged(a, caplog):
+    call = a.engine.client.call
+    a.engine.client.call = lambda path, body, **options: call(
+        path, {"TTL": 2**62} if path == "lease/grant" else body, **options
+    )
+    running = asyncio.create_task(a.engine.election.run(lambda: None, lambda: True))
+    await eventually(lambda: "keeps this server from the election" in caplog.text)
+    running.cancel()
 
 
 @pytest.mark.parametrize("mutual", [False, True])
@@ -102,3 +183,5 @@ async def test_tls_is_verified_in_both_directions(tmp_path, mutual):
             )
             if mutual:
                 assert "store_cert_file" in await refusal(url, ca_file=own.ca_file)
+                await enable_auth(etcd)
+                assert "without a common name" in await refusal(url, **files, **LOGIN)

@@ -114,17 +114,20 @@ async def test_a_renewal_at_a_follower_restarts_the_timer_of_the_leader(a, b):
 
 @pytest.mark.parametrize(
     ("fault", "reloads"),
-    [("silent", 0), ("repeated", 0), ("broken", 0), ("lost", 1), ("compacted", 1)],
+    [("silent", 0), ("repeated", 0), ("broken", 0), ("lost", 1), ("compacted", 1), ("stuck", 1)],
 )
 async def test_a_faulty_watch_misses_nothing_and_wakes_only_what_changed(
     etcd, a, monkeypatch, fault, reloads
 ):
     watch, faults, written = Client.watch, [fault], asyncio.Event()
 
-    async def faulty(client, member, revision):
+    async def faulty(client, member, revision, **options):
         kind = faults.pop() if faults and client is not a.engine.client else ""
         await written.wait()
-        async with aclosing(watch(client, member, revision)) as stream:
+        if kind == "stuck":  # as when a proxy cuts every large response
+            faults.append(kind)
+            raise EtcdError("cut")
+        async with aclosing(watch(client, member, revision, **options)) as stream:
             async for events in stream:
                 if kind == "broken":
                     raise EtcdError("cut")
@@ -154,7 +157,7 @@ async def test_a_faulty_watch_misses_nothing_and_wakes_only_what_changed(
 
 
 @pytest.mark.parametrize("cut_after", [400, 1_000_000, 2_900_000])
-async def test_a_watch_cut_inside_a_line_or_fragment_resumes(etcd, a, cut_after):
+async def test_a_watch_cut_inside_a_line_resumes(etcd, a, cut_after):
     cuts, written = [cut_after], asyncio.Event()
 
     async def pump(reader, writer, budget):
@@ -186,6 +189,27 @@ async def test_a_watch_cut_inside_a_line_or_fragment_resumes(etcd, a, cut_after)
         await b.confirm()
         assert (contents(b), b.stats()["etcd_reloads"], cuts) == (contents(a), 0, [])
     await asyncio.gather(*relays)
+
+
+async def test_a_watch_that_is_slow_to_report_deletions_resumes_without_them(etcd, a, monkeypatch):
+    watch = Client.watch
+
+    async def slow(client, member, revision, **options):
+        async with aclosing(watch(client, member, revision, **options)) as stream:
+            async for events in stream:
+                if sum(event.get("type") == "DELETE" for event in events) > 1:
+                    await asyncio.Event().wait()
+                yield events
+
+    for key in ("jobs/1", "jobs/2", "other"):
+        await a.write(put(key))
+    monkeypatch.setattr(Client, "watch", slow)
+    async with opened(etcd.url()) as b:
+        await a.write(KeyOperation("delete-tree", "jobs/"))
+        await b.confirm()
+        assert (contents(b), b.stats()["etcd_reloads"]) == (contents(a), 0)
+        await etcd.members[0].call("kv/deleterange", {"key": encode(b"gossip/dc1/k/other")})
+        await eventually(lambda: b.keys.get("other") is None)  # deletions are watched again
 
 
 async def test_an_index_from_a_restarted_server_does_not_fall_at_another(etcd, a):

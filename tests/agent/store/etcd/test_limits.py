@@ -1,19 +1,27 @@
 """Large writes, a full etcd, and compaction."""
 
 import asyncio
+import os
+from pathlib import Path
 
 import pytest
 
+from agent.store import transfer
 from agent.store.entries import (
     CheckEntry,
     Deregistration,
     DiskError,
+    KeyEntry,
     NodeEntry,
     Registration,
     ServiceEntry,
     SessionEntry,
 )
-from agent.store.etcd.client import span
+from agent.store.etcd import snapshot
+from agent.store.etcd.address import EtcdSettings
+from agent.store.etcd.client import Client, span
+from agent.store.rules.draft import Draft
+from agent.store.sqlite import Loaded
 from agent.store.writes import CreateSession, EndSessions, KeyOperation, Txn
 from gossip.errors import GossipError
 from tests.support.agents import eventually
@@ -21,6 +29,72 @@ from tests.support.etcd import contents, etcd_cluster, leading, opened, put
 
 NODE = NodeEntry(node="n", address="x")
 LARGE = bytes(512 * 1024)
+
+
+async def fill(etcd, entries):
+    client = Client(EtcdSettings(etcd.url()))
+    await transfer._write_etcd(client, Loaded(2, entries), lambda *_: None)
+    await client.close()
+
+
+def key_entry(name, value=b"", session=""):
+    return KeyEntry(name, value, 0, 0, session, 2, 2)
+
+
+def cpu_seconds(etcd):
+    fields = Path(f"/proc/{etcd.members[0].process.pid}/stat").read_text().split()
+    return int(fields[13]) / os.sysconf("SC_CLK_TCK")
+
+
+@pytest.mark.skipif(not Path("/proc").is_dir(), reason="reads etcd's CPU time from /proc")
+async def test_following_a_large_delete_costs_etcd_no_more_than_storing_the_keys(etcd):
+    await fill(etcd, [key_entry(f"jobs/{n}") for n in range(30_000)])
+    async with opened(etcd.url()) as a, opened(etcd.url()) as b:
+        before = cpu_seconds(etcd)
+        await a.write(KeyOperation("delete-tree", "jobs/"))
+        await b.confirm()
+        assert not b.keys.tree("")
+        assert cpu_seconds(etcd) - before < 2 * before
+
+
+async def test_large_values_are_loaded_in_small_pages(etcd, monkeypatch):
+    monkeypatch.setattr(snapshot, "PAGE_BYTES", 100_000, raising=False)
+    nodes = [NodeEntry(node=f"n{n}", address="x") for n in range(200)]
+    await fill(etcd, [*nodes, *(key_entry(f"k{n}", bytes(10_000)) for n in range(100))])
+    call, sizes = Client.call, []
+
+    async def measured(*arguments, **options):
+        answer = await call(*arguments, **options)
+        sizes.append(len(str(answer)))
+        return answer
+
+    monkeypatch.setattr(Client, "call", measured)
+    async with opened(etcd.url()) as store:
+        assert (len(store.catalog.nodes()), len(store.keys)) == (200, 100)
+    assert max(sizes) < 200_000
+
+
+async def test_each_step_of_a_session_end_works_on_a_bounded_number_of_locks(etcd, monkeypatch):
+    session = SessionEntry(id="s", node="n", behavior="delete", lock_delay_ns=0)
+    await fill(etcd, [NODE, session, *(key_entry(f"{n}", session="s") for n in range(1000))])
+    for name, limit in (("transaction.MAX_BYTES", 10_000), ("batch.MAX_LOCKS", 100)):
+        monkeypatch.setattr(f"agent.store.etcd.{name}", limit, raising=False)
+    make, made = Draft.make, []
+    monkeypatch.setattr(Draft, "make", lambda *arguments: made.append(make(*arguments)))
+    async with opened(etcd.url()) as store:
+        await store.write(EndSessions(("s",)))
+        assert (store.keys.tree(""), store.sessions.all()) == ([], [])
+    assert len(made) < 2000
+
+
+async def test_a_service_is_removed_however_many_checks_it_has(a, b):
+    await a.register(Registration(node=NODE, service=ServiceEntry(node="n", id="w", service="w")))
+    for n in range(400):
+        check = CheckEntry(node="n", check_id=f"{n:02000}", name="", service_id="w")
+        await a.register(Registration(node=NODE, checks=(check,)))
+    await a.deregister(Deregistration(node="n", service_id="w"))
+    await b.confirm()
+    assert not any(contents(b)[1:])
 
 
 async def test_a_node_with_5000_services_is_removed_in_one_write(a, b):

@@ -135,14 +135,12 @@ class Database:
         return outcome
 
 
-def attempt(
-    db: sqlite3.Connection, write: Write, index: int, max_locks: int = sys.maxsize
-) -> Outcome:
+def attempt(db: sqlite3.Connection, write: Write, index: int, room: int = sys.maxsize) -> Outcome:
     """Run a write after the one with `index`, in an open transaction. A rejected one is undone.
 
-    For `max_locks`, see `Draft.spare_locks`.
+    For `room`, see `Draft.room`.
     """
-    draft = Draft(db, index + 1, spare_locks=max_locks)
+    draft = Draft(db, index + 1, room=room)
     needs_savepoint = not isinstance(write, KeyOperation)  # see `agent.store.rules.keys`
     if needs_savepoint:
         db.execute("SAVEPOINT one")

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Batch"]
 
-MAX_LOCKS = MAX_BYTES // 100
-"""More freed locks than fit into a transaction, where each takes over 100 bytes.
+ROOM = MAX_BYTES // 3
+"""Freed locks beyond this `Draft.room` never fit, because `Transaction.add` counts each key thrice.
 
 The rules stop there. Otherwise every step of `Batch._shrink` would go through all remaining locks.
 """
@@ -77,7 +77,7 @@ class Batch:
     def _add(self, pending: Pending) -> bool:
         """Return False if the batch has to end, because the copy has changes that are left out."""
         self.is_fenced |= pending.term is not None
-        outcome = sqlite.attempt(self._db, pending.write, self.index, MAX_LOCKS)
+        outcome = sqlite.attempt(self._db, pending.write, self.index, ROOM)
         if isinstance(outcome, Committed):
             if (
                 self._size > sqlite.MAX_BYTES

@@ -29,14 +29,14 @@ class Draft:
         db: has an open transaction, which the engine ends.
         index: the write gets this index if it changes anything.
         changes: in the order in which they were made.
-        spare_locks: how many more locks ending sessions may free. An engine that sets a limit
-            must not commit all changes of a draft that has reached it.
+        room: ending sessions free no more locks once it is negative. An engine that limits it must
+            not commit all changes of such a draft. See `agent.store.rules.keys.free_locks`.
     """
 
     db: sqlite3.Connection
     index: int
     changes: list[Change] = field(default_factory=list)
-    spare_locks: int = sys.maxsize
+    room: int = sys.maxsize
 
     def find(self, decode: Callable[[Any], T], query: str, *values: str) -> T | None:
         """Return the first row of a query, decoded, or None."""

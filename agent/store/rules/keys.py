@@ -10,6 +10,7 @@ and sets no savepoint for it.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from typing import TYPE_CHECKING, TypeAlias
 
 from agent.store.changes import KeysRemoved, LockDelay
@@ -24,10 +25,12 @@ __all__ = ["apply", "free_locks"]
 
 MAX_LOCK_DELAY = 60.0
 """Seconds. As in Consul, a session may have a longer lock delay, but only this much takes effect."""
+CHANGE_SIZE = 27
+"""The fewest bytes that etcd's engine adds to the name of a key."""
 
 _ONE = f"{KEYS} WHERE key = ?"
 _TREE = f"{KEYS} WHERE key >= ? AND key < ? ORDER BY key"
-_HELD = f"{KEYS} WHERE session = ? AND session != '' ORDER BY key LIMIT ?"
+_HELD = f"{KEYS} WHERE session = ? AND session != '' ORDER BY key"
 
 _Entries: TypeAlias = Sequence[KeyEntry]
 
@@ -54,11 +57,18 @@ def apply(draft: Draft, op: KeyOperation) -> _Entries:
 
 
 def free_locks(draft: Draft, session: SessionEntry) -> None:
-    """Release or delete the keys of a session that ends, and start their lock delay."""
-    held = [key_from(row) for row in draft.db.execute(_HELD, (session.id, draft.spare_locks))]
-    draft.spare_locks -= len(held)
+    """Release or delete the keys of a session that ends, and start their lock delay.
+
+    Each change takes the length of its key and `CHANGE_SIZE` from `Draft.room`.
+    """
+    seconds = min(session.lock_delay_ns / 1e9, MAX_LOCK_DELAY)
+    held: list[KeyEntry] = []
+    with closing(draft.db.execute(_HELD, (session.id,))) as rows:
+        while draft.room >= 0 and (row := rows.fetchone()):
+            held.append(key_from(row))
+            draft.room -= (len(held[-1].key) + CHANGE_SIZE) * (2 if seconds else 1)
     for entry in held:
-        if seconds := min(session.lock_delay_ns / 1e9, MAX_LOCK_DELAY):
+        if seconds:
             draft.make(LockDelay(entry.key, session.id, seconds))
         if session.behavior == "delete":
             _delete(draft, KeyOperation("delete", entry.key), entry)

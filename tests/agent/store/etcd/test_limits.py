@@ -47,8 +47,8 @@ def cpu_seconds(etcd):
 
 
 @pytest.mark.skipif(not Path("/proc").is_dir(), reason="reads etcd's CPU time from /proc")
-async def test_following_a_large_delete_costs_etcd_no_more_than_storing_the_keys(etcd):
-    await fill(etcd, [key_entry(f"jobs/{n}") for n in range(30_000)])
+async def test_following_a_large_delete_costs_etcd_about_as_much_as_storing_the_keys(etcd):
+    await fill(etcd, [key_entry(f"jobs/{n:044}") for n in range(30_000)])
     async with opened(etcd.url()) as a, opened(etcd.url()) as b:
         before = cpu_seconds(etcd)
         await a.write(KeyOperation("delete-tree", "jobs/"))
@@ -77,7 +77,7 @@ async def test_large_values_are_loaded_in_small_pages(etcd, monkeypatch):
 async def test_each_step_of_a_session_end_works_on_a_bounded_number_of_locks(etcd, monkeypatch):
     session = SessionEntry(id="s", node="n", behavior="delete", lock_delay_ns=0)
     await fill(etcd, [NODE, session, *(key_entry(f"{n}", session="s") for n in range(1000))])
-    for name, limit in (("transaction.MAX_BYTES", 10_000), ("batch.MAX_LOCKS", 100)):
+    for name, limit in (("transaction.MAX_BYTES", 10_000), ("batch.ROOM", 10_000 // 3)):
         monkeypatch.setattr(f"agent.store.etcd.{name}", limit, raising=False)
     make, made = Draft.make, []
     monkeypatch.setattr(Draft, "make", lambda *arguments: made.append(make(*arguments)))

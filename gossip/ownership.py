@@ -28,7 +28,12 @@ __all__ = ["exposure_of", "problem_with", "problem_with_file"]
 
 
 def problem_with(
-    path: Path, what: str, *, private: bool = False, file: int | None = None
+    path: Path,
+    what: str,
+    *,
+    private: bool = False,
+    file: int | None = None,
+    user: int | None = None,
 ) -> str | None:
     """Describe a path's unsafe ownership or permissions and the fix; None if it is safe.
 
@@ -39,11 +44,12 @@ def problem_with(
         what: starts the message, such as ``data_dir`` or ``keyring file``.
         private: also reject read access by other users.
         file: an open descriptor to check instead, in case `path` has been replaced.
+        user: the rightful owner, if that is not the user of this process.
 
     Raises:
         OSError: ``stat`` failed.
     """
-    return _problem(path, what, private=private, file=file)
+    return _problem(path, what, private=private, file=file, user=user)
 
 
 def problem_with_file(
@@ -93,6 +99,7 @@ def _problem(
     *,
     private: bool = False,
     file: int | None = None,
+    user: int | None = None,
     sticky: bool = False,
     by_group: bool = False,
 ) -> str | None:
@@ -101,7 +108,8 @@ def _problem(
         found = path.stat() if file is None else os.fstat(file)
     except FileNotFoundError:
         return None
-    mode, user, name = stat.S_IMODE(found.st_mode), os.geteuid(), shlex.quote(str(path))
+    mode, name = stat.S_IMODE(found.st_mode), shlex.quote(str(path))
+    user = os.geteuid() if user is None else user
     folder = stat.S_ISDIR(found.st_mode)
     elsewhere = ", or use a folder that does not exist yet" if folder else ""
     if found.st_uid not in {0, user}:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import sys
 from collections import Counter
 from pathlib import Path
@@ -40,13 +41,9 @@ def run(context: Context) -> int:
     try:
         match action, [_place(context, arg) for arg in args]:
             case "copy", [source, target]:
-                copied = Counter(
-                    map(type, asyncio.run(transfer.copy(source, target, _show_progress)))
-                )
-                counts = {name: copied[kind] for name, kind in _KINDS.items()}
-                context.print_result(
-                    "Copied " + ", ".join(f"{name}: {n}" for name, n in counts.items()), counts
-                )
+                if isinstance(target, Path) and _is_new_data_dir(source, target, args[1]):
+                    target /= transfer.CATALOG
+                _copy(context, source, target)
             case "restored", [EtcdSettings() as etcd]:
                 index = asyncio.run(transfer.mark_restored(etcd))
                 context.print_result(f"Indexes continue at {index}", {"Index": index})
@@ -63,10 +60,31 @@ def run(context: Context) -> int:
     return 0
 
 
+def _copy(context: Context, source: Path | EtcdSettings, target: Path | EtcdSettings) -> None:
+    copied = Counter(map(type, asyncio.run(transfer.copy(source, target, _show_progress))))
+    counts = {name: copied[kind] for name, kind in _KINDS.items()}
+    text = "Copied " + ", ".join(f"{name}: {n}" for name, n in counts.items())
+    if not isinstance(target, Path):
+        context.print_result(text, counts)
+        return
+    text += f". Wrote the file {target}"
+    if target.suffix != ".db":
+        text += "; to make a data directory instead, end its name with /"
+    context.print_result(text, counts | {"file": str(target)})
+
+
+def _is_new_data_dir(source: Path | EtcdSettings, target: Path, argument: str) -> bool:
+    """Whether a target is a folder to create: it ends with a slash, or a backup is restored."""
+    if os.path.lexists(argument):
+        return False
+    is_backup = isinstance(source, Path) and source.name != transfer.CATALOG
+    return argument.endswith("/") or (is_backup and not target.suffix)
+
+
 def _place(context: Context, argument: str) -> Path | EtcdSettings:
     if "://" not in argument:
         path = Path(argument).absolute()
-        return path / "catalog.db" if path.is_dir() else path
+        return path / transfer.CATALOG if os.path.isdir(path) else path  # noqa: PTH112 - never raises
     try:
         parse_members(argument)
     except ConfigError as error:
@@ -101,7 +119,8 @@ COMMAND = Command(
     "copy|restored [options] from [to]",
     "copy moves the catalog, keys, sessions and ACL tokens of a datacenter to an empty target. Each"
     " side is a catalog.db, a data directory or an etcd URL. The source may be in use, which makes"
-    " the copy a backup of one moment; stop its servers for a migration.\n\n"
+    " the copy a backup of one moment; stop its servers for a migration. A target that ends with /"
+    " is a data directory, and is created if needed.\n\n"
     "Run restored with the etcd URL after restoring an etcd snapshot. It raises the indexes above"
     " all that clients may have seen.",
     flags=(
@@ -116,6 +135,7 @@ COMMAND = Command(
     examples=(
         ("gossip store copy /var/lib/gossip etcd://10.0.0.1:2379", "Move to etcd."),
         ("gossip store copy etcd://10.0.0.1:2379 backup.db", "Make a backup."),
+        ("gossip store copy backup.db /var/lib/gossip/", "Restore one server."),
         ("gossip store restored etcd://10.0.0.1:2379", "Finish a restore."),
     ),
     run=run,

@@ -66,15 +66,20 @@ _OUTSIDE = frozenset(
 class CatalogFile:
     """One catalog on disk. Every method blocks.
 
+    Args:
+        path: of the file.
+        owner: the user to whom the files belong, if that is not the user of this process.
+
     Attributes:
         path: with symbolic links resolved, because SQLite keeps its files beside the target.
         copy: path of the verified copy.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, owner: int | None = None) -> None:
         self.path = Path(os.path.realpath(path))
         self.copy = self.path.with_name(f"{self.path.stem}.copy{self.path.suffix}")
         self._is_link = path.is_symlink()
+        self._owner = owner
 
     @contextmanager
     def reading(self) -> Iterator[sqlite3.Connection]:
@@ -149,9 +154,16 @@ class CatalogFile:
         """
         with suppress(PermissionError):  # the ownership check below explains it
             self._verify_header()
-        found = (problem_with(file, "the catalog's file", private=True) for file in self.existing())
+        files, user = self.existing(), os.geteuid()
+        found = (
+            problem_with(file, "the catalog's file", private=True, user=self._owner)
+            for file in files
+        )
         if problems := list(filter(None, found)):
             raise ConfigError("; ".join(problems))
+        if user and self.path in files and not self.path.stat().st_uid:
+            command = self._commands(["chown", str(user), *files])
+            raise self._unusable(f"belongs to root, so user {user} cannot open it:{command}")
 
     def _verify_header(self) -> None:
         try:

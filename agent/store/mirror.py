@@ -41,6 +41,7 @@ class Mirror:
         self.tokens = Tokens()
         self.watch = Watch()
         self._observe = observe
+        self._known_since = 0
 
     def apply(self, index: int, changes: Iterable[Change]) -> None:
         """Apply the changes that lead to an index, and wake the queries that they affect."""
@@ -55,8 +56,16 @@ class Mirror:
 
         A new query with an older index then returns at once. Waiting queries keep waiting.
         """
+        self._known_since = self.index
         self.watch.start_at(self.index)
         self.keys.start_at(self.index)
+
+    def may_be_lost(self, topic: Topic, seen: int) -> bool:
+        """Whether a client may have seen a write to a key that a restore has undone.
+
+        A key keeps its modify index in a backup, so `mark_all_changed` cannot raise it.
+        """
+        return topic.kind == "key" and self.keys.index(topic.name) < seen < self._known_since
 
     def changed_at(self, topic: Topic) -> int:
         """Return the index of the last change to a topic."""

@@ -204,7 +204,7 @@ class Store:
             NoLeaderError: the engine is unreachable. With `stale`, only if the caller has
                 already seen a later state than the mirror's.
         """
-        if exceeding:
+        if exceeding and not self.mirror.may_be_lost(topic, exceeding):
             try:
                 await self._block(topic, exceeding, wait)
             except NoLeaderError:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import sqlite3
+import stat
 from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -24,8 +26,10 @@ if TYPE_CHECKING:
     from agent.store.changes import Change
     from agent.store.etcd.address import EtcdSettings
 
-__all__ = ["copy", "mark_restored"]
+__all__ = ["CATALOG", "copy", "mark_restored"]
 
+CATALOG = "catalog.db"
+"""The name of the store in a data directory."""
 _RACE = "another program writes to the target; stop its servers and try again"
 
 
@@ -76,11 +80,24 @@ def _complete(head: Head | None, settings: EtcdSettings) -> Head:
 
 
 def _read_file(path: Path) -> Loaded:
-    if not path.is_file():
-        raise GossipError(f"{path} does not exist; a server keeps catalog.db in its data directory")
-    with CatalogFile(path).reading() as db:
+    try:
+        if not path.is_file():
+            raise GossipError(
+                f"{path} does not exist; a server keeps {CATALOG} in its data directory"
+            )
+        file = CatalogFile(path, _trusted_owner(path.resolve()))
+    except OSError as error:
+        raise GossipError(f"{path} cannot be read: {error.strerror}") from None
+    with file.reading() as db:
         db.execute("BEGIN")
         return Loaded(last_index(db), list(load(db)))
+
+
+def _trusted_owner(path: Path) -> int | None:
+    """Let root read another user's file, unless any user could have put it into its folder."""
+    owner, folder = path.stat().st_uid, path.parent.stat()
+    is_rightful = owner == folder.st_uid or not folder.st_mode & stat.S_IWOTH
+    return owner if os.geteuid() == 0 and is_rightful else None
 
 
 async def _read_etcd(settings: EtcdSettings) -> Loaded:
@@ -90,9 +107,11 @@ async def _read_etcd(settings: EtcdSettings) -> Loaded:
 
 
 def _write_file(path: Path, loaded: Loaded) -> None:
-    if existing := CatalogFile(path).existing():
-        raise GossipError(f"the target is not empty: move {', '.join(map(str, existing))} away")
     try:
+        if existing := CatalogFile(path).existing():
+            raise GossipError(f"the target is not empty: move {', '.join(map(str, existing))} away")
+        missing = [folder for folder in path.parents if not folder.exists()]
+        home = path.parents[len(missing)].stat()
         make_private_folder(path.parent)
         with replacing(path) as new, closing(sqlite3.connect(new, isolation_level=None)) as db:
             upgrade(db)
@@ -101,6 +120,10 @@ def _write_file(path: Path, loaded: Loaded) -> None:
                 execute(db, entry)
             db.execute("UPDATE last SET write = ?", (loaded.index,))
             db.execute("COMMIT")
+            # The server runs as the owner of its data directory. A backup stays with root.
+            if os.geteuid() == 0 and home.st_uid and path.name == CATALOG:
+                for made in (new, *missing):
+                    os.chown(made, home.st_uid, home.st_gid, follow_symlinks=False)
     except (OSError, sqlite3.Error) as error:
         raise GossipError(f"{path} cannot be written: {error}") from None
 

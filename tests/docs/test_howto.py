@@ -72,6 +72,12 @@ HOW_TOS = [
     HowTo("kv", "Keys", before=LEADER, shows={"gossip watch": "app/workers"}),
     HowTo("kv", "Locks", before=LEADER, shows={"gossip lock -n=2": "two at a time"}),
     HowTo("kv", "Sessions", before=LEADER, shows={"gossip lock": "serfHealth"}),
+    HowTo(
+        "kv",
+        "Back up and restore one server",
+        before=LEADER,
+        shows={"gossip store copy backup.db": "restored/catalog.db"},
+    ),
     HowTo("acl", "Turn ACLs on", shows={"gossip acl list": "web +client"}),
     HowTo(
         "services",

@@ -161,7 +161,8 @@ class CatalogFile:
         )
         if problems := list(filter(None, found)):
             raise ConfigError("; ".join(problems))
-        if user and self.path in files and not self.path.stat().st_uid:
+        is_of_root = self.path in files and self.path.stat().st_uid == 0
+        if is_of_root and not os.access(self.path, os.R_OK, effective_ids=True):
             command = self._commands(["chown", str(user), *files])
             raise self._unusable(f"belongs to root, so user {user} cannot open it:{command}")
 

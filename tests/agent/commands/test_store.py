@@ -52,6 +52,7 @@ async def test_root_distrusts_a_file_that_any_user_could_have_placed(data, tmp_p
 @as_root
 async def test_a_server_names_the_remedy_for_a_catalog_of_root(data, monkeypatch):
     monkeypatch.setattr(os, "geteuid", lambda: STRANGER)
+    monkeypatch.setattr(os, "access", lambda *_, **__: False)
     with pytest.raises(ConfigError, match=f"chown {STRANGER} catalog.db"):
         async with opened(data / "catalog.db"):
             pass

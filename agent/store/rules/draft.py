@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -28,11 +29,14 @@ class Draft:
         db: has an open transaction, which the engine ends.
         index: the write gets this index if it changes anything.
         changes: in the order in which they were made.
+        room: ending sessions free no more locks once it is negative. An engine that limits it must
+            not commit all changes of such a draft. See `agent.store.rules.keys.free_locks`.
     """
 
     db: sqlite3.Connection
     index: int
     changes: list[Change] = field(default_factory=list)
+    room: int = sys.maxsize
 
     def find(self, decode: Callable[[Any], T], query: str, *values: str) -> T | None:
         """Return the first row of a query, decoded, or None."""

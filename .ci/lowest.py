@@ -34,7 +34,7 @@ def lowest_versions() -> list[str]:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"]
     found = [
-        re.fullmatch(r"([\w-]+)>=([\w.]+)", requirement)
+        re.fullmatch(r"([\w-]+)>=([\w.]+)(?:,<[\w.]+)?", requirement)
         for requirement in [*project["dependencies"], *extras["speed"], *extras["dev"]]
         if not requirement.startswith("gossip-agent[")
     ]

@@ -41,8 +41,10 @@ def test_pinned_versions_satisfy_the_requirements() -> None:
 
     for requirement in [*project["dependencies"], *(one for extra in extras for one in extra)]:
         if not requirement.startswith("gossip-agent["):
-            name, lowest = requirement.split(">=")
+            name, versions = requirement.split(">=")
+            lowest, _, excluded = versions.partition(",<")
             assert numbers(pinned[name]) >= numbers(lowest), requirement
+            assert not excluded or numbers(pinned[name]) < numbers(excluded), requirement
 
 
 SERVICE = (ROOT / "docs" / "gossip-agent.service").read_text()

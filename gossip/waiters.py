@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from typing import Generic, TypeVar
@@ -11,12 +12,17 @@ __all__ = ["Waiters"]
 
 K = TypeVar("K", bound=Hashable)
 
+WAKES_PER_TURN = 64
+"""Tasks woken in one turn of the loop. Thousands at once would keep it from answering probes."""
+
 
 class Waiters(Generic[K]):
     """Tasks that wait for a change, grouped by key. A key without waiters uses no memory."""
 
     def __init__(self) -> None:
         self._waiting: dict[K, dict[asyncio.Future[bool], None]] = {}  # in order of arrival
+        self._due: OrderedDict[asyncio.Future[bool], None] = OrderedDict()
+        self._woken = 0  # in this turn
 
     def __len__(self) -> int:
         return sum(map(len, self._waiting.values()))
@@ -62,10 +68,23 @@ class Waiters(Generic[K]):
                 del self._waiting[key]
 
     def wake(self, key: K) -> None:
-        """Wake the tasks that wait for a key."""
-        for woken in self._waiting.get(key, ()):
+        """Wake the tasks that wait for a key, `WAKES_PER_TURN` at a time."""
+        if key in self._waiting:
+            self._due.update(self._waiting[key])
+            self._wake_due()
+
+    def _wake_due(self) -> None:
+        while self._due and self._woken < WAKES_PER_TURN:
+            woken, _ = self._due.popitem(last=False)
             if not woken.done():
                 woken.set_result(True)
+                if not self._woken:
+                    woken.get_loop().call_soon(self._next_turn)
+                self._woken += 1
+
+    def _next_turn(self) -> None:
+        self._woken = 0
+        self._wake_due()
 
     def fail_all(self, error: Callable[[], Exception]) -> None:
         """Raise a new exception in every waiting task."""

@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 from gossip.arguments import checked_names, checked_text
 from gossip.errors import GossipError, WireError
 from gossip.events import UserEvent
-from gossip.patterns import PatternError, compile_pattern, searches
+from gossip.patterns import Budget, PatternError, compile_pattern, searches
 from gossip.wire import codec
 
 if TYPE_CHECKING:
@@ -229,12 +229,13 @@ def is_for_us(event: FiredEvent, node: str, services: Iterable[Service] = ()) ->
     Raises:
         EventError: a filter does not compile.
     """
-    if event.node_filter and not searches(_compile(event.node_filter), node):
+    budget = Budget()
+    if event.node_filter and not searches(_compile(event.node_filter, budget), node):
         return False
     if not event.service_filter:
         return True
-    by_service = _compile(event.service_filter)
-    by_tag = _compile(event.tag_filter) if event.tag_filter else None
+    by_service = _compile(event.service_filter, budget)
+    by_tag = _compile(event.tag_filter, budget) if event.tag_filter else None
     return any(
         (searches(by_service, service.id) or searches(by_service, service.service))
         and (by_tag is None or any(searches(by_tag, tag) for tag in service.tags))
@@ -242,8 +243,8 @@ def is_for_us(event: FiredEvent, node: str, services: Iterable[Service] = ()) ->
     )
 
 
-def _compile(pattern: str) -> Pattern:
+def _compile(pattern: str, budget: Budget) -> Pattern:
     try:
-        return compile_pattern(pattern)
+        return compile_pattern(pattern, budget)
     except PatternError as error:
         raise EventError(str(error)) from None

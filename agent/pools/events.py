@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from gossip.consul_events import EVENT_PREFIX, EventError
 from gossip.consul_events import FiredEvent as UserEvent
 from gossip.errors import LimitError
-from gossip.patterns import PatternError, compile_pattern
+from gossip.patterns import Budget, PatternError, compile_pattern
 from gossip.waiters import Waiters
 
 if TYPE_CHECKING:
@@ -56,6 +56,7 @@ def check_event(event: UserEvent) -> None:
         raise EventError("User event missing name")
     if event.tag_filter and not event.service_filter:
         raise EventError("Cannot provide tag filter without service filter")
+    budget = Budget()
     for kind, text in (
         ("node", event.node_filter),
         ("service", event.service_filter),
@@ -63,7 +64,7 @@ def check_event(event: UserEvent) -> None:
     ):
         if text:
             try:
-                compile_pattern(text)
+                compile_pattern(text, budget)
             except PatternError as error:
                 raise EventError(f"Invalid {kind} filter: {error}") from None
 

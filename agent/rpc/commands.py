@@ -6,7 +6,9 @@ error.
 
 from __future__ import annotations
 
+import asyncio
 import logging
+import time
 from typing import TYPE_CHECKING, Any
 
 from agent.config.rules import RESERVED_TAGS
@@ -14,7 +16,7 @@ from agent.logs.lines import Value
 from agent.process.runtime import runtime_stats
 from agent.rpc.command_error import RpcError
 from gossip.errors import JoinError
-from gossip.patterns import PatternError, compile_pattern, searches
+from gossip.patterns import Budget, PatternError, compile_pattern, searches
 from gossip.wire.address import parse_ip
 from gossip.wire.codec import boolean, raw, text, text_map, texts
 
@@ -32,6 +34,9 @@ if TYPE_CHECKING:
 __all__ = ["COMMANDS", "render_member"]
 
 log = logging.getLogger(__name__)
+
+SLICE = 0.005
+"""Seconds of matching members before other work gets a turn."""
 
 
 def render_member(member: Member) -> dict[str, Any]:
@@ -58,32 +63,36 @@ async def members(session: Session, _request: Request) -> Body:
 
 async def members_filtered(session: Session, request: Request) -> Body:
     """List the members whose name, status and tags match. Patterns are anchored, as in Serf."""
-    body = request.body
+    body, budget = request.body, Budget()
     try:
-        tags = {tag: _anchored(expr) for tag, expr in text_map(body, b"Tags").items()}
+        tags = {tag: _anchored(expr, budget) for tag, expr in text_map(body, b"Tags").items()}
     except PatternError as error:
         raise _bad_pattern("regex", error) from None
-    status = _filter("status regex", text(body, b"Status"))
-    name = _filter("name regex", text(body, b"Name"))
-    found = [
-        member
-        for member in session.agent.cluster.members()
-        if all(searches(pattern, member.tags.get(tag, "")) for tag, pattern in tags.items())
-        and (status is None or searches(status, member.status.name.lower()))
-        and (name is None or searches(name, member.name))
-    ]
+    status = _filter("status regex", text(body, b"Status"), budget)
+    name = _filter("name regex", text(body, b"Name"), budget)
+    found, began = [], time.monotonic()
+    for member in session.agent.cluster.members():
+        if (
+            all(searches(pattern, member.tags.get(tag, "")) for tag, pattern in tags.items())
+            and (status is None or searches(status, member.status.name.lower()))
+            and (name is None or searches(name, member.name))
+        ):
+            found.append(member)
+        if time.monotonic() - began > SLICE:
+            await asyncio.sleep(0)
+            began = time.monotonic()
     return {"Members": [render_member(member) for member in found]}
 
 
-def _filter(what: str, expression: str) -> Pattern | None:
+def _filter(what: str, expression: str, budget: Budget) -> Pattern | None:
     try:
-        return _anchored(expression) if expression else None
+        return _anchored(expression, budget) if expression else None
     except PatternError as error:
         raise _bad_pattern(what, error) from None
 
 
-def _anchored(expression: str) -> Pattern:
-    return compile_pattern(f"^{expression}$")
+def _anchored(expression: str, budget: Budget) -> Pattern:
+    return compile_pattern(f"^{expression}$", budget)
 
 
 def _bad_pattern(what: str, error: PatternError) -> RpcError:

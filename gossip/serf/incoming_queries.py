@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from gossip.errors import LimitError, QueryError, WireError
 from gossip.events import QueryReceived
+from gossip.patterns import Budget, PatternError, compile_pattern, searches
 from gossip.serf.outgoing_queries import MAX_QUERY_TIMEOUT
 from gossip.serf.tags import tags_of
 from gossip.wire.address import format_address, is_usable, join_host_port
@@ -46,6 +47,8 @@ IN_THE_CLEAR = (
 RELAY = bytes((SerfType.RELAY,))
 MAX_RELAYS = 5
 """Members that a response is relayed through at most, whatever the query asks (Consul's limit)."""
+MAX_EXPRESSION = 9 * 1024
+"""Bytes of a tag filter's expression. Serf limits only the size of the whole query."""
 MAX_IDS_PER_TIME = 1024
 """Queries remembered per Lamport time; a further one at that time is dropped and counted."""
 MAX_UNANSWERED = 1024
@@ -160,35 +163,30 @@ class Queries:
         return True
 
     def _is_for_us(self, query: Query) -> bool:
+        budget = Budget()
         try:
-            return all(self._passes(decode_filter(data)) for data in query.filters)
+            return all(self._passes(decode_filter(data), budget) for data in query.filters)
         except WireError:
             self._node.stats["query_filters_refused"] += 1
             return False
 
-    def _passes(self, query_filter: NodeFilter | TagFilter) -> bool:
+    def _passes(self, query_filter: NodeFilter | TagFilter, budget: Budget) -> bool:
         own = self._node.membership.own.info
         match query_filter:
             case NodeFilter(nodes):
                 return own.name in nodes
             case TagFilter(tag, expression):
-                return self._matches(expression, tags_of(own.meta).get(tag, ""))
+                return self._matches(expression, tags_of(own.meta).get(tag, ""), budget)
 
-    def _matches(self, expression: str, value: str) -> bool:
+    def _matches(self, expression: str, value: str, budget: Budget) -> bool:
         if expression.isascii() and expression.replace("-", "").isalnum():
             return expression in value  # a plain word does not need RE2 and its memory
-        # RE2 runs in linear time: the expression comes from the network. Imported at first use,
-        # because most nodes never see a tag filter.
-        import re2  # noqa: PLC0415
-
-        options = re2.Options()
-        options.log_errors = False  # otherwise peers could write to our stderr
-        pattern, text = (part.encode("utf-8", "surrogateescape") for part in (expression, value))
         try:
-            return re2.search(pattern, text, options) is not None
-        except re2.error:
+            pattern = compile_pattern(expression, budget, longest=MAX_EXPRESSION)
+        except PatternError:
             self._node.stats["query_filters_refused"] += 1
             return False
+        return searches(pattern, value)
 
     def _answer_internal(self, query: Query, now: float) -> None:
         answer = self._internal.get(query.name.removeprefix(INTERNAL_PREFIX))

@@ -21,6 +21,7 @@ FLOORS = {
     "gossip.arguments": 0,
     "gossip.errors": 0,
     "gossip.config": 0,
+    "gossip.patterns": 0,
     "gossip.settings": 0,
     "gossip.wire": 0,
     "gossip.swim": 1,
@@ -43,7 +44,7 @@ IMPURE = {
 ONLY_IN = {  # within gossip
     "msgpack": {"gossip.wire.codec", "gossip.recording.format"},
     "cryptography": {"gossip.wire.keyring"},
-    "re2": {"gossip.serf.incoming_queries", "gossip.patterns"},
+    "re2": {"gossip.patterns"},
     "asyncio_dgram": {"gossip.datagrams"},
 }
 LAZY = {"cryptography", "re2"}
@@ -311,7 +312,7 @@ def test_r10_pure_modules_call_no_impure_builtins() -> None:
         ("gossip.aio", "from simulations.world.world import World", "not part of the protocol"),
         ("agent.forward.post", "def f():\n    import agent.http", "(floor 4) imports agent.http"),
         ("gossip.wire.serf", "import msgpack", "which belongs in ['gossip.recording"),
-        ("gossip.serf.incoming_queries", "import re2", "imports re2 before it is needed"),
+        ("gossip.patterns", "import re2", "imports re2 before it is needed"),
         ("gossip.wire.keyring", "from cryptography import x", "before it is needed"),
         (
             "gossip.swim.probe",
@@ -330,7 +331,7 @@ def test_the_checker_finds_each_kind_of_breach(module: str, source: str, breach:
     ("module", "source"),
     [
         ("gossip.swim.timers", "if TYPE_CHECKING:\n    from random import Random"),
-        ("gossip.serf.incoming_queries", "def f():\n    import re2"),
+        ("gossip.patterns", "def f():\n    import re2"),
         ("gossip.serf.node", "from gossip.swim.probe import Prober"),
         ("gossip.aio", "import asyncio, socket, time"),
         ("agent.agent", "from gossip import Cluster"),

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+from collections import Counter
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from ipaddress import ip_address
@@ -38,6 +39,7 @@ from agent.pools.seeds import SeedSettings
 from agent.pools.servers import Servers, server_of
 from agent.pools.user_events import NEW_LEADER, UserEvents
 from agent.pools.wan import WanPool
+from agent.process.file_limit import SpareFiles
 from gossip.errors import GossipError
 from gossip.events import (
     MemberJoined,
@@ -46,6 +48,7 @@ from gossip.events import (
     QueryReceived,
 )
 from gossip.events import UserEvent as SerfEvent
+from gossip.serf.outgoing_queries import MAX_OPEN_QUERIES
 from gossip.tasks import Tasks
 
 if TYPE_CHECKING:
@@ -62,6 +65,7 @@ if TYPE_CHECKING:
     from agent.store.store import Store
     from agent.tls.contexts import Tls
     from agent.watches.watcher import Watches
+    from gossip.aio import Cluster
     from gossip.config import Config
     from gossip.events import Event, Member
     from gossip.subscriptions import Subscription
@@ -71,7 +75,10 @@ __all__ = ["Agent"]
 log = logging.getLogger(__name__)
 
 MAX_ASKING = 64
-"""Limit on open client queries. A pool allows 256 open queries in total."""
+"""Limit on the open queries of HTTP clients, whose replies are collected in memory."""
+OWN_QUERIES = 8
+"""Query slots that clients cannot take. They are for key operations, name conflicts, contact with
+the leader, agreement and the look-up of force-leave."""
 
 
 class Agent:
@@ -95,6 +102,7 @@ class Agent:
         shared: `leading`, if this server uses etcd.
         coordinate_table: the coordinates served while leading; None if this agent cannot lead.
         servers: the known servers of each datacenter.
+        spare_files: the descriptors that the HTTP interface, server port and forwarder share.
         forwarder: sends requests to those servers.
         acl: resolves tokens to permissions.
         tls: certificates for connections between agents, if configured.
@@ -162,9 +170,11 @@ class Agent:
             self.cluster, self.wan.cluster if self.wan else None, config.datacenter
         )
         self.tls: Tls | None = None
+        self.spare_files = SpareFiles(server=config.server)
         self.forwarder = Forwarder(
             self.servers,
             config.node_name,
+            self.spare_files,
             is_server=config.server,
             source="" if ip_address(config.bind_addr).is_unspecified else config.bind_addr,
             tls=lambda: self.tls,
@@ -184,7 +194,7 @@ class Agent:
         self._user_events = UserEvents(
             self.cluster, self.events, config.node_name, self.local.services.values()
         )
-        self._asking = 0
+        self._asking: Counter[bool] = Counter()  # by whether the client uses Serf's RPC
         self._leaving: asyncio.Task[None] | None = None
         self._tasks = Tasks(log)
         self.metrics = Measurements(self._tasks)
@@ -220,6 +230,7 @@ class Agent:
             warn_when_joined(self._pools, self._tasks)
         for pool in self._pools:
             await pool.start()
+            self._tasks.spawn(self._resend_after_changes(pool.cluster))
         if self.wan and not self.config.ports.serf_wan:  # the port is known only after binding
             await self.announce(self.config)
         self._syncing = self._tasks.spawn(self.sync.run())
@@ -381,18 +392,17 @@ class Agent:
         return bool(self.cluster.node.keyring)
 
     @contextmanager
-    def asking(self) -> Iterator[None]:
-        """Reserve a slot for a client query, or raise `BusyError`.
-
-        The limit ensures that key operations can always open a query.
-        """
-        if self._asking >= MAX_ASKING:
+    def asking(self, *, rpc: bool = False) -> Iterator[None]:
+        """Reserve a slot for a client's query, or raise `BusyError`. See `OWN_QUERIES`."""
+        if not rpc and self._asking[rpc] >= MAX_ASKING:
             raise BusyError("too many queries wait for replies")
-        self._asking += 1
+        if self._asking.total() >= MAX_OPEN_QUERIES - OWN_QUERIES:
+            raise BusyError(f"{self._asking.total()} queries of clients are open already")
+        self._asking[rpc] += 1
         try:
             yield
         finally:
-            self._asking -= 1
+            self._asking[rpc] -= 1
 
     def may_answer(self, name: str) -> bool:
         """Whether a handler on this node may answer queries with this name."""
@@ -488,6 +498,13 @@ class Agent:
         while (current := await self.cluster.incarnation_changed(seen)) != seen:
             seen = current
             self.sync.compare_soon()
+
+    async def _resend_after_changes(self, cluster: Cluster) -> None:
+        """Move forwarded requests away from servers that fail or are replaced."""
+        seen = cluster.members_version
+        while (current := await cluster.members_changed(seen)) != seen:
+            seen = current
+            self.forwarder.pending.review()
 
     def _follow_server(self, server: Server | None) -> None:
         """Handle a server that joined or changed its tags."""

@@ -2,11 +2,12 @@
 
     candidates, at random --> connect --> send --> answer
          ^                       |          |
-         +---- not processed ----+          +-- GET, HEAD: the next; else the error is the answer
+         +---- not processed ----+          +-- repeatable: the next; else the error is the answer
 
 A write is retried on another server only if it certainly was not processed: the server was
 unreachable or refused it. An unanswered write may have been processed, and repeating it would be
-worse than an error. GET and HEAD are always retried. Servers that failed recently are tried last.
+worse than an error. Reads and session renewals are always retried, and at once when their server is
+declared failed or replaced as leader. Servers that failed recently are tried last.
 
 Cancelling a request closes its connection, which cancels the work on the server. A client that
 abandons a blocking query thus frees the whole chain.
@@ -19,7 +20,8 @@ import logging
 import os
 import random
 from collections import Counter
-from dataclasses import replace
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, TypeVar
 
 from agent.acl.rights import DENIED, NOT_FOUND
@@ -32,6 +34,7 @@ from agent.forward.messages import (
     decode_answer,
     encode_request,
 )
+from agent.forward.pending import Holder, Pending, SupersededError
 from agent.forward.post import Poster, PostError, RefusedError, UnreachedError
 from agent.forward.trust import may_send_token, sealing_key, without_token
 from agent.logs.lines import Value
@@ -40,14 +43,24 @@ from gossip.errors import GossipError, WireError
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
+    from contextlib import AbstractAsyncContextManager
 
     from agent.forward.messages import Received
     from agent.pools.servers import Server, Servers
+    from agent.process.file_limit import SpareFiles
     from agent.tls.contexts import Tls
     from gossip.wire.address import Address
 
-__all__ = ["ACROSS", "NO_PATH", "NO_SERVERS", "Forwarder", "NotSentError", "is_leaderless"]
+__all__ = [
+    "ACROSS",
+    "NO_PATH",
+    "NO_SERVERS",
+    "Forwarder",
+    "MovedError",
+    "NotSentError",
+    "is_leaderless",
+]
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -78,6 +91,22 @@ class NotSentError(GossipError):
     """No server has processed the request."""
 
 
+class MovedError(NotSentError):
+    """A request lost its server and is safe to repeat. This agent may now be the leader."""
+
+
+@dataclass(slots=True, kw_only=True)
+class _Delivery:
+    """How to send one request; see `Forwarder.request`. `wait_ends` is 0 unless it blocks."""
+
+    secret: bool
+    repeatable: bool
+    leader: bool
+    only_leader: bool
+    wait_ends: float
+    retried: bool = False
+
+
 class _FailedError(Exception):
     """A server did not answer. `processed` is true if it may have run the request."""
 
@@ -92,6 +121,7 @@ class Forwarder:
     Args:
         servers: the known servers.
         own_name: our node name, so that we never forward to ourselves.
+        files: the descriptors for the connections of blocking queries.
         is_server: servers contact other datacenters directly.
         source: the IP address to connect from, which identifies us in a pool without a key. If
             empty, the system chooses.
@@ -99,12 +129,14 @@ class Forwarder:
 
     Attributes:
         stats: forwarding counters, shared with the listener.
+        pending: the requests that move to another server when theirs is superseded.
     """
 
     def __init__(
         self,
         servers: Servers,
         own_name: str,
+        files: SpareFiles,
         *,
         is_server: bool,
         source: str = "",
@@ -112,7 +144,9 @@ class Forwarder:
     ) -> None:
         self.servers = servers
         self.stats: Counter[str] = Counter()
+        self.pending = Pending(servers, self._is_ourselves)
         self._own_name = own_name
+        self._files = files
         self._is_server = is_server
         self._poster = Poster(source)
         self._tls = tls
@@ -143,12 +177,14 @@ class Forwarder:
         from_client: bool = True,
         bare_errors: bool = False,
         server: str = "",
+        repeatable: bool | None = None,
+        wait: float = 0.0,
     ) -> Answer:
         """Send a request to a server and return its answer.
 
         Args:
             dc: the target datacenter.
-            method: GET and HEAD may be retried on several servers.
+            method: the HTTP method.
             target: path and query. It must contain ``?dc=`` unless `dc` is our own.
             body: at most `agent.forward.messages.MAX_BODY` bytes.
             token: sent to verified servers only, and omitted otherwise; see `agent.forward.trust`.
@@ -159,8 +195,11 @@ class Forwarder:
             from_client: false for the agent's own requests, which may use blocked endpoints.
             bare_errors: return the server's errors without Consul's prefix.
             server: ask only the server with this name.
+            repeatable: the request may run on several servers. By default GET and HEAD may.
+            wait: the seconds that a blocking query waits at the server.
 
         Raises:
+            BusyError: no descriptor is left for a blocking query.
             GossipError: no server is known, or none answered in time. The text is Consul's.
         """
         if hops >= (MAX_HOPS if leader else MAX_HOPS - 1):
@@ -169,27 +208,47 @@ class Forwarder:
         datacenter = dc if self._is_server else self.servers.datacenter
         # Other servers of our own datacenter would only pass the request on to the leader.
         only = leader and self._is_server and dc == self.servers.datacenter
-        if server:
-            candidates = [
-                one for one in self.servers.of(datacenter) if one.name == server and one.ours
-            ]
-        else:
-            candidates = self._candidates(datacenter, leader=leader, only=only)
-        if not candidates:
+
+        def choose() -> list[Server]:
+            if server:
+                return [
+                    one for one in self.servers.of(datacenter) if one.name == server and one.ours
+                ]
+            return self._candidates(datacenter, leader=leader, only=only)
+
+        if not (candidates := choose()):
             nobody = NO_PATH if self._is_server else NO_SERVERS
             raise NotSentError(NO_LEADER if only else nobody)
         headers = {TOKEN_HEADER: token} if token else {}
         request = Request(
             method, without_token(target), headers, body, hops + 1, from_client=from_client
         )
+        delivery = _Delivery(
+            secret=secret,
+            repeatable=method in {"GET", "HEAD"} if repeatable is None else repeatable,
+            leader=leader,
+            only_leader=only and not server,
+            wait_ends=asyncio.get_running_loop().time() + wait if wait else 0.0,
+        )
         try:
             async with asyncio.timeout_at(deadline):
-                answer = await self._ask_any(candidates, request, secret=secret)
+                with self._file_for_watch() if wait else nullcontext():
+                    while (answer := await self._ask_any(candidates, request, delivery)) is None:
+                        if server or not (candidates := choose()):
+                            raise MovedError(NO_LEADER if leader else f"{ACROSS}the server failed")
         except TimeoutError:
             self.stats["timeouts"] += 1
             raise GossipError(f"{ACROSS}no answer in time") from None
         self.stats["sent"] += 1
         return answer if bare_errors else _with_error_prefix(answer)
+
+    @contextmanager
+    def _file_for_watch(self) -> Iterator[None]:
+        self._files.take_for_watch()
+        try:
+            yield
+        finally:
+            self._files.free += 1
 
     def _candidates(
         self, datacenter: str, *, leader: bool = False, only: bool = False
@@ -216,25 +275,47 @@ class Forwarder:
     def _is_ourselves(self, server: Server) -> bool:
         return server.dc == self.servers.datacenter and server.name == self._own_name
 
-    async def _ask_any(self, candidates: list[Server], request: Request, *, secret: bool) -> Answer:
-        repeats = request.method in {"GET", "HEAD"}
+    async def _ask_any(
+        self, candidates: list[Server], request: Request, delivery: _Delivery
+    ) -> Answer | None:
+        """Try the servers in turn. Return None if one is superseded: the choice is out of date."""
+        known = self.servers.of(candidates[0].dc)
+        if delivery.wait_ends and len(candidates) == 1:
+            candidates = candidates * 2  # a server drops some connections of a large burst
         for left, server in zip(range(len(candidates) - 1, -1, -1), candidates, strict=True):
+            if server in known and server not in self.servers.of(server.dc):
+                return None  # it failed while an earlier one was tried
             try:
-                answer = await self._ask(server, request, secret=secret)
+                async with self._held_by(server, delivery):
+                    answer = await self._ask(
+                        server, _with_rest_of_wait(request, delivery), delivery
+                    )
+            except SupersededError:
+                self.stats["resent"] += 1
+                return None
             except _FailedError as error:
                 self.stats["failed_attempts"] += 1
                 _remember(self._failed_at, server, asyncio.get_running_loop().time())
                 log.warning("no answer server=%s error=%s", Value(server.name), Value(error))
-                if not left or (error.processed and not repeats):
+                if not left or (error.processed and not delivery.repeatable):
                     raise (GossipError if error.processed else NotSentError)(str(error)) from None
             else:
                 # A server that has lost etcd did nothing, and the next one may still reach it.
                 if not (left and server.is_elected and is_leaderless(answer)):
                     return answer
+            finally:
+                delivery.retried = True
         raise AssertionError("there is a candidate")
 
-    async def _ask(self, server: Server, request: Request, *, secret: bool) -> Answer:
+    def _held_by(self, server: Server, delivery: _Delivery) -> AbstractAsyncContextManager[None]:
+        if not delivery.repeatable:
+            return nullcontext()
+        as_leader = delivery.leader and server == leader_of(self.servers.of(server.dc))
+        return self.pending.held_by(Holder(server, as_leader, delivery.only_leader))
+
+    async def _ask(self, server: Server, request: Request, delivery: _Delivery) -> Answer:
         """Send a request to one server, and retry if it answers with a new challenge."""
+        secret, blocks = delivery.secret, bool(delivery.wait_ends)
         where = join_host_port(*server.address)
         tls = self._tls()  # read once: the token check and the connection must agree
         if not may_send_token(tls):
@@ -248,7 +329,9 @@ class Forwarder:
                 request = replace(request, challenge=self._challenges.get(server.address, ""))
             try:
                 envelope = seal(encode_request(request), key, salt)
-                reply = await self._poster.post(server.address, envelope, tls, server.dc)
+                reply = await self._poster.post(
+                    server.address, envelope, tls, server.dc, blocks=blocks
+                )
                 received = _open(reply, key, salt)
             except UnreachedError as error:
                 raise _FailedError(f"{UNREACHED}{where}: {error}", processed=False) from None
@@ -265,6 +348,15 @@ class Forwarder:
 def is_leaderless(answer: Answer) -> bool:
     """Whether a server refused a request, without effect, for lack of a leader or quorum."""
     return answer.status == 500 and answer.body.removeprefix(ACROSS.encode()) == NO_LEADER.encode()
+
+
+def _with_rest_of_wait(request: Request, delivery: _Delivery) -> Request:
+    """Shorten the wait of a repeated blocking query, which would otherwise outlast its deadline."""
+    if not (delivery.retried and delivery.wait_ends):
+        return request
+    left = max(delivery.wait_ends - asyncio.get_running_loop().time(), 0.001)
+    # The first value of a repeated parameter wins.
+    return replace(request, target=request.target.replace("?", f"?wait={left:.3f}s&", 1))
 
 
 def _open(envelope: bytes, key: bytes | None, salt: bytes) -> Received:

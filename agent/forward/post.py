@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import ssl
 from functools import lru_cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import aiohttp
 
@@ -16,6 +17,8 @@ from gossip.wire.address import join_host_port
 from gossip.zones import LINK_LOCAL
 
 if TYPE_CHECKING:
+    from aiohttp.connector import Connection
+
     from agent.tls.contexts import Tls
     from gossip.wire.address import Address
 
@@ -26,9 +29,13 @@ FORWARD_PATH = "/v1/internal/forward"
 MAX_ANSWER = 64 * 1024 * 1024
 """Largest answer in bytes. The command line has the same limit."""
 MAX_CONNECTIONS = 1024
-"""Limit across all servers. Each request in progress uses one connection."""
+"""Limit across all servers, without blocking queries. Each request in progress uses one."""
+MAX_CONNECTING = 32
+"""Connections for blocking queries that are being opened to one server at a time."""
 CONNECT_TIMEOUT = 3.0
 """In seconds. It leaves time to try other servers within the usual deadline."""
+WATCH_CONNECT_TIMEOUT = 8.0
+"""The same for blocking queries. They come in bursts that can fill a server's listen backlog."""
 KEEP_ALIVE = 15.0
 """Seconds to keep an idle connection. Servers keep it longer, so we never reuse a connection
 that they are about to close."""
@@ -53,6 +60,22 @@ class RefusedError(PostError):
     """The peer, which may not be authenticated, refused the request without processing it."""
 
 
+class _WatchPool(aiohttp.TCPConnector):
+    """The connections for blocking queries, opened a few at a time.
+
+    A connection takes one of the server's ordinary slots until its request arrives. Thousands that
+    open at once, as after a server's failure, would keep other requests out.
+    """
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
+        self._turns = lru_cache(MAX_TARGETS)(lambda _url: asyncio.Semaphore(MAX_CONNECTING))
+
+    async def connect(self, req: aiohttp.ClientRequest, *args: Any, **options: Any) -> Connection:
+        async with self._turns(req.url):
+            return await super().connect(req, *args, **options)
+
+
 class Poster:
     """The connections of one agent to servers.
 
@@ -62,35 +85,44 @@ class Poster:
 
     def __init__(self, source: str = "") -> None:
         self._source, _, self._zone = source.partition("%")
-        self._pool: aiohttp.TCPConnector | None = None
+        self._pools: dict[bool, aiohttp.TCPConnector] = {}  # by whether their requests block
         self._target = lru_cache(MAX_TARGETS)(self._new_target)
         self._closed = False
 
     async def close(self) -> None:
         """Close all connections. Requests in progress fail. Idempotent."""
         self._closed = True
-        if self._pool is not None:
-            await self._pool.close()
+        for pool in self._pools.values():
+            await pool.close()
 
     async def post(
-        self, address: Address, data: bytes, tls: Tls | None = None, datacenter: str = ""
+        self,
+        address: Address,
+        data: bytes,
+        tls: Tls | None = None,
+        datacenter: str = "",
+        *,
+        blocks: bool = False,
     ) -> bytes:
         """Send an envelope to a server and return the response envelope.
 
         `tls` decides whether TLS is used and how the server is verified. `datacenter` determines
-        the name expected in the server's certificate.
+        the name expected in the server's certificate. `blocks` marks a blocking query; the caller
+        limits their number.
 
         Raises:
             PostError: the request failed; see the subclasses. The text is meant for users.
             GossipError: the poster is closed.
         """
-        pool, name, context = self._open(), None, None
+        pool, name, context = self._open(blocks=blocks), None, None
         if tls is not None and tls.outgoing is not None:
             name, context = server_name(datacenter, tls.domain), tls.outgoing
             if not _is_dns_name(name):  # the datacenter name comes from gossip
                 raise UnreachedError("tls: no certificate can name a server of this datacenter")
         try:
-            target = self._target(address, context, name)
+            target = self._target(
+                address, context, name, WATCH_CONNECT_TIMEOUT if blocks else CONNECT_TIMEOUT
+            )
             async with target.post(pool, _HEADERS, data) as (status, content):
                 if status != 200:
                     text = (await content.read(MAX_REFUSAL)).decode("utf-8", "replace")
@@ -103,25 +135,25 @@ class Poster:
             raise kind(_reason(error, tls)) from None
 
     def _new_target(
-        self, address: Address, tls: ssl.SSLContext | None, name: str | None
+        self, address: Address, tls: ssl.SSLContext | None, name: str | None, timeout: float
     ) -> PostTarget:
         ip, port = address
         in_zone = self._zone and ip.startswith(LINK_LOCAL)
         host = join_host_port(f"{ip}%{self._zone}" if in_zone else ip, port)
         url = f"{'https' if tls else 'http'}://{host}{FORWARD_PATH}"
-        return PostTarget(url, tls=tls, server_name=name, connect_timeout=CONNECT_TIMEOUT)
+        return PostTarget(url, tls=tls, server_name=name, connect_timeout=timeout)
 
-    def _open(self) -> aiohttp.TCPConnector:
+    def _open(self, *, blocks: bool) -> aiohttp.TCPConnector:
         if self._closed:
             raise GossipError("the agent is stopping")
-        if self._pool is None:
-            self._pool = aiohttp.TCPConnector(
-                limit=MAX_CONNECTIONS,
+        if blocks not in self._pools:
+            self._pools[blocks] = (_WatchPool if blocks else aiohttp.TCPConnector)(
+                limit=0 if blocks else MAX_CONNECTIONS,
                 keepalive_timeout=KEEP_ALIVE,
                 # aiohttp cannot bind to a zone. The system picks the address from the target.
                 local_addr=(self._source, 0) if self._source and not self._zone else None,
             )
-        return self._pool
+        return self._pools[blocks]
 
 
 async def _body(content: aiohttp.StreamReader) -> bytes:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from agent.http.endpoint import Rows
@@ -11,7 +12,7 @@ from agent.http.endpoint import Rows
 if TYPE_CHECKING:
     from collections.abc import Hashable
 
-    from agent.http.endpoint import Reply, Route
+    from agent.http.endpoint import Paced, Reply, Route
 
 __all__ = ["Renderer", "json_text", "to_json"]
 
@@ -40,16 +41,22 @@ class Renderer:
         self._bytes = 0
 
     async def render(
-        self, route: Route, reply: Reply, *, pretty: bool, rights: Hashable = None
+        self,
+        route: Route,
+        reply: Reply,
+        *,
+        pretty: bool,
+        rights: Hashable = None,
+        paced: Paced | None = None,
     ) -> bytes:
         """Return the JSON of a reply. Only clients with the same `rights` share it."""
         if reply.version is None:
-            making = _make(reply, pretty=pretty)
+            making = _make(reply, paced, pretty=pretty)
             return making if isinstance(making, bytes) else await making
         query = (route.path, pretty, rights, _query(reply.version))
         version, known = self._rendered.get(query, (None, b""))
         if version != reply.version:
-            known = _make(reply, pretty=pretty)
+            known = _make(reply, paced, pretty=pretty)
             self._keep(query, reply.version, known)
         if isinstance(known, bytes):
             return known
@@ -91,14 +98,17 @@ def _size(body: bytes | asyncio.Task[bytes]) -> int:
     return len(body) if isinstance(body, bytes) else 0
 
 
-def _make(reply: Reply, *, pretty: bool) -> bytes | asyncio.Task[bytes]:
-    """Return the JSON of a reply or, for a long list, a task that renders it."""
+def _make(reply: Reply, paced: Paced | None, *, pretty: bool) -> bytes | asyncio.Task[bytes]:
+    """Return the JSON of a reply or, for a long or filtered list, a task that renders it."""
     data = reply.data() if callable(reply.data) else reply.data
     if isinstance(data, bytes):
         return data
     if not isinstance(data, Rows):
         return to_json(data, pretty=pretty)
-    if len(data.items) < LONG and not data.large:
+    long = len(data.items) >= LONG or data.large
+    if paced is not None:
+        return asyncio.ensure_future(paced(partial(_rows_to_json, data, pretty=pretty), long=long))
+    if not long:
         return _rows_to_json(data, pretty=pretty)
     return asyncio.ensure_future(asyncio.to_thread(_rows_to_json, data, pretty=pretty))
 

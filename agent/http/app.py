@@ -16,12 +16,12 @@ from agent.forward.messages import TOKEN_HEADER, Answer
 from agent.http.api.routes import ROUTES
 from agent.http.dispatcher import Dispatcher
 from agent.http.endpoint import Call
-from agent.http.error_responses import HttpError
 from agent.http.gate import GateLimits
 from agent.http.guard import Caller
 from agent.http.listener import Listener, local_ip, remote_ip
 from agent.http.sending import BASE_HEADERS, TEXT, send_lines
 from agent.net.listeners import listen_unix, remove_socket, serve
+from agent.overload import BusyError
 
 if TYPE_CHECKING:
     import socket
@@ -47,6 +47,7 @@ class HttpServer(Listener):
         super().__init__(
             limits or GateLimits(per_client=config.limits.http_max_conns_per_client),
             BASE_HEADERS,
+            agent.spare_files,
         )
         self._agent = agent
         self._set_headers()
@@ -132,8 +133,8 @@ class HttpServer(Listener):
             try:
                 with self.gate.blocking_slot():
                     return await send_lines(request, headers, lines)
-            except HttpError as error:  # too many blocking queries
-                return self._respond(error.status, error.text.encode(), error.headers)
+            except BusyError as error:
+                return self._respond(429, str(error).encode(), {"Retry-After": "1"})
 
 
 async def _no_body(_limit: int) -> bytes:

@@ -21,6 +21,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import suppress
+from functools import partial
 from time import perf_counter
 from typing import TYPE_CHECKING
 
@@ -29,7 +30,7 @@ from agent.acl.rights import ANONYMOUS, AclError
 from agent.catalog.definitions import DefinitionError
 from agent.decode import DecodeError
 from agent.forward.batches import Batcher, Lane
-from agent.forward.forwarder import NotSentError, is_leaderless
+from agent.forward.forwarder import MovedError, NotSentError, is_leaderless
 from agent.forward.messages import Answer
 from agent.http.access import OPEN, run_authorized
 from agent.http.access_log import redact
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
 
     from agent.agent import Agent
     from agent.http.endpoint import Call, Route
+    from agent.http.filters.pacing import Pacer
     from agent.http.gate import Gate
     from agent.leadership.shared import SharedServer
 
@@ -81,6 +83,7 @@ class Dispatcher:
         self._batcher = Batcher(agent.forwarder)
         self._warned_about_url_token = False
         self._warned_about_dropped_token = False
+        self._pacer: Pacer | None = None
         self.router = Router(routes)
         self.renderer = Renderer()
         self.writes: set[asyncio.Task[Answer]] = set()
@@ -156,7 +159,7 @@ class Dispatcher:
 
     async def _run(self, route: Route, call: Call) -> Answer:
         if call.parameters and not route.writes:
-            _prepare_filter(route, call)
+            await self._prepare_filter(route, call)
         if route.check is not None:
             route.check(call)
         if route.blocks and call.parameters and call.waits:
@@ -174,6 +177,21 @@ class Dispatcher:
             task.add_done_callback(_report_abandoned)
             raise
 
+    async def _prepare_filter(self, route: Route, call: Call) -> None:
+        """Compile ``?filter=``. Unsupported filters and scopes get 400 rather than too much."""
+        check_scope(call.parameters)
+        if not (text := call.get("filter")):
+            return
+        if route.filters is None:
+            raise HttpError(
+                400, 'Invalid query parameter: "filter" - Not supported by this endpoint'
+            )
+        from agent.http.filters.pacing import Pacer  # noqa: PLC0415 - rarely needed
+
+        self._pacer = self._pacer or Pacer()
+        call.matches = matches = await self._pacer.compile(text, route.filters)
+        call.paced = partial(self._pacer.apply, matches)
+
     async def _serve(self, route: Route, call: Call) -> Answer:
         try:
             return await self._handle_or_forward(route, call)
@@ -185,7 +203,11 @@ class Dispatcher:
     async def _handle_or_forward(self, route: Route, call: Call) -> Answer:
         datacenter = await self._datacenter(route, call)
         if self._must_forward(route, datacenter):
-            return await self._forward(route, call, datacenter)
+            try:
+                return await self._forward(route, call, datacenter)
+            except MovedError:
+                if self._must_forward(route, datacenter):  # else this server has become the leader
+                    raise
         if self._agent.shared and route.forwards in _USES_STORE:
             if route.writes and (
                 answer := await self._offer_to_leader(route, call, self._agent.shared)
@@ -200,7 +222,9 @@ class Dispatcher:
             return Answer(reply.status, reply.text.encode("utf-8", "replace"), reply.headers)
         if isinstance(reply.data, bytes):
             return Answer(reply.status, reply.data, reply.headers)
-        body = await self.renderer.render(route, reply, pretty=call.pretty, rights=call.rights)
+        body = await self.renderer.render(
+            route, reply, pretty=call.pretty, rights=call.rights, paced=call.paced
+        )
         return Answer(reply.status, body, {"Content-Type": "application/json"} | reply.headers)
 
     async def _datacenter(self, route: Route, call: Call) -> str:
@@ -249,13 +273,13 @@ class Dispatcher:
         wait = 0.0
         if route.blocks:
             query = blocking(call.parameters)  # rejects invalid parameters before forwarding
-            wait = query.wait * (1 + JITTER) if query.index else 0.0
+            wait = query.wait if query.index else 0.0
         if route.body is not None:
             body = await route.body(call)
         else:
             body = await call.read_body(route.max_body) if route.max_body else b""
         self._check_token_forwarding(route, call)
-        deadline = asyncio.get_running_loop().time() + FORWARD_TIMEOUT + wait
+        deadline = asyncio.get_running_loop().time() + FORWARD_TIMEOUT + wait * (1 + JITTER)
         if server and route.batches and call.from_client:
             lane = Lane(server, call.token, call.hops)
             if answer := await self._batcher.offer(lane, call.method, call.target, body, deadline):
@@ -272,6 +296,8 @@ class Dispatcher:
             leader=route.forwards in {Forwards.LEADER, Forwards.LEADER_IF_ANY, Forwards.ACL},
             server=server,
             bare_errors=route.bare_errors,
+            repeatable=route.repeatable or not route.writes,
+            wait=wait,
         )
 
     def _check_token_forwarding(self, route: Route, call: Call) -> None:
@@ -311,24 +337,3 @@ def _error_answer(error: HttpError | GossipError) -> Answer:
             return Answer(429, text, {"Retry-After": "1"})
         case _:
             return Answer(500, text)
-
-
-def _prepare_filter(route: Route, call: Call) -> None:
-    """Compile ``?filter=``. Unsupported filters and scopes fail rather than return too much.
-
-    Raises:
-        HttpError: 400.
-    """
-    check_scope(call.parameters)
-    if text := call.get("filter"):
-        if route.filters is None:
-            raise HttpError(
-                400, 'Invalid query parameter: "filter" - Not supported by this endpoint'
-            )
-        from agent.http.filters.matching import compile_filter  # noqa: PLC0415 - rarely needed
-        from agent.http.filters.syntax import FilterError  # noqa: PLC0415
-
-        try:
-            call.matches = compile_filter(text, route.filters)
-        except FilterError as error:
-            raise HttpError(400, str(error)) from None

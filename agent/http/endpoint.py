@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from agent.http.query import parse_all, token_of
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from agent.http.access import Access
     from agent.http.filters.fields import Record
 
-__all__ = ["NOTHING", "Call", "Forwards", "Methods", "Reply", "Route", "Rows"]
+__all__ = ["NOTHING", "Call", "Forwards", "Methods", "Paced", "Reply", "Route", "Rows"]
 
 T = TypeVar("T")
 
@@ -93,6 +93,13 @@ class Forwards(enum.Enum):
     """On this agent. The handler itself calls the same route in other datacenters."""
 
 
+class Paced(Protocol):
+    """`agent.http.filters.pacing.Pacer.apply`, for the filter of one request."""
+
+    async def __call__(self, work: Callable[[], T], *, long: bool = False) -> T:
+        """Return the result of `work`."""
+
+
 @dataclass(slots=True)
 class Call:
     """A request, as a handler receives it. A listener creates it and the dispatcher completes it.
@@ -107,6 +114,7 @@ class Call:
         local: the sender is on this machine. For HTTP clients this is only set on writes.
         from_client: false if an agent made the request on its own behalf.
         matches: the predicate compiled from ``?filter=``, if there is one.
+        paced: set with `matches`. Runs the work that applies it; see `agent.http.filters.pacing`.
         rights: the rights of the request's token; None while ACLs are off.
         shows: the predicate for items that the token may see; None allows all.
     """
@@ -122,6 +130,7 @@ class Call:
     local: bool = False
     from_client: bool = True
     matches: Callable[[Any], bool] | None = None
+    paced: Paced | None = None
     rights: Rights | None = None
     shows: Callable[[Any], bool] | None = None
 
@@ -154,9 +163,16 @@ class Call:
         return self.parameters.get(name, "")
 
     def filtered(self, items: Sequence[T], data_of: Callable[[T], object]) -> Sequence[T]:
-        """Return the visible items whose fields, given by `data_of`, match ``?filter=``."""
+        """Return the visible items whose fields, given by `data_of`, match ``?filter=``.
+
+        Call this in `Rows.select` or through `filtering`, so that it cannot hold the loop.
+        """
         matches, items = self.matches, self.visible(items)
         return items if matches is None else [item for item in items if matches(data_of(item))]
+
+    async def filtering(self, work: Callable[[], T]) -> T:
+        """Run work that calls `filtered`. It may be repeated, and may run on a thread."""
+        return work() if self.paced is None else await self.paced(work)
 
     def all(self, name: str) -> list[str]:
         """Return every value of a repeated parameter."""
@@ -213,6 +229,7 @@ class Route:
         body: returns the body to forward, for routes where `max_body` is not enough.
         bare_errors: errors from a server get no ``rpc error making call`` prefix.
         batches: answers are short and errors bare, so writes may reach the leader in a batch.
+        repeatable: a write that is safe to send again if its server does not answer.
         error_headers: sent when the token is refused or no server answers.
         has_tokens: the path, body or answer contains tokens, so forwarding needs verified TLS.
         datacenter: returns the datacenter named in a body, or "". It overrides ``?dc=``.
@@ -233,6 +250,7 @@ class Route:
     body: Callable[[Call], Awaitable[bytes]] | None = None
     bare_errors: bool = False
     batches: bool = False
+    repeatable: bool = False
     error_headers: Mapping[str, str] = field(default_factory=dict)
     has_tokens: bool = False
     datacenter: Callable[[bytes], str] | None = None

@@ -73,8 +73,8 @@ __all__ = ["LIMITS", "ForwardListener"]
 
 log = logging.getLogger(__name__)
 
-LIMITS = GateLimits(per_client=1024, blocking=4096)
-"""An agent opens one connection per forwarded blocking query, and accepts 1024 such queries."""
+LIMITS = GateLimits(per_client=1024, watchers_per_client=0)
+"""One address may hold any number of watches: a server forwards those of its whole datacenter."""
 MAX_ENVELOPE = MAX_BODY + MAX_HEAD + OVERHEAD + 4
 """Largest envelope of a request, bytes."""
 STRANGERS_BYTES = 16 * 1024 * 1024
@@ -96,6 +96,7 @@ class ForwardListener(Listener):
         super().__init__(
             limits,
             {"Server": "gossip-agent", "X-Content-Type-Options": "nosniff"},
+            agent.spare_files,
             lambda ip: bool(agent.servers.clusters_with(ip)),
         )
         agent.connections["server"] = self.gate.counts

@@ -13,6 +13,9 @@ hold memory forever. `Connection` wraps aiohttp's protocol and enforces these de
     any state   the client must read pending output at `min_rate`, or is disconnected
 
 The parser is created on the first byte. Until then a connection costs a few hundred bytes.
+
+With its first blocking query or stream, a connection becomes a *watcher* until it closes. Watchers
+have limits of their own and free their ordinary slot, so they cannot keep other requests out.
 """
 
 from __future__ import annotations
@@ -22,14 +25,18 @@ import enum
 import logging
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from math import inf
 from typing import TYPE_CHECKING, cast
 
-from agent.http.error_responses import HttpError
-from gossip.swim.places import Bounds, Places, network_of
+from agent.http.watchers import Watchers
+from agent.overload import BusyError
+from gossip.swim.places import REPORT_INTERVAL, Bounds, Places, network_of
 from gossip.wire.address import plain_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
+
+    from agent.process.file_limit import SpareFiles
 
 __all__ = ["Connection", "Gate", "GateLimits", "client_of"]
 
@@ -49,10 +56,12 @@ class GateLimits:
     """Connection limits. Times are in seconds, and never affect a client that makes progress."""
 
     per_client: int = 200
-    """Connections per IPv4 address or IPv6 /64 network; 0 means unlimited."""
+    """Connections per IPv4 address or IPv6 /64 network, without watchers; 0 means unlimited."""
+    watchers_per_client: int | None = None
+    """The same limit for watchers. None means `per_client`."""
     total: int = 4096
-    """Connections in total. Each takes a file descriptor and, once it sends data, about 20 KiB.
-    A listener lowers this to its share of the open file limit."""
+    """Connections in total, without watchers. Each takes a file descriptor and, once it sends data,
+    about 20 KiB. A listener lowers this to its share of the open file limit."""
     header_timeout: float = 5.0
     """From the first byte of a request to the end of its headers."""
     body_timeout: float = 10.0
@@ -63,8 +72,8 @@ class GateLimits:
     """Window in which a client must read pending output at `min_rate` or faster."""
     min_rate: int = 1024
     """Bytes per second."""
-    blocking: int = 1024
-    """Concurrent blocking queries. Further ones get 429."""
+    blocking: int = 65_536
+    """Concurrent blocking queries, however many files may be open. Further ones get 429."""
     silence: float = 0.25
     """Grace period before a connection without a request may be evicted for a new one."""
 
@@ -82,10 +91,13 @@ class Gate:
     Args:
         limits: the initial limits.
         make_protocol: creates aiohttp's protocol when a connection sends its first bytes.
+        files: the descriptors for watchers, and for connections beyond the port's own share.
         has_members: returns whether an IP address belongs to a member. Members have reserved slots;
             see `gossip.swim.places`. None treats all clients equally.
 
     Attributes:
+        limits: may be replaced at any time; open connections stay open.
+        watchers: the connections that carry blocking queries.
         timed_out: connections cut because they were too slow.
     """
 
@@ -93,13 +105,20 @@ class Gate:
         self,
         limits: GateLimits,
         make_protocol: Callable[[], asyncio.Protocol],
+        files: SpareFiles,
         has_members: Callable[[str], bool] | None = None,
     ) -> None:
+        self._files = files
+        self._borrowed = 0  # spare descriptors used by connections that are not watchers
+        self.watchers = Watchers(files)
+        self._serving: dict[asyncio.Task[object] | None, Connection] = {}
         self._has_members = has_members
         self._places = Places[Connection](Bounds(total=0), Connection.abort)
         self.limits = limits
         self.make_protocol = make_protocol
         self.timed_out = 0
+        self._refused_watches = 0
+        self._next_report = -inf
         self._blocked: set[asyncio.Task[object] | None] = set()
         self._by_transport: dict[asyncio.BaseTransport, Connection] = {}
 
@@ -114,23 +133,15 @@ class Gate:
         """The connection that uses this transport, while it is open."""
         return self._by_transport.get(transport) if transport is not None else None
 
-    @property
-    def limits(self) -> GateLimits:
-        """The limits. They may be replaced at any time; open connections stay open."""
-        return self._limits
-
-    @limits.setter
-    def limits(self, limits: GateLimits) -> None:
-        self._limits = limits
-        if self._has_members is None:
-            bounds = Bounds(total=limits.total, per_address=limits.per_client)
-        else:
-            bounds = Bounds.with_members(limits.total, per_address=limits.per_client)
-        self._places.bounds = replace(bounds, grace=limits.silence)
-
     def counts(self) -> dict[str, int]:
         """Return the counters for the agent's statistics."""
-        return self._places.counts() | {"timed_out": self.timed_out}
+        counts = self._places.counts()
+        return counts | {
+            "open": len(self),
+            "limit": self.limits.total + len(self) - len(self._places),
+            "refused": counts["refused"] + self._refused_watches,
+            "timed_out": self.timed_out,
+        }
 
     @property
     def blocked(self) -> int:
@@ -139,19 +150,55 @@ class Gate:
 
     @contextmanager
     def blocking_slot(self) -> Iterator[None]:
-        """Reserve a blocking query slot for the current task.
+        """Reserve a blocking query slot for the current task, and make its connection a watcher.
 
         Raises:
-            HttpError: 429 if no slot is free.
+            BusyError: a limit is reached. The connection closes after the answer.
         """
-        if len(self._blocked) >= self.limits.blocking:
-            raise HttpError(429, "Too many blocking queries", {"Retry-After": "1"})
         task = asyncio.current_task()
+        connection = self._serving.get(task)
+        try:
+            self._admit_watch(connection)
+        except BusyError as error:
+            self._refused_watches += 1
+            if connection is not None:
+                connection.turned_away = True
+            now = asyncio.get_running_loop().time()
+            if now >= self._next_report:
+                self._next_report = now + REPORT_INTERVAL
+                log.warning("%s", error)
+            raise
         self._blocked.add(task)
         try:
             yield
         finally:
             self._blocked.discard(task)
+
+    def _admit_watch(self, connection: Connection | None) -> None:
+        if len(self._blocked) >= self.limits.blocking:
+            raise BusyError(f"Too many blocking queries: a port holds {self.limits.blocking}")
+        if connection is None or connection.transport not in self._by_transport:
+            return
+        if connection not in self.watchers:
+            most = self.limits.watchers_per_client
+            self.watchers.add(connection, self.limits.per_client if most is None else most)
+            self._places.free(connection)
+            self._count_borrowed()
+
+    def _count_borrowed(self) -> None:
+        borrowed = max(len(self._places) - self._files.own_share, 0)
+        self._files.free -= borrowed - self._borrowed
+        self._borrowed = borrowed
+
+    def _bounds(self) -> Bounds:
+        """Return the bounds for connections that are not watchers, given the free descriptors."""
+        limits, files = self.limits, self._files
+        total = min(limits.total, files.own_share + self._borrowed + files.free)
+        if self._has_members is None:
+            bounds = Bounds(total=total, per_address=limits.per_client)
+        else:
+            bounds = Bounds.with_members(total, per_address=limits.per_client)
+        return replace(bounds, grace=limits.silence)
 
     def cancel_blocked(self) -> None:
         """End all blocking queries without an answer."""
@@ -163,7 +210,9 @@ class Gate:
         """Admit a new connection. Return False if it would exceed a limit."""
         member = self._has_members is None or self._has_members(_ip_of(connection.transport))
         now = connection.opened
+        self._places.bounds = self._bounds()
         admitted = self._places.take(connection, connection.client or "", now, member=member)
+        self._count_borrowed()
         if admitted:
             self._by_transport[connection.transport] = connection
         if report := self._places.report(now):
@@ -176,10 +225,22 @@ class Gate:
         """Record a connection's first request, which protects it from eviction."""
         self._places.spoke(connection)
 
+    @contextmanager
+    def serving(self, connection: Connection) -> Iterator[None]:
+        """Mark the current task as the one that answers a request of this connection."""
+        task = asyncio.current_task()
+        self._serving[task] = connection
+        try:
+            yield
+        finally:
+            del self._serving[task]
+
     def forget(self, connection: Connection) -> None:
         """Free the slot of a connection, if it has one."""
         self._places.free(connection)
+        self._count_borrowed()
         self._by_transport.pop(connection.transport, None)
+        self.watchers.discard(connection)
 
     async def close(self) -> None:
         """Abort every connection."""
@@ -204,6 +265,7 @@ class Connection(asyncio.Protocol):
         "client",
         "opened",
         "transport",
+        "turned_away",
     )
 
     transport: asyncio.Transport
@@ -220,6 +282,7 @@ class Connection(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self.client: str | None = None
         self.opened = 0.0
+        self.turned_away = False  # its blocking query was refused, so it must not keep its slot
 
     # Called by the listener
 
@@ -227,6 +290,7 @@ class Connection(asyncio.Protocol):
         """Stop the header timeout, because a request has reached the application."""
         self._state = _State.WORKING
         self._receive_at = None
+        self._gate.watchers.rests(self, resting=False)
         if self._silent:
             self._silent = False
             self._gate.spoke(self)
@@ -235,6 +299,12 @@ class Connection(asyncio.Protocol):
         """Start the idle timeout. After the `last` response, aiohttp closes the connection."""
         self._state = _State.CLOSING if last else _State.IDLE
         self._arm(self._gate.limits.idle_timeout)
+        self._gate.watchers.rests(self, resting=self._drain_at is None)
+
+    def evict(self) -> None:
+        """Close the connection and free its slot at once."""
+        self._gate.forget(self)
+        self.abort()
 
     def abort(self) -> None:
         """Close the connection and discard unsent data."""
@@ -264,6 +334,7 @@ class Connection(asyncio.Protocol):
             self._inner.connection_made(self.transport)
         if self._state is _State.IDLE:
             self._state = _State.RECEIVING
+            self._gate.watchers.rests(self, resting=False)
             self._arm(self._gate.limits.header_timeout)
         self._inner.data_received(data)
 
@@ -283,6 +354,7 @@ class Connection(asyncio.Protocol):
 
     def pause_writing(self) -> None:
         """Start measuring how fast the client reads."""
+        self._gate.watchers.rests(self, resting=False)
         self._unsent = self.transport.get_write_buffer_size()
         self._drain_at = self._loop.time() + self._gate.limits.write_timeout
         self._schedule()
@@ -294,6 +366,7 @@ class Connection(asyncio.Protocol):
         self._drain_at = None
         if self._state in {_State.IDLE, _State.CLOSING}:
             self._arm(self._gate.limits.idle_timeout)
+            self._gate.watchers.rests(self, resting=True)
         if self._inner is not None:
             self._inner.resume_writing()
 

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from aiohttp.web_response import StreamResponse
 
     from agent.http.gate import Connection
+    from agent.process.file_limit import SpareFiles
 
 __all__ = ["ACCEPTED", "Listener", "local_ip", "remote_ip"]
 
@@ -50,8 +51,8 @@ ACCEPTED = "accepted"
 class Listener(ABC):
     """Accepts requests, which a subclass answers.
 
-    `headers` are the default headers of every response. `limits` and `has_members` are passed to
-    `agent.http.gate.Gate`.
+    `headers` are the default headers of every response. `limits`, `files` and `has_members` are
+    passed to `agent.http.gate.Gate`.
 
     Attributes:
         addresses: the (IP address, port) of each TCP socket.
@@ -61,6 +62,7 @@ class Listener(ABC):
         self,
         limits: GateLimits,
         headers: Mapping[str, str],
+        files: SpareFiles,
         has_members: Callable[[str], bool] | None = None,
     ) -> None:
         limits = replace(limits, total=min(limits.total, port_share()))
@@ -68,7 +70,7 @@ class Listener(ABC):
         self._headers = dict(headers)
         self._sockets: list[asyncio.Server] = []
         self._server: Server | None = None
-        self.gate = Gate(limits, self._make_protocol, has_members)
+        self.gate = Gate(limits, self._make_protocol, files, has_members)
         self.addresses: list[tuple[str, int]] = []
 
     @abstractmethod
@@ -126,9 +128,11 @@ class Listener(ABC):
         connection.request_begins()
         last = True
         try:
-            response = await self._answer(request)
-            if not request.content.is_eof():
-                response.force_close()  # the unread body would be parsed as the next request
+            with self.gate.serving(connection):
+                response = await self._answer(request)
+            # An unread body would be parsed as the next request.
+            if connection.turned_away or not request.content.is_eof():
+                response.force_close()
             log_access(request, remote_ip(request), response.status, time.perf_counter() - started)
             last = response.keep_alive is False or not request.keep_alive
             await response.prepare(request)

@@ -136,7 +136,7 @@ def version_of(call: Call, headers: Mapping[str, str], *parameters: str) -> Hash
 
 def node_filter(call: Call) -> Callable[[Mapping[str, str]], bool]:
     """Return a predicate for node metadata that matches every ``?node-meta=key:value``."""
-    wanted = [pair.partition(":")[::2] for pair in call.all("node-meta")]
+    wanted = {pair.partition(":")[::2] for pair in call.all("node-meta")}
     return lambda meta: all(meta.get(key) == value for key, value in wanted)
 
 

@@ -7,7 +7,7 @@ import os
 import socket
 from typing import TYPE_CHECKING
 
-from gossip.sockets import ACCEPTS, BACKLOG, bound_socket
+from gossip.sockets import ACCEPTS, bound_socket
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -15,6 +15,9 @@ if TYPE_CHECKING:
 
 __all__ = ["listen_tcp", "listen_unix", "remove_socket", "serve"]
 
+BACKLOG = 16_384
+"""The listen backlog, which the kernel lowers to ``net.core.somaxconn``. All watches of a failed
+server reconnect at once, and a full backlog would delay other requests by seconds."""
 SEND_BUFFER = 64 * 1024
 """The kernel's send buffer in bytes. It is small so that we notice clients that stop reading."""
 

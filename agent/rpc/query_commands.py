@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 
 from agent.rpc.command_error import RpcError
@@ -56,16 +57,20 @@ async def query(session: Session, request: Request) -> None:
     if name.startswith(INTERNAL_PREFIX) and (name != PING or payload):
         raise RpcError(f"Queries cannot contain the '{INTERNAL_PREFIX}' prefix")
     timeout = int64(body, b"Timeout")  # nanoseconds, 0 for the default
-    replies = session.agent.cluster.query(
-        name,
-        payload,
-        nodes=texts(body, b"FilterNodes"),
-        tags=text_map(body, b"FilterTags"),
-        request_ack=boolean(body, b"RequestAck"),
-        relay_factor=u8(body, b"RelayFactor"),
-        timeout=timeout / 1e9 if timeout else None,
-    )
-    session.open(request.seq, _send_replies(session, request.seq, replies), replies.close)
+    with ExitStack() as stack:
+        stack.enter_context(session.agent.asking(rpc=True))
+        replies = session.agent.cluster.query(
+            name,
+            payload,
+            nodes=texts(body, b"FilterNodes"),
+            tags=text_map(body, b"FilterTags"),
+            request_ack=boolean(body, b"RequestAck"),
+            relay_factor=u8(body, b"RelayFactor"),
+            timeout=timeout / 1e9 if timeout else None,
+        )
+        stack.callback(replies.close)
+        release = stack.pop_all().close
+    session.open(request.seq, _send_replies(session, request.seq, replies), release)
 
 
 async def _send_replies(session: Session, seq: int, replies: QueryReplies) -> None:

@@ -18,6 +18,7 @@ from agent.logs.lines import Value
 from agent.net.listeners import listen_tcp, listen_unix, remove_socket, serve
 from agent.pools.merged_events import MergedEvents
 from agent.process.file_limit import rpc_share
+from agent.rpc.command_error import RpcError
 from agent.rpc.session import Session
 from gossip.errors import WireError
 from gossip.sockets import stop_listening
@@ -43,9 +44,10 @@ _LINGER = 1.0  # seconds allowed to flush a response on close
 class RpcLimits:
     """Bounds on clients. Times are seconds."""
 
-    connections: int = 256
+    connections: int = 288
     """Concurrent clients. Each may use about 200 KiB, or more with many streams.
 
+    A ninth of them cannot follow events or the log, which leaves room for commands.
     A low limit on open files reduces this number; see `agent.process.file_limit`.
     """
     admission: float = 5.0
@@ -127,6 +129,7 @@ class RpcServer:
             limits=self._limits,
             stats=self.stats,
             admitted=self._places.spoke,
+            check_watcher=self._check_watcher,
         )
         now = asyncio.get_running_loop().time()
         placed = self._places.take(connection, "", now)
@@ -145,6 +148,14 @@ class RpcServer:
         finally:
             self._places.free(connection)
             self._connections.pop(connection, None)
+
+    def _check_watcher(self) -> None:
+        """Raise `RpcError` if no further connection may follow events or the log."""
+        total = self._places.bounds.total
+        most = total - total // 9
+        if sum(bool(one.session.streams) for one in self._connections) >= most:
+            self.stats["rpc_streams_refused"] += 1
+            raise RpcError(f"{most} connections have streams already; one can carry several")
 
     def _count_missed(self) -> None:
         self.stats["rpc_events_missed"] += 1
@@ -168,6 +179,7 @@ class _Connection:
         limits: RpcLimits,
         stats: Counter[str],
         admitted: Callable[[_Connection], None],
+        check_watcher: Callable[[], None],
     ) -> None:
         self._reader = reader
         self._writer = writer
@@ -179,7 +191,9 @@ class _Connection:
         self._peer = (
             join_host_port(plain_ip(peer[0]), peer[1]) if isinstance(peer, tuple) else "unix"
         )
-        self.session = Session(agent, events, self._write, stats, peer=self._peer)
+        self.session = Session(
+            agent, events, self._write, stats, peer=self._peer, check_watcher=check_watcher
+        )
         self.idle = asyncio.Event()
         self.idle.set()
 

@@ -84,6 +84,7 @@ class Session:
         stats: Counter[str],
         *,
         peer: str,
+        check_watcher: Callable[[], None],
     ) -> None:
         self.agent = agent
         self.events = events
@@ -93,6 +94,7 @@ class Session:
         self.pending = queries.PendingQueries()
         self._write = write
         self._peer = peer
+        self._check_watcher = check_watcher
         self._stage = _Stage.CONNECTED
         self._tasks = Tasks(log)
 
@@ -142,6 +144,11 @@ class Session:
             self.stats[name] += 1
 
         return count
+
+    def check_room_to_watch(self) -> None:
+        """Raise `RpcError` if a lasting stream would take one of the last connections."""
+        if not self.streams:
+            self._check_watcher()
 
     def open(
         self,

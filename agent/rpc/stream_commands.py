@@ -48,6 +48,7 @@ def parse_filters(expression: str) -> list[Filter]:
 async def stream(session: Session, request: Request) -> None:
     """Stream the events that match the filter, coalesced by `agent.pools.merged_events`."""
     filters = parse_filters(text(request.body, b"Type"))
+    session.check_room_to_watch()
     subscription = session.events.subscribe(QUEUE, session.counter("rpc_events_dropped"))
     records = _send_events(session, request.seq, subscription, filters)
     session.open(request.seq, records, subscription.close)
@@ -107,6 +108,7 @@ async def monitor(session: Session, request: Request) -> None:
         raise RpcError(str(error)) from None
     if session.monitor is not None:
         raise RpcError(MONITOR_EXISTS)
+    session.check_room_to_watch()
     session.open(request.seq, _send_log(session, request.seq, level))
     session.monitor = request.seq
 

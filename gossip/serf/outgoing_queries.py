@@ -32,7 +32,14 @@ if TYPE_CHECKING:
     from gossip.swim.timers import Timer
     from gossip.wire.address import Address
 
-__all__ = ["KEY_QUERIES", "MAX_QUERY_TIMEOUT", "OpenQuery", "QueryManager", "Question"]
+__all__ = [
+    "KEY_QUERIES",
+    "MAX_OPEN_QUERIES",
+    "MAX_QUERY_TIMEOUT",
+    "OpenQuery",
+    "QueryManager",
+    "Question",
+]
 
 KEY_QUERIES = frozenset(
     {"_serf_install-key", "_serf_list-keys", "_serf_remove-key", "_serf_use-key"}

@@ -6,9 +6,10 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from agent.http.access import lists, own_node, reads, writes
+from agent.http.answers import to_json
 from agent.http.api.coordinate import render_coordinate
 from agent.http.api.debug_config import debug_config
-from agent.http.endpoint import Call, Methods, Reply, Route
+from agent.http.endpoint import Call, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.filters.fields import MEMBER
 from agent.http.query import blocking
@@ -74,17 +75,23 @@ async def members(call: Call) -> Reply:
     index = await pool.members_changed(index=query.index, wait=query.wait)
     cluster = pool.cluster
 
-    def make() -> Sequence[dict[str, Any]]:
+    def make() -> Sequence[dict[str, Any]] | Rows:
         found = [render_member(member) for member in cluster.members()]
         if segment not in {"", ALL_SEGMENTS}:
             found = [one for one in found if one["Tags"].get("segment") == segment]
-        return call.filtered(found, dict)
+        if call.matches is None:
+            return call.visible(found)
+        return Rows(found, _member_json, lambda rows: call.filtered(rows, dict))
 
     return Reply(
         make,
         {"X-Consul-Index": str(index)},
         version=(pool.name, index, segment, call.get("filter")),
     )
+
+
+def _member_json(member: Mapping[str, Any]) -> str:
+    return to_json(member, pretty=False).decode()  # replaces invalid UTF-8
 
 
 async def describe(call: Call) -> Reply:

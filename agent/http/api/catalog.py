@@ -224,7 +224,8 @@ async def services(call: Call) -> Reply:
             version=version_of(call, headers),
         )
     select = instance_filter(call, _row_of(call))
-    chosen = {name: select(catalog.instances(name)) for name in catalog.services()}
+    every = {name: catalog.instances(name) for name in catalog.services()}
+    chosen = await call.filtering(lambda: {name: select(found) for name, found in every.items()})
     return Reply(
         {
             name: _tags(instance.service for instance in found)
@@ -288,6 +289,6 @@ async def _on_node(
     found = store_of(call).catalog.node(call.rest)
     if found is None or not call.visible([found.node]):
         return headers, None, []
-    services = call.filtered(list(found.services.values()), service_data)
-    shown = node_data(found.node, call.agent.config.datacenter)
+    shown, every = node_data(found.node, call.agent.config.datacenter), [*found.services.values()]
+    services = await call.filtering(lambda: call.filtered(every, service_data))
     return headers, shown, list(map(service_data, services))

@@ -54,7 +54,8 @@ def routes() -> tuple[Route, ...]:
 
 async def checks(call: Call) -> Reply:
     """Show the checks by ID. Definitions are omitted because they may contain secrets."""
-    entries = call.filtered([check.entry for check in call.agent.local.checks], check_shown)
+    found = [check.entry for check in call.agent.local.checks]
+    entries = await call.filtering(lambda: call.filtered(found, check_shown))
     return Reply(Rows(entries, lambda one: json_text(check_shown(one)), key=attrgetter("check_id")))
 
 

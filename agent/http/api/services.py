@@ -43,9 +43,8 @@ def routes() -> tuple[Route, ...]:
 
 async def services(call: Call) -> Reply:
     """Show the services by ID."""
-    entries = call.filtered(
-        [service.entry for service in call.agent.local.services.values()], service_shown
-    )
+    found = [service.entry for service in call.agent.local.services.values()]
+    entries = await call.filtering(lambda: call.filtered(found, service_shown))
     return Reply(Rows(entries, lambda one: json_text(service_shown(one)), key=attrgetter("id")))
 
 

@@ -58,7 +58,9 @@ def routes() -> tuple[Route, ...]:
             check=require_name("Missing session"),
             **change,
         ),
-        Route("/v1/session/renew/", Methods.UPDATE, renew, check=session, **change),
+        Route(
+            "/v1/session/renew/", Methods.UPDATE, renew, check=session, repeatable=True, **change
+        ),
         Route("/v1/session/info/", Methods.GET, info, check=session, **read),
         Route("/v1/session/node/", Methods.GET, of_node, check=node, **read),
         Route("/v1/session/list", Methods.GET, list_all, check=check_read(), **read),

@@ -3,71 +3,154 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import contextmanager
+from math import inf
+from time import thread_time
+from typing import TYPE_CHECKING, TypeAlias, TypeVar
 from typing import Any as Item
-from typing import TypeAlias
 
 from agent.http.filters.fields import Kind, Leaf, ListOf, MapOf, Record
 from agent.http.filters.syntax import All, Any, Expression, FilterError, Match, Not, Operator, parse
 from agent.http.query import parse_truth
-from gossip.patterns import PatternError, compile_pattern, searches
+from gossip.patterns import Budget, PatternError, compile_pattern, searches
 
-__all__ = ["Matches", "compile_filter"]
+if TYPE_CHECKING:
+    from collections.abc import Iterator
 
+    from gossip.patterns import Pattern
+
+__all__ = ["Filter", "Matches", "TimeUpError"]
+
+T = TypeVar("T")
 Matches: TypeAlias = Callable[[Item], bool]
 """A predicate on an item, given as a dict of its JSON fields. A missing key counts as empty."""
+_Searcher: TypeAlias = Callable[[str], Matches]
 
+CHEAP_COST = 4000
+"""Highest cost of the patterns of a cheap filter; see `gossip.patterns.MAX_COST`."""
+CHEAP_TERMS = 32
+"""Most comparisons in a cheap filter."""
+_STEP = 2e-9  # seconds per byte of text and unit of cost, roughly, when RE2 is at its slowest
 _NUMBERS = 1 << 63
 
 
-def compile_filter(text: str, record: Record) -> Matches:
-    """Compile an expression for items with the fields of `record`.
+class TimeUpError(Exception):
+    """Matching has used up the time that `Filter.within` gave it."""
+
+
+class Filter:
+    """A predicate on items with the fields of `record`. Call `compile` before using it.
 
     Raises:
-        FilterError: the syntax is invalid, or a field is unknown or does not support its operator.
+        FilterError: the syntax is invalid, a field is unknown or does not support its operator, or
+            the patterns exceed their common budget.
     """
+
+    def __init__(self, text: str, record: Record) -> None:
+        self._budget = Budget()
+        self._terms = 0
+        self._patterns: dict[str, Pattern | None] = {}
+        self._deadline = inf
+        with _with_error_prefix():
+            self._matches = self._expression(parse(text), record)
+
+    @property
+    def is_costly(self) -> bool:
+        """Whether the filter has many comparisons or large patterns."""
+        return self._terms > CHEAP_TERMS or self._budget.spent > CHEAP_COST
+
+    def compile(self) -> None:
+        """Compile the patterns. Raise `FilterError` if one is invalid."""
+        for text in self._patterns:
+            with _with_error_prefix(), _blaming(text):
+                self._patterns[text] = compile_pattern(text)
+
+    def within(self, seconds: float, work: Callable[[], T]) -> T:
+        """Run `work`, in which this filter raises `TimeUpError` after `seconds` of CPU time."""
+        self._deadline = thread_time() + seconds
+        try:
+            return work()
+        finally:
+            self._deadline = inf
+
+    def __call__(self, item: Item) -> bool:
+        """Whether an item matches."""
+        if thread_time() > self._deadline:
+            raise TimeUpError
+        return self._matches(item)
+
+    def _searcher(self, text: str) -> Matches:
+        """Add a pattern to the budget, and return the predicate that searches for it."""
+        before = self._budget.spent
+        with _blaming(text):
+            self._budget.spend(text)
+        self._patterns[text] = None
+        per_byte = (self._budget.spent - before) * _STEP
+
+        def search(value: str | None) -> bool:
+            value, pattern = value or "", self._patterns[text]
+            assert pattern is not None  # noqa: S101 - after `compile`
+            # A search cannot be interrupted, so it starts only if it would end in time.
+            if thread_time() + per_byte * len(value) > self._deadline:
+                raise TimeUpError
+            return searches(pattern, value)
+
+        return search
+
+    def _expression(self, expression: Expression, record: Record) -> Matches:
+        match expression:
+            case Match():
+                self._terms += 1
+                return _follow(record, expression.selector, expression, self._searcher)
+            case Not(term):
+                matches = self._expression(term, record)
+                return lambda item: not matches(item)
+            case All(terms):
+                every = [self._expression(term, record) for term in terms]
+                return lambda item: all(matches(item) for matches in every)
+            case Any(terms):
+                some = [self._expression(term, record) for term in terms]
+                return lambda item: any(matches(item) for matches in some)
+
+
+@contextmanager
+def _with_error_prefix() -> Iterator[None]:
     try:
-        return _expression(parse(text), record)
+        yield
     except FilterError as error:
         raise FilterError(f"Failed to create boolean expression evaluator: {error}") from None
 
 
-def _expression(expression: Expression, record: Record) -> Matches:
-    match expression:
-        case Match():
-            return _follow(record, expression.selector, expression)
-        case Not(term):
-            matches = _expression(term, record)
-            return lambda item: not matches(item)
-        case All(terms):
-            every = [_expression(term, record) for term in terms]
-            return lambda item: all(matches(item) for matches in every)
-        case Any(terms):
-            some = [_expression(term, record) for term in terms]
-            return lambda item: any(matches(item) for matches in some)
+@contextmanager
+def _blaming(pattern: str) -> Iterator[None]:
+    try:
+        yield
+    except PatternError as error:
+        raise FilterError(f'Failed to compile regular expression "{pattern}": {error}') from None
 
 
-def _follow(kind: Kind, path: tuple[str, ...], wanted: Match) -> Matches:
+def _follow(kind: Kind, path: tuple[str, ...], wanted: Match, searcher: _Searcher) -> Matches:
     """Return a predicate on the field at `path` within a value of this kind."""
     if not path:
-        return _compare(kind, wanted)
+        return _compare(kind, wanted, searcher)
     name = path[0]
     match kind:
         case Record(fields) if name in fields:
-            matches = _follow(fields[name], path[1:], wanted)
+            matches = _follow(fields[name], path[1:], wanted, searcher)
             return lambda item: matches(item.get(name) if item else None)
         case MapOf(value):
-            matches = _follow(value, path[1:], wanted)
+            matches = _follow(value, path[1:], wanted, searcher)
             # A missing key fails every comparison that is not negated.
             return lambda item: matches(item[name]) if item and name in item else wanted.negated
         case ListOf(Record() as record):
-            matches = _follow(record, path, wanted)
+            matches = _follow(record, path, wanted, searcher)
             return lambda items: any(map(matches, items or ()))
     raise FilterError(f'Selector "{_name(wanted)}" is not valid')
 
 
-def _compare(kind: Kind, wanted: Match) -> Matches:
+def _compare(kind: Kind, wanted: Match, searcher: _Searcher) -> Matches:
     """Return a predicate on the selected value."""
-    matches = _comparison(kind, wanted)
+    matches = _comparison(kind, wanted, searcher)
     if matches is None:
         operator = wanted.operator.value
         if wanted.negated:
@@ -76,7 +159,7 @@ def _compare(kind: Kind, wanted: Match) -> Matches:
     return (lambda value: not matches(value)) if wanted.negated else matches
 
 
-def _comparison(kind: Kind, wanted: Match) -> Matches | None:
+def _comparison(kind: Kind, wanted: Match, searcher: _Searcher) -> Matches | None:
     """Return the comparison without its negation, or None if this kind does not support it."""
     text = wanted.value
     match wanted.operator, kind:
@@ -92,13 +175,7 @@ def _comparison(kind: Kind, wanted: Match) -> Matches | None:
             known = _number(wanted) if kind is Leaf.NUMBER else _truth(wanted)
             return lambda value: (value or 0) == known
         case Operator.MATCHES, Leaf.TEXT:
-            try:
-                pattern = compile_pattern(text)
-            except PatternError as error:
-                raise FilterError(
-                    f'Failed to compile regular expression "{text}": {error}'
-                ) from None
-            return lambda value: searches(pattern, value or "")
+            return searcher(text)
     return None
 
 

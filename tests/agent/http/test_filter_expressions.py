@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.http.filters.fields import CHECK, INSTANCE, SERVICE
-from agent.http.filters.matching import compile_filter
+from agent.http.filters.fields import CHECK, INSTANCE, SERVICE, Record
+from agent.http.filters.matching import Filter
 from agent.http.filters.syntax import MAX_DEPTH, MAX_LENGTH, MAX_TERMS, FilterError, parse
 
 ONE = {
@@ -81,6 +81,12 @@ BOTH = ["web-1", "web-2"]
 def test_an_expression_selects_what_it_selects_in_consul(expression: str, left: list[str]) -> None:
     matches = compile_filter(expression, SERVICE)
     assert [service["ID"] for service in (ONE, TWO) if matches(service)] == left
+
+
+def compile_filter(text: str, record: Record) -> Filter:
+    made = Filter(text, record)
+    made.compile()
+    return made
 
 
 @pytest.mark.parametrize(

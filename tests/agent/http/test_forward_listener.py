@@ -96,9 +96,9 @@ async def test_s15_with_a_key_requests_are_encrypted() -> None:
         sent: list[bytes] = []
         real = web.agent.forwarder._poster.post
 
-        async def recorded(address: Any, data: bytes, *tls: Any) -> bytes:
+        async def recorded(address: Any, data: bytes, *tls: Any, **options: Any) -> bytes:
             sent.append(data)
-            sent.append(await real(address, data, *tls))
+            sent.append(await real(address, data, *tls, **options))
             return sent[-1]
 
         async def handler(_call: Call) -> Reply:

@@ -79,7 +79,7 @@ async def short() -> AsyncIterator[TestAgent]:
 
 def test_h10_the_defaults_are_the_documented_ones() -> None:
     limits = GateLimits()
-    assert (limits.per_client, limits.total, limits.blocking) == (200, 4096, 1024)
+    assert (limits.per_client, limits.total, limits.blocking) == (200, 4096, 65_536)
     assert (limits.header_timeout, limits.body_timeout) == (5, 10)
     assert (limits.idle_timeout, limits.write_timeout, limits.min_rate) == (75, 10, 1024)
 
@@ -340,13 +340,13 @@ async def test_refused_connections_are_in_the_log_once_and_in_the_statistics(
 
 
 @pytest.mark.skipif(not shutil.which("ss"), reason="needs ss of iproute2")
-async def test_the_kernel_keeps_512_connections_until_they_are_accepted() -> None:
+async def test_the_kernel_keeps_a_burst_of_connections_until_they_are_accepted() -> None:
     most = int(Path("/proc/sys/net/core/somaxconn").read_text())  # noqa: ASYNC240 - no disk
     ports = Ports(http=0, server=0, serf_lan=0, serf_wan=-1)
     async with running("one", server=True, ports=ports) as agent:
         gossip = int(agent.gossip.rpartition(":")[2])
-        for port in (agent.port, agent.server_port, gossip):
-            assert backlog_of(port) == min(512, most)
+        for port, wanted in ((agent.port, 16_384), (agent.server_port, 16_384), (gossip, 512)):
+            assert backlog_of(port) == min(wanted, most)
 
 
 def backlog_of(port: int) -> int:

@@ -257,8 +257,7 @@ async def test_certificates_are_read_again_at_a_reload(certificates: Certificate
         both = certificates.path("ca").read_text() + certificates.path("other").read_text()
         certificates.path("ca").write_text(both)
         assert await take_over(one.agent, one.agent.config) == []
-        await web.agent.forwarder._poster._pool.close()  # type: ignore[union-attr]
-        web.agent.forwarder._poster._pool = None
+        await web.agent.forwarder._poster._pools.pop(False).close()
         assert "the server's certificate is refused by" in (await web.get("/x")).text
         assert await take_over(web.agent, web.agent.config) == []
         assert (await web.get("/x")).status == 200

@@ -16,6 +16,7 @@ from agent.process.file_limit import (
     ENOUGH,
     REPORT_INTERVAL,
     FileWatch,
+    SpareFiles,
     gossip_share,
     port_share,
     rpc_share,
@@ -34,7 +35,13 @@ print(*resource.getrlimit(resource.RLIMIT_NOFILE))
 
 @pytest.mark.parametrize(
     ("soft", "hard", "raised"),
-    [(256, 1024, 1024), (1024, 1024, 1024), (1024, 18_000, ENOUGH), (17_000, 18_000, 17_000)],
+    [
+        (256, 1024, 1024),
+        (1024, 1024, 1024),
+        (1024, 18_000, 18_000),
+        (1024, 70_000, ENOUGH),
+        (69_000, 70_000, 69_000),
+    ],
 )
 def test_the_limit_is_raised_as_far_as_allowed_and_needed(
     soft: int, hard: int, raised: int
@@ -51,8 +58,17 @@ def test_all_ports_together_leave_files_for_everything_else(
     files: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(file_limit, "_file_limit", lambda: files)
-    connections = 2 * port_share() + 2 * gossip_share() + rpc_share()
-    assert connections <= files * 13 / 16
+    for ports, spare in ((2, SpareFiles(server=True)), (1, SpareFiles(server=False))):
+        connections = spare.free + ports * (spare.own_share + gossip_share()) + rpc_share()
+        assert files - connections >= min(files, file_limit.DIVIDED) * 3 / 16
+
+
+def test_16384_files_let_a_server_hold_10000_blocking_queries(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(file_limit, "_file_limit", lambda: 16_384)
+    spare = SpareFiles(server=True)
+    assert spare.free - spare.reserve >= 10_000
 
 
 def test_with_enough_files_every_port_has_its_full_connection_limit(

@@ -9,6 +9,7 @@ import pytest
 
 from agent.rpc.command_error import RpcError as Refused
 from agent.rpc.query_commands import MAX_PENDING, PendingQueries
+from agent.rpc.server import RpcLimits
 from gossip.events import QueryReceived
 from gossip.wire.rpc import encode_answer
 from simulations.peers import RpcError
@@ -219,3 +220,37 @@ async def test_an_invalid_key_is_rejected_without_being_echoed(
                 await client.keys(command, key)
             assert not key or key not in str(caught.value)
         assert (await client.keys("list-keys"))["Keys"] == {KEY: 1}
+
+
+async def test_queries_of_clients_leave_slots_for_key_operations(start_agent: StartAgent) -> None:
+    one = await start_agent(encrypt=KEY)
+    errors = []
+    for _ in range(8):
+        raw = await one.raw()
+        raw.send(HANDSHAKE, *(("query", seq, query(timeout=60)) for seq in range(1, 33)))
+        errors += [header["Error"] for header in (await raw.values(33))[1:]]
+    assert errors == [""] * 248 + ["248 queries of clients are open already"] * 8
+    raw = await one.raw()
+    raw.send(HANDSHAKE, ("list-keys", 1))
+    assert (await raw.values(3))[2]["Keys"] == {KEY: 1}
+    one.raws[0].close()
+    await eventually(lambda: one.agent._asking.total() == 248 - 32)
+
+
+async def test_streams_leave_connections_for_commands(start_agent: StartAgent) -> None:
+    one = await start_agent(limits=RpcLimits(connections=9))
+    errors = []
+    for _ in range(9):
+        raw = await one.raw()
+        raw.send(HANDSHAKE, ("stream", 1, {"Type": "user"}))
+        errors.append((await raw.values(2))[1]["Error"])
+    assert errors == [""] * 8 + ["8 connections have streams already; one can carry several"]
+
+
+async def test_the_patterns_of_a_request_share_a_budget(one: RpcAgent) -> None:
+    tags = {f"t{number}": r"\pL{50}|" for number in range(3)}
+    raw = await one.raw()
+    raw.send(HANDSHAKE, ("members-filtered", 1, {"Tags": tags}))
+    assert "too large" in (await raw.values(3))[1]["Error"]
+    one.agent.cluster.query("up", tags=tags).close()
+    assert one.agent.cluster.node.stats["query_filters_refused"] == 1

@@ -134,15 +134,16 @@ class _Reader:
         if self._depth > _MAX_DEPTH:
             raise self._error("blocks nested too deeply")
         values: dict[str, Any] = {}
+        is_block: dict[str, bool] = {}  # checking a growing list again would take quadratic time
         while self._kind != end:
-            self._item(values)
+            self._item(values, is_block)
             self._skip("COMMA")
         if end:
             self._next()
         self._depth -= 1
         return values
 
-    def _item(self, values: dict[str, Any]) -> None:
+    def _item(self, values: dict[str, Any], is_block: dict[str, bool]) -> None:
         names = []
         while self._kind in {"IDENTIFIER", "STRING"}:
             names.append(self._value)
@@ -159,11 +160,11 @@ class _Reader:
             value = [{label: value}]
         name = names[0]
         if name in values:
-            if _is_block(value) and _is_block(values[name]):
+            if _is_block(value) and is_block[name]:
                 values[name] += value
                 return
             self.duplicates.append(name)
-        values[name] = value
+        values[name], is_block[name] = value, _is_block(value)
 
     def _read(self) -> Any:
         kind, value = self._kind, self._value

@@ -70,3 +70,10 @@ def test_json_is_read_where_hcl_is_expected() -> None:
 def test_hcl_is_not_read_where_json_is_expected() -> None:
     with pytest.raises(DocumentError, match=r"^not JSON: Expecting value in line 1, column 1$"):
         read_document(b"a = 1", "json")
+
+
+def test_repeated_blocks_take_linear_work(monkeypatch: pytest.MonkeyPatch) -> None:
+    checked: list[int] = []
+    monkeypatch.setattr("agent.config.hcl._is_block", lambda one: checked.append(len(one)) or True)
+    assert len(parse_hcl("a {}\n" * 1000)[0]["a"]) == 1000
+    assert sum(checked) <= 2000

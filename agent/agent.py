@@ -166,8 +166,6 @@ class Agent:
             wan_pool = self._claiming(wan_pool or config.wan_gossip_config(node_id))
             self.wan = WanPool(config, wan_pool, self.cluster, give_up=self._give_up)
         self._pools: list[Pool] = [self.lan, *([self.wan] if self.wan else [])]
-        for one in self._pools:
-            one.cluster.on_address_lost = self._lose_address
         self._server_port: int | None = None
         self.local = LocalState(config, config.local_dir)
         self.servers = Servers(
@@ -234,6 +232,7 @@ class Agent:
         if self.config.dev:
             warn_when_joined(self._pools, self._tasks)
         for pool in self._pools:
+            pool.cluster.on_address_lost = self._lose_address
             await pool.start()
             self._tasks.spawn(self._resend_after_changes(pool.cluster))
         if self.wan and not self.config.ports.serf_wan:  # the port is known only after binding

@@ -23,10 +23,7 @@ from simulations.cluster.machines import Router
 from simulations.local.http_requests import request
 from simulations.local.wait import eventually
 from tests.support.containers import PROGRAMS, Container, as_user, put, usable_id
-from tests.support.loopback_only import needs_own_network
 from tests.support.pages import ROOT, blocks, section
-
-pytestmark = needs_own_network
 
 EXAMPLES = ROOT / "docs" / "examples"
 KEY = base64.b64encode(bytes(32)).decode()

@@ -13,11 +13,10 @@ import pytest
 
 from simulations.virtual.fence import lower_fence, raise_fence
 
-__all__ = ["OWN_NETWORK", "loopback_guard", "loopback_only", "needs_own_network"]
+__all__ = ["OWN_NETWORK", "loopback_guard", "loopback_only"]
 
 OWN_NETWORK = "GOSSIP_TESTS_OWN_NETWORK"
 """The variable by which `tests.support.own_network` tells its tests that they are isolated."""
-needs_own_network = pytest.mark.skipif(OWN_NETWORK not in os.environ, reason="needs a namespace")
 
 _LOCAL = {"", "::", "::1", "0.0.0.0"}
 _ROUTE_PROBES = {("192.0.2.1", 9), ("2001:db8::1", 9)}

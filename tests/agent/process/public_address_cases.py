@@ -7,12 +7,9 @@ from typing import TYPE_CHECKING
 
 from tests.agent.process.test_run import client, started
 from tests.support.agents import running
-from tests.support.loopback_only import needs_own_network
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-pytestmark = needs_own_network
 
 
 async def test_a_public_bind_without_a_key_stays_visible() -> None:

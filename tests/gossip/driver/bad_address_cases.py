@@ -11,13 +11,11 @@ import pytest
 from gossip.wire.messages import Alive, Ping
 from gossip.wire.packet import PacketCodec
 from tests.gossip.driver import test_datagrams
-from tests.support.loopback_only import needs_own_network
 
 if TYPE_CHECKING:
     from gossip.datagrams import Datagrams
     from tests.gossip.driver.conftest import StartNode
 
-pytestmark = needs_own_network
 sender, receiver, received = test_datagrams.sender, test_datagrams.receiver, test_datagrams.received
 
 BAD_ADDRESSES: list[Any] = [

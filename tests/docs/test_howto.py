@@ -105,7 +105,7 @@ HOW_TOS = [
         after="gossip events\n",
     ),
     HowTo(
-        "keys",
+        "encryption",
         "Encrypt a new pool",
         shows={
             "gossip keyring -list": r"(?m)\[2/2\]",
@@ -114,7 +114,7 @@ HOW_TOS = [
         after="gossip members\n",
     ),
     HowTo(
-        "keys",
+        "encryption",
         "Encrypt a running pool",
         before="""gossip agent -server -bootstrap -node=one -bind=10.0.0.1 -data-dir=/var/lib/gossip
 # on 10.0.0.2
@@ -127,7 +127,7 @@ gossip agent -node=two -bind=10.0.0.2 -data-dir=/var/lib/gossip -retry-join=10.0
         },
     ),
     HowTo(
-        "keys",
+        "encryption",
         "Rotate a key",
         before=ENCRYPTED,
         shows={

@@ -59,10 +59,10 @@ if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
     from agent.leadership.leader import Leader
     from agent.leadership.shared import SharedServer
+    from agent.model.entries import NodeEntry
     from agent.monitoring.feed import Feed
     from agent.pools.coordinates import DatacenterCoordinates
     from agent.pools.servers import Server
-    from agent.store.entries import NodeEntry
     from agent.store.store import Store
     from agent.tls.contexts import Tls
     from agent.watches.watcher import Watches

@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING
 
 from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
-from agent.store.catalog import Catalog, Instance
-from agent.store.entries import (
+from agent.model.entries import (
     CheckEntry,
     Deregistration,
     Entry,
@@ -23,6 +22,7 @@ from agent.store.entries import (
     SessionEntry,
     folded,
 )
+from agent.store.catalog import Catalog, Instance
 from agent.store.writes import KeyOperation, Operation
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any
 
-from agent.store.entries import folded
+from agent.model.entries import folded
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import quote
 
 from agent.check_runners.periodic import Result
-from agent.store.entries import Status
+from agent.model.entries import Status
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
-    from agent.catalog.definitions import CheckDefinition
     from agent.forward.messages import Answer
+    from agent.model.definitions import CheckDefinition
 
 __all__ = ["ALIAS", "Aliased", "ask_catalog", "judge"]
 

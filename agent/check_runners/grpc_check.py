@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING
 from agent.check_runners.output import cut
 from agent.check_runners.periodic import Result
 from agent.logs.lines import Value
+from agent.model.entries import Status
 from agent.net.dial import DialError, Tls
-from agent.store.entries import Status
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from agent.catalog.definitions import CheckDefinition
+    from agent.model.definitions import CheckDefinition
     from agent.net.dial import Dialer
 
 __all__ = ["NEEDS_EXTRA", "GrpcClient", "RpcError"]

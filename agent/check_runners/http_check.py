@@ -14,13 +14,13 @@ from urllib.parse import urljoin, urlsplit
 from agent.check_runners.output import Tail
 from agent.check_runners.periodic import Result
 from agent.durations import format_duration
+from agent.model.entries import Status
 from agent.net.dial import DialError, Tls
 from agent.net.http_client import AnswerError, Request, send
 from agent.secrets.in_urls import hide, shown_url, url_secrets
-from agent.store.entries import Status
 
 if TYPE_CHECKING:
-    from agent.catalog.definitions import CheckDefinition
+    from agent.model.definitions import CheckDefinition
     from agent.net.dial import Dialer
     from agent.net.http_client import Response
 

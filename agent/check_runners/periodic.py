@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from agent.store.entries import Status
+    from agent.model.entries import Status
     from gossip.tasks import Tasks
 
 __all__ = ["Periodic", "Probe", "Result"]

@@ -7,7 +7,6 @@ import logging
 from collections import Counter
 from typing import TYPE_CHECKING, Protocol
 
-from agent.catalog.definitions import NOT_RUN
 from agent.check_runners.alias import ALIAS, ask_catalog
 from agent.check_runners.grpc_check import NEEDS_EXTRA, GrpcClient
 from agent.check_runners.http_check import ask
@@ -17,16 +16,17 @@ from agent.check_runners.script import run_script
 from agent.check_runners.tcp import connect
 from agent.check_runners.ttl import TtlClock
 from agent.logs.lines import Value
+from agent.model.definitions import NOT_RUN
+from agent.model.entries import Status
 from agent.net.dial import Dialer, Tls
-from agent.store.entries import Status
 from gossip.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from agent.catalog.definitions import CheckDefinition
     from agent.check_runners.periodic import Probe
     from agent.forward.messages import Answer
+    from agent.model.definitions import CheckDefinition
 
 __all__ = ["Runner", "Runners"]
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from agent.check_runners.output import Tail
 from agent.check_runners.periodic import Result
 from agent.durations import format_duration
+from agent.model.entries import Status
 from agent.process.programs import run_program
-from agent.store.entries import Status
 
 if TYPE_CHECKING:
     from collections import Counter

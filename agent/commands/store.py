@@ -11,8 +11,7 @@ from pathlib import Path
 from agent.commands.support.arguments import read_text, subcommand
 from agent.commands.support.base import FORMAT, Command, CommandError, Context
 from agent.flags import Flag, UsageError
-from agent.store import transfer
-from agent.store.entries import (
+from agent.model.entries import (
     CheckEntry,
     KeyEntry,
     NodeEntry,
@@ -20,6 +19,7 @@ from agent.store.entries import (
     SessionEntry,
     TokenEntry,
 )
+from agent.store import transfer
 from agent.store.etcd.address import EtcdSettings, parse_members
 from gossip.errors import ConfigError, GossipError
 

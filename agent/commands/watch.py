@@ -17,7 +17,7 @@ from agent.commands.support.interrupts import Interrupts
 from agent.commands.support.requests import ANSWER_TIMEOUT, WAIT, heading, is_transient
 from agent.decode import Body
 from agent.flags import Flag, UsageError, parse_bool
-from agent.watches.plan import KV_TYPES, TYPES, PlanError, watch_plan
+from agent.model.watches import KV_TYPES, TYPES, PlanError, watch_plan
 from agent.watches.progress import PEEK_INTERVAL, Progress
 from gossip.errors import GossipError
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from agent.commands.support.base import Context
     from agent.commands.support.client import Client
-    from agent.watches.plan import Plan
+    from agent.model.watches import Plan
     from agent.watches.progress import News
 
 __all__ = ["COMMAND"]

@@ -11,7 +11,6 @@ import json
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from agent.catalog.definitions import check_definition, service_definition
 from agent.config.consul_keys import CONSUL_FLAGS, judge, known_keys
 from agent.config.declaration import Kind
 from agent.config.files import MAX_FILE, DocumentError, read_document
@@ -20,8 +19,9 @@ from agent.config.spellings import SETTINGS
 from agent.decode import Body
 from agent.durations import parse_duration
 from agent.flags import looks_secret, suggest
-from agent.secrets.in_definitions import secrets_in
-from agent.watches.plan import watch_definition
+from agent.model.definitions import check_definition, service_definition
+from agent.model.secrets import secrets_in
+from agent.model.watches import watch_definition
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:

@@ -13,19 +13,18 @@ from dataclasses import fields
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.catalog.definitions import MAX_CHECKS, MAX_SERVICES
-from agent.catalog.metadata import meta_problem
 from agent.config.acl_rules import acl_problems, acl_warnings
 from agent.config.addresses import UNIX, bind_problem, decode_rpc_addr, ip_problem
 from agent.config.store_rules import store_problems
 from agent.durations import format_duration
 from agent.forward.messages import MAX_BODY
 from agent.leadership.claims import LEAD_TAG, LONGEST_TAG
+from agent.model.definitions import MAX_CHECKS, MAX_SERVICES
+from agent.model.metadata import meta_problem
+from agent.model.watches import MAX_WATCHES, PlanError, event_handler_plans
 from agent.secrets.credentials import MAX_TOKEN, TOKENS, can_be_sent
 from agent.tls.settings import tls_problems, token_warnings
 from agent.version import PROTOCOL_MAX, PROTOCOL_MIN
-from agent.watches.plan import MAX_WATCHES, PlanError
-from agent.watches.serf_handlers import event_handler_plans
 from gossip.config import MAX_RECORD_SIZE
 from gossip.errors import ConfigError
 from gossip.serf.tags import encode_own_tags

@@ -38,17 +38,17 @@ from agent.config.blocks import (
 )
 from agent.config.declaration import Kind, block, setting, settings_of
 from agent.config.rules import find_problems, find_warnings
-from agent.secrets.in_definitions import secrets_in
+from agent.model.secrets import secrets_in
+from agent.model.watches import event_handler_plans
 from agent.version import PROTOCOL
-from agent.watches.serf_handlers import event_handler_plans
 from gossip.errors import ConfigError
 from gossip.wire.keyring import decode_key
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from agent.catalog.definitions import CheckDefinition, ServiceDefinition
-    from agent.watches.plan import Plan
+    from agent.model.definitions import CheckDefinition, ServiceDefinition
+    from agent.model.watches import Plan
     from gossip.config import Config
 
 __all__ = [

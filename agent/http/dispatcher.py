@@ -27,7 +27,6 @@ from typing import TYPE_CHECKING
 
 from agent.acl.resolver import NEEDS_TLS
 from agent.acl.rights import ANONYMOUS, AclError
-from agent.catalog.definitions import DefinitionError
 from agent.decode import DecodeError
 from agent.forward.batches import Batcher, Lane
 from agent.forward.forwarder import MovedError, NotSentError, is_leaderless
@@ -42,6 +41,7 @@ from agent.http.guard import Caller, Guard
 from agent.http.query import blocking, check_scope, parse_parameters, token_of
 from agent.http.reading import JITTER, confirm_read, store_of, with_own_name
 from agent.http.routing import Router, Target
+from agent.model.definitions import DefinitionError
 from agent.overload import BusyError
 from agent.secrets.credentials import can_be_sent
 from gossip.errors import GossipError

@@ -11,7 +11,7 @@ from urllib.parse import quote
 from agent.durations import parse_duration
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking, consistency
-from agent.store.entries import folded
+from agent.model.entries import folded
 from gossip.serf.coordinates import distance
 
 if TYPE_CHECKING:

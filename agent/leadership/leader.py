@@ -16,9 +16,9 @@ import logging
 import time
 from typing import TYPE_CHECKING
 
-from agent.catalog.reconcile import Reconciler
 from agent.leadership.claims import LEAD_TAG, Claim, Record, load_record, may_lead, save_record
 from agent.leadership.election import Election
+from agent.leadership.reconcile import Reconciler
 from agent.local.anti_entropy.catalogs import LeadersCatalog, StoredCatalog
 from agent.logs.lines import Value
 from agent.store.store import Store

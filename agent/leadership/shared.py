@@ -10,9 +10,9 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING
 
-from agent.catalog.reconcile import Reconciler
 from agent.config.store_rules import etcd_settings
 from agent.leadership.claims import ELECTED, LEAD_TAG, MAX_TERM, Claim
+from agent.leadership.reconcile import Reconciler
 from agent.local.anti_entropy.catalogs import CatalogOfNode, StoredCatalog
 from agent.logs.lines import Value
 from agent.pools.servers import GRACE_TAG, tag_port

@@ -19,17 +19,17 @@ from agent.check_runners.ttl import TtlClock
 from agent.local.changes import Kind
 from agent.local.files import State
 from agent.logs.lines import Value
-from agent.store.entries import CheckEntry, Status, folded
+from agent.model.entries import CheckEntry, Status, folded
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
-    from agent.catalog.definitions import CheckDefinition
     from agent.check_runners.periodic import Result
     from agent.check_runners.runners import Runner, Runners
     from agent.local.changes import Changes
-    from agent.store.entries import ServiceEntry
+    from agent.model.definitions import CheckDefinition
+    from agent.model.entries import ServiceEntry
 
 __all__ = ["Check", "Checks", "Source"]
 

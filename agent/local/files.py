@@ -23,17 +23,17 @@ from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
-from agent.catalog.definitions import (
+from agent.decode import Body
+from agent.durations import format_duration
+from agent.logs.lines import Value
+from agent.model.definitions import (
     MAINTENANCE,
     check_definition,
     service_definition,
     status_of,
     target_fields,
 )
-from agent.catalog.registrations import service_fields
-from agent.decode import Body
-from agent.durations import format_duration
-from agent.logs.lines import Value
+from agent.model.registrations import service_fields
 from gossip.errors import GossipError
 from gossip.files import remove_private, write_private
 from gossip.ownership import problem_with
@@ -43,8 +43,8 @@ from gossip.worker import Worker
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from agent.catalog.definitions import CheckDefinition, ServiceDefinition
-    from agent.store.entries import Status
+    from agent.model.definitions import CheckDefinition, ServiceDefinition
+    from agent.model.entries import Status
 
 __all__ = ["Folder", "LocalFiles", "State", "Stored", "check_data", "service_data"]
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from agent.catalog.definitions import MAINTENANCE, CheckDefinition
 from agent.logs.lines import Value
+from agent.model.definitions import MAINTENANCE, CheckDefinition
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:

@@ -16,18 +16,18 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from agent.catalog.consul_fields import log_warnings
-from agent.catalog.definitions import (
-    MAINTENANCE,
-    MAX_CHECKS,
-    MAX_SERVICES,
-)
 from agent.check_runners.runners import Runners
 from agent.local.changes import Changes, Kind
 from agent.local.checks import Checks, Source
 from agent.local.files import Folder, LocalFiles, State, check_data, service_data
 from agent.logs.lines import Value
-from agent.store.entries import Status
+from agent.model.consul_fields import log_warnings
+from agent.model.definitions import (
+    MAINTENANCE,
+    MAX_CHECKS,
+    MAX_SERVICES,
+)
+from agent.model.entries import Status
 from gossip.errors import ConfigError, GossipError, LimitError
 from gossip.tasks import Tasks
 from gossip.waiters import Waiters
@@ -37,11 +37,11 @@ if TYPE_CHECKING:
     from pathlib import Path
     from typing import Any
 
-    from agent.catalog.definitions import CheckDefinition, ServiceDefinition
     from agent.config.schema import AgentConfig
     from agent.forward.messages import Answer
     from agent.local.files import Key
-    from agent.store.entries import ServiceEntry
+    from agent.model.definitions import CheckDefinition, ServiceDefinition
+    from agent.model.entries import ServiceEntry
 
 __all__ = ["LocalService", "LocalState"]
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from agent.local.maintenance import NODE_CHECK, SERVICE_CHECK
+from agent.model.entries import SERF_CHECK, CheckEntry, Status, folded
 from agent.monitoring.phrases import shorten
-from agent.store.entries import SERF_CHECK, CheckEntry, Status, folded
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from agent.acl.needs import may_read
 from agent.acl.rights import Need
 from agent.acl.rules import Policy
+from agent.model.entries import Status, folded
 from agent.monitoring.critical import is_maintenance, subject_of
 from agent.monitoring.phrases import counted, shorten, some_names
-from agent.store.entries import Status, folded
 from gossip.stories import listing
 from gossip.swim.evidence import State
 
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from agent.agent import Agent
+    from agent.model.entries import CheckEntry
     from agent.monitoring.critical import Critical
     from agent.monitoring.survey import Report
     from agent.pools.pool import Pool
-    from agent.store.entries import CheckEntry
 
 __all__ = ["MAX_NAMED", "Finding", "Outages", "check_story"]
 

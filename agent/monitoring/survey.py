@@ -18,12 +18,12 @@ from urllib.parse import quote
 from agent.acl.needs import may_read
 from agent.decode import Body
 from agent.forward.forwarder import is_leaderless
+from agent.model.entries import Status
 from agent.monitoring.critical import Critical, decode_check, summarize
 from agent.monitoring.datacenters import Datacenter, Federation, federation_of, raft_may_lead
 from agent.monitoring.phrases import shorten
 from agent.secrets.credentials import can_be_sent, digest
 from agent.store.engine import NoLeaderError
-from agent.store.entries import Status
 from agent.store.watch import Topic
 from gossip.errors import GossipError
 
@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
     from agent.forward.forwarder import Forwarder
     from agent.forward.messages import Answer
+    from agent.model.entries import CheckEntry
     from agent.pools.pool import Pool
-    from agent.store.entries import CheckEntry
     from agent.store.store import Store
     from gossip.tasks import Tasks
 

@@ -7,8 +7,8 @@ import contextlib
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
+from agent.model.entries import folded
 from agent.pools.coordinates import node_coordinates
-from agent.store.entries import folded
 from agent.store.watch import NODES
 from gossip.waiters import Waiters
 

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
-from agent.store.entries import folded
+from agent.model.entries import folded
 from gossip.errors import GossipError, LimitError, WireError
 from gossip.events import MemberStatus, QueryAnswer
 from gossip.wire.serf import ConflictResponse, decode_serf

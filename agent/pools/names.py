@@ -17,7 +17,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from agent.store.entries import are_two_nodes, folded
+from agent.model.entries import are_two_nodes, folded
 from agent.version import is_ours
 from gossip.events import MemberStatus
 from gossip.wire.address import join_host_port

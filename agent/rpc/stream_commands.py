@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 from agent.logs.lines import level_of
 from agent.logs.stream import LogEntry, lost
-from agent.pools.event_filters import Filter, FilterError
-from agent.pools.event_filters import parse_filters as parse_event_filters
+from agent.model.event_filters import Filter, FilterError
+from agent.model.event_filters import parse_filters as parse_event_filters
 from agent.pools.merged_events import MEMBER_KINDS
 from agent.rpc.command_error import RpcError
 from agent.rpc.commands import render_member

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
-from agent.store.entries import CheckEntry, Entry, NodeEntry, ServiceEntry, folded
+from agent.model.entries import CheckEntry, Entry, NodeEntry, ServiceEntry, folded
 from agent.store.watch import ANY_STATE, NODES, SERVICES, Topic
 
 if TYPE_CHECKING:

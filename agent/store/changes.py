@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from agent.store.entries import Entry, KeyEntry, SessionEntry, TokenEntry
+from agent.model.entries import Entry, KeyEntry, SessionEntry, TokenEntry
 
 __all__ = [
     "BootstrapClosed",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
-from agent.store.entries import DiskError, StoreError
+from agent.model.entries import DiskError, StoreError
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:

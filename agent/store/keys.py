@@ -11,7 +11,7 @@ from bisect import bisect_left, insort
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from agent.store.entries import PREFIX_END, KeyEntry
+from agent.model.entries import PREFIX_END, KeyEntry
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.store.catalog import Catalog
-from agent.store.changes import Change, KeysRemoved, Removed, SessionEnded, TokenRemoved
-from agent.store.entries import (
+from agent.model.entries import (
     CheckEntry,
     KeyEntry,
     NodeEntry,
@@ -15,6 +13,8 @@ from agent.store.entries import (
     TokenEntry,
     folded,
 )
+from agent.store.catalog import Catalog
+from agent.store.changes import Change, KeysRemoved, Removed, SessionEnded, TokenRemoved
 from agent.store.keys import Keys
 from agent.store.sessions import Sessions
 from agent.store.tokens import Tokens

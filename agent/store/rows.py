@@ -10,8 +10,7 @@ import json
 from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 
-from agent.store.changes import BootstrapClosed, Change, LockDelay
-from agent.store.entries import (
+from agent.model.entries import (
     CheckEntry,
     Entry,
     KeyEntry,
@@ -21,6 +20,7 @@ from agent.store.entries import (
     Status,
     TokenEntry,
 )
+from agent.store.changes import BootstrapClosed, Change, LockDelay
 
 if TYPE_CHECKING:
     import sqlite3

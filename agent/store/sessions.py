@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.store.entries import SessionEntry, folded
+from agent.model.entries import SessionEntry, folded
 
 __all__ = ["Sessions"]
 

@@ -13,9 +13,9 @@ import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from agent.model.entries import DiskError, StoreError
 from agent.store.catalog_file import CatalogFile, last_index
 from agent.store.engine import Committed, Outcome
-from agent.store.entries import DiskError, StoreError
 from agent.store.rows import load, upgrade
 from agent.store.rules.apply import apply
 from agent.store.rules.draft import Draft

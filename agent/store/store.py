@@ -9,11 +9,7 @@ from contextlib import nullcontext
 from pathlib import Path
 
 from agent.clock import now
-from agent.overload import BusyError
-from agent.store.disk_health import HANGING, DiskHealth
-from agent.store.embedded import EmbeddedEngine
-from agent.store.engine import Committed, Engine, NoLeaderError, Pending
-from agent.store.entries import (
+from agent.model.entries import (
     Deregistration,
     DiskError,
     Registration,
@@ -22,6 +18,10 @@ from agent.store.entries import (
     SuspendedError,
     TokenEntry,
 )
+from agent.overload import BusyError
+from agent.store.disk_health import HANGING, DiskHealth
+from agent.store.embedded import EmbeddedEngine
+from agent.store.engine import Committed, Engine, NoLeaderError, Pending
 from agent.store.mirror import Mirror
 from agent.store.regroup import Regroup
 from agent.store.timers import Timers

@@ -4,6 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from agent.model.entries import (
+    PREFIX_END,
+    CheckEntry,
+    Entry,
+    KeyEntry,
+    NodeEntry,
+    ServiceEntry,
+    SessionEntry,
+    TokenEntry,
+    folded,
+)
 from agent.store.changes import (
     BootstrapClosed,
     Change,
@@ -14,17 +25,6 @@ from agent.store.changes import (
     SessionEnded,
     SessionRenewed,
     TokenRemoved,
-)
-from agent.store.entries import (
-    PREFIX_END,
-    CheckEntry,
-    Entry,
-    KeyEntry,
-    NodeEntry,
-    ServiceEntry,
-    SessionEntry,
-    TokenEntry,
-    folded,
 )
 from agent.store.rows import body_of
 

@@ -12,8 +12,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, TypeAlias
 
 from agent.durations import parse_duration
+from agent.model.entries import SessionEntry
 from agent.store.changes import Change, LockDelay, LockDelayEnded, SessionEnded, SessionRenewed
-from agent.store.entries import SessionEntry
 from agent.store.writes import EndLockDelay, EndSessions
 from gossip.errors import GossipError
 from gossip.tasks import Tasks

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from agent.secrets.credentials import digest
 
 if TYPE_CHECKING:
-    from agent.store.entries import TokenEntry
+    from agent.model.entries import TokenEntry
 
 __all__ = ["Tokens"]
 

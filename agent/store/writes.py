@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from agent.store.entries import CatalogWrite, Entry, KeyEntry, SessionEntry, StoreError, TokenEntry
+from agent.model.entries import CatalogWrite, Entry, KeyEntry, SessionEntry, StoreError, TokenEntry
 
 __all__ = [
     "KEY_WRITES",

@@ -1,5 +1,5 @@
 """Watches: run a handler whenever the result of a query changes.
 
-`agent.watches.plan` parses definitions and `agent.watches.progress` detects changes. Both are
+`agent.model.watches` parses definitions and `agent.watches.progress` detects changes. Both are
 shared with ``gossip watch``. `agent.watches.watcher` runs the agent's own watches.
 """

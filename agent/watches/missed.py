@@ -13,7 +13,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
-from agent.watches.plan import POOL, HttpHandler, ScriptHandler
+from agent.model.watches import POOL, HttpHandler, ScriptHandler
 from gossip.files import remove_private, write_private
 from gossip.tasks import Tasks
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
-    from agent.watches.plan import Plan
+    from agent.model.watches import Plan
 
 __all__ = ["MissedEvents"]
 

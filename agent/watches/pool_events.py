@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING
 
 from agent.check_runners.output import MAX_OUTPUT, Tail
 from agent.logs.lines import Value
+from agent.model.event_filters import USER
+from agent.model.watches import QUERY, ScriptHandler
 from agent.monitoring import witnesses
-from agent.pools.event_filters import USER
 from agent.pools.merged_events import BACKLOG, MEMBER_KINDS, MergedEvents
 from agent.process.programs import run_program
-from agent.watches.plan import QUERY, ScriptHandler
 from agent.watches.serf_handlers import member_event, query, user_event
 from gossip.errors import GossipError
 from gossip.events import Gap, MemberStatus, QueryReceived, UserEvent
@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from agent.agent import Agent
+    from agent.model.watches import Plan
     from agent.pools.merged_events import Shown
     from agent.watches.missed import MissedEvents
-    from agent.watches.plan import Plan
     from agent.watches.serf_handlers import Invocation
     from gossip.subscriptions import Subscription
 
@@ -178,7 +178,7 @@ class PoolEvents:
 
     async def _run(self, plan: Plan, call: Invocation, output: Tail) -> bool:
         """Run a plan's program, log its output, and return whether it succeeded."""
-        assert isinstance(plan.handler, ScriptHandler)  # noqa: S101 - see `agent.watches.plan`
+        assert isinstance(plan.handler, ScriptHandler)  # noqa: S101 - see `agent.model.watches`
         args = plan.handler.args
         what = Value(f"{call.kind}:{call.name}" if call.name else call.kind)
         env = call.environment(self._agent.cluster.local_member())

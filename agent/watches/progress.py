@@ -24,14 +24,14 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, TypeAlias
 from urllib.parse import urlencode
 
+from agent.model.watches import EVENT, KV_TYPES
 from agent.watches.pacing import pause_after
-from agent.watches.plan import EVENT, KV_TYPES
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from agent.watches.plan import Plan
+    from agent.model.watches import Plan
 
     Header: TypeAlias = Callable[[str], str | None]
 

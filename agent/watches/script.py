@@ -10,7 +10,7 @@ from agent.logs.lines import Value
 from agent.process.programs import run_program
 
 if TYPE_CHECKING:
-    from agent.watches.plan import ScriptHandler
+    from agent.model.watches import ScriptHandler
     from agent.watches.progress import News
 
 __all__ = ["run_handler"]

@@ -1,4 +1,4 @@
-"""Serf-compatible event handlers: their syntax and the input of their programs.
+"""Serf-compatible event handlers: the input of their programs.
 
 SERF_EVENT        member-{join,leave,failed,update,reap}, user or query
 SERF_SELF_NAME    this node's name; SERF_SELF_ROLE is its ``role`` tag, SERF_TAG_X its tag ``x``
@@ -13,47 +13,16 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from agent.pools.event_filters import QUERY, USER, Filter, FilterError, parse_filters
-from agent.watches.plan import POOL, Plan, PlanError, ScriptHandler
+from agent.model.event_filters import QUERY, USER
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from gossip.events import Member
 
-__all__ = ["Invocation", "event_handler_plans", "member_event", "query", "user_event"]
+__all__ = ["Invocation", "member_event", "query", "user_event"]
 
 _NOT_IN_NAMES = re.compile("[^A-Z0-9_]")
-
-
-def event_handler_plans(entry: str) -> tuple[Plan, ...]:
-    """Parse an ``event_handlers`` entry: ``FILTERS=COMMAND``, or a bare command for all events.
-
-    Queries get a separate plan, so that they do not wait behind other events.
-
-    Raises:
-        PlanError: an event is unknown, or there is no command.
-    """
-    expression, equals, command = entry.partition("=")
-    if not equals:
-        expression, command = "", entry
-    if not command.strip():
-        raise PlanError(f"there is no command in {entry[:60]!r}")
-    if "\0" in command:
-        raise PlanError("a command cannot have a NUL character")
-    try:
-        filters = parse_filters(expression)
-    except FilterError as error:
-        raise PlanError(str(error)) from None
-    handler = ScriptHandler(("/bin/sh", "-c", command))
-    queries = tuple(Filter(QUERY, one.name) for one in filters if one.kind in {QUERY, "*"})
-    others = tuple(one for one in filters if one.kind != QUERY)
-    plans = ((POOL, others), (QUERY, queries))
-    return tuple(
-        Plan(kind=kind, path="", filters=wanted, handler=handler)
-        for kind, wanted in plans
-        if wanted
-    )
 
 
 @dataclass(slots=True, frozen=True)

@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, assert_never
 
 from agent.check_runners.names import Names
 from agent.logs.lines import Value
+from agent.model.watches import EVENT, KV_TYPES, POOL, QUERY, HttpHandler, ScriptHandler
 from agent.net.dial import Dialer
 from agent.watches.missed import MissedEvents
-from agent.watches.plan import EVENT, KV_TYPES, POOL, QUERY, HttpHandler, ScriptHandler
 from agent.watches.pool_events import PoolEvents
 from agent.watches.progress import PEEK_INTERVAL, AnswerError, Progress
 from agent.watches.script import run_handler
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from agent.agent import Agent
     from agent.forward.messages import Answer
-    from agent.watches.plan import Plan
+    from agent.model.watches import Plan
     from agent.watches.progress import News
 
 __all__ = ["Watches"]

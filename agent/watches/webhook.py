@@ -18,8 +18,8 @@ from agent.net.http_client import AnswerError, Request, send
 from agent.secrets.in_urls import url_secrets
 
 if TYPE_CHECKING:
+    from agent.model.watches import HttpHandler
     from agent.net.dial import Dialer
-    from agent.watches.plan import HttpHandler
     from agent.watches.progress import News
 
 __all__ = ["call_handler"]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.watches.serf_handlers import event_handler_plans
+from agent.model.watches import event_handler_plans
 from agent.watches.watcher import Watches
 from simulations.local.wait import eventually
 from tests.support.agents import running

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 from agent.acl.resolver import RESOLVE_PATH
 from agent.acl.rights import ANONYMOUS, DENIED, AclError
 from agent.acl.rules import parse_rules
-from agent.catalog.consul_fields import INDEXES
 from agent.config.acl_rules import ROOT_IDS
 from agent.decode import Body
 from agent.http.access import MANAGEMENT, OPEN
@@ -20,8 +19,9 @@ from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.reading import FAILED_READ, check_read, index_headers, require_name, store_of
 from agent.logs.lines import Value
+from agent.model.consul_fields import INDEXES
+from agent.model.entries import TokenEntry
 from agent.secrets.credentials import can_be_sent
-from agent.store.entries import TokenEntry
 from agent.store.watch import TOKENS
 from agent.store.writes import ConflictError, DeleteToken, PutToken
 

@@ -6,8 +6,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from agent.acl.needs import to_deregister, to_register
-from agent.catalog.consul_fields import DEREGISTRATION, REGISTRATION, log_warnings
-from agent.catalog.registrations import check_of, node_of, service_of
 from agent.decode import Body
 from agent.http.access import OPEN, READABLE, Access, lists
 from agent.http.api.entries import node_data, node_json, row_data, row_json, service_data
@@ -24,15 +22,17 @@ from agent.http.reading import (
     store_of,
     version_of,
 )
-from agent.store.entries import Deregistration, Registration, folded
+from agent.model.consul_fields import DEREGISTRATION, REGISTRATION, log_warnings
+from agent.model.entries import Deregistration, Registration, folded
+from agent.model.registrations import check_of, node_of, service_of
 from agent.store.watch import NODES, SERVICES, Topic
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from agent.acl.rights import Need, Rights
+    from agent.model.entries import NodeEntry, ServiceEntry
     from agent.store.catalog import Instance
-    from agent.store.entries import NodeEntry, ServiceEntry
 
 __all__ = ["routes"]
 

@@ -6,7 +6,6 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from agent.catalog.definitions import check_definition, status_of
 from agent.decode import Body
 from agent.http.access import own_node, writes
 from agent.http.answers import json_text
@@ -23,12 +22,13 @@ from agent.http.filters.fields import CHECK
 from agent.http.guard import proxy_header
 from agent.http.query import parse_truth, token_of
 from agent.local.maintenance import maintain_node
-from agent.store.entries import Status
+from agent.model.definitions import check_definition, status_of
+from agent.model.entries import Status
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
-    from agent.catalog.definitions import CheckDefinition
+    from agent.model.definitions import CheckDefinition
 
 __all__ = ["check_scripts", "parse_enable", "reason_of", "routes"]
 

@@ -7,12 +7,12 @@ from typing import Any
 
 from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
-from agent.catalog.consul_fields import WRITE, log_warnings
 from agent.decode import Body, DecodeError
 from agent.http.access import OPEN, Access, in_path, lists, reads
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking
+from agent.model.consul_fields import WRITE, log_warnings
 from agent.pools.coordinates import NodeCoordinate
 from gossip.serf.coordinates import DIMENSIONS, Coordinate, is_usable
 

@@ -12,8 +12,8 @@ from agent.http.answers import json_text
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from agent.model.entries import CheckEntry, Entry, NodeEntry, ServiceEntry
     from agent.store.catalog import Instance
-    from agent.store.entries import CheckEntry, Entry, NodeEntry, ServiceEntry
 
 __all__ = [
     "check_data",

@@ -20,14 +20,14 @@ from agent.http.reading import (
     store_of,
     version_of,
 )
-from agent.store.entries import Status, folded
+from agent.model.entries import Status, folded
 from agent.store.watch import Topic
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from agent.model.entries import CheckEntry
     from agent.store.catalog import Catalog, Instance
-    from agent.store.entries import CheckEntry
 
 __all__ = ["routes"]
 

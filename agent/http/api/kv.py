@@ -18,7 +18,7 @@ from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.query import blocking, check_scope
 from agent.http.reading import index_headers, store_of
 from agent.http.routing import Target
-from agent.store.entries import KeyEntry, key_problem
+from agent.model.entries import KeyEntry, key_problem
 from agent.store.watch import Topic
 from agent.store.writes import ConflictError, KeyOperation
 

@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING
 from agent.acl.needs import to_write
 from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
-from agent.catalog.definitions import CheckDefinition, check_definition, service_definition
 from agent.decode import Body
 from agent.http.access import Access, own_node
 from agent.http.error_responses import HttpError
+from agent.model.definitions import CheckDefinition, check_definition, service_definition
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from agent.http.endpoint import Call
-    from agent.store.entries import CheckEntry
+    from agent.model.entries import CheckEntry
 
 __all__ = [
     "CHANGE_CHECK",

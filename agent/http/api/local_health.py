@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from agent.catalog.definitions import MAINTENANCE
 from agent.http.access import in_path, reads
 from agent.http.api.entries import check_shown, service_shown
 from agent.http.api.local_access import (
@@ -16,7 +15,8 @@ from agent.http.api.local_access import (
 )
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
-from agent.store.entries import Status
+from agent.model.definitions import MAINTENANCE
+from agent.model.entries import Status
 
 if TYPE_CHECKING:
     from agent.local.checks import Check

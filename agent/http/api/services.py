@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from operator import attrgetter
 
-from agent.catalog.definitions import service_definition
 from agent.decode import Body
 from agent.http.access import lists
 from agent.http.answers import json_text
@@ -21,6 +20,7 @@ from agent.http.error_responses import HttpError
 from agent.http.filters.fields import SERVICE
 from agent.http.query import parse_truth, token_of
 from agent.local.maintenance import UnknownServiceError, maintain_service
+from agent.model.definitions import service_definition
 
 __all__ = ["routes"]
 

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any
 
 from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
-from agent.catalog.consul_fields import SCOPE, log_warnings
 from agent.decode import Body, DecodeError
 from agent.durations import format_duration, parse_duration
 from agent.http.access import READABLE, Access
@@ -15,7 +14,8 @@ from agent.http.answers import json_text
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.reading import FAILED_READ, check_read, index_headers, require_name, store_of
-from agent.store.entries import SERF_CHECK, SessionEntry, folded
+from agent.model.consul_fields import SCOPE, log_warnings
+from agent.model.entries import SERF_CHECK, SessionEntry, folded
 from agent.store.sessions import Sessions
 from agent.store.watch import SESSIONS, Topic
 from agent.store.writes import CreateSession, EndSessions

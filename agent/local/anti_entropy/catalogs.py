@@ -8,14 +8,14 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Protocol
 from urllib.parse import quote
 
-from agent.catalog.definitions import service_entry
-from agent.catalog.registrations import check_of, deregistration_data, node_of, registration_data
 from agent.decode import Body
 from agent.forward.forwarder import NO_SERVERS
 from agent.forward.messages import MAX_BODY
+from agent.model.definitions import service_entry
+from agent.model.entries import DiskError, NameTakenError, Registration, StoreError
+from agent.model.registrations import check_of, deregistration_data, node_of, registration_data
 from agent.overload import BusyError
 from agent.secrets.credentials import can_be_sent
-from agent.store.entries import DiskError, NameTakenError, Registration, StoreError
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
     from agent.forward.forwarder import Forwarder
     from agent.forward.messages import Answer
-    from agent.store.entries import CatalogWrite, CheckEntry, NodeEntry, ServiceEntry
+    from agent.model.entries import CatalogWrite, CheckEntry, NodeEntry, ServiceEntry
     from agent.store.store import Store
 
 __all__ = [

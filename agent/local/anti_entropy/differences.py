@@ -9,9 +9,9 @@ from dataclasses import dataclass, fields
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from agent.catalog.definitions import CONSUL_SERVICE
 from agent.local.changes import Kind
-from agent.store.entries import SERF_CHECK, CheckEntry, ServiceEntry
+from agent.model.definitions import CONSUL_SERVICE
+from agent.model.entries import SERF_CHECK, CheckEntry, ServiceEntry
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from agent.local.anti_entropy.catalogs import NodeState
     from agent.local.state import LocalState
-    from agent.store.entries import NodeEntry
+    from agent.model.entries import NodeEntry
 
 __all__ = ["Difference", "differences", "node_matches"]
 

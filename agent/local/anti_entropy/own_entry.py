@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.store.entries import NodeEntry
+from agent.model.entries import NodeEntry
 
 if TYPE_CHECKING:
     from agent.config.schema import AgentConfig

@@ -25,8 +25,8 @@ from agent.local.anti_entropy.catalogs import NobodyError, RefusedError
 from agent.local.anti_entropy.differences import differences, node_matches
 from agent.local.changes import Kind
 from agent.logs.lines import Value
+from agent.model.entries import Deregistration, Registration, are_two_nodes
 from agent.pools.names import NAME_ADVICE
-from agent.store.entries import Deregistration, Registration, are_two_nodes
 from gossip.errors import GossipError
 from gossip.waiters import Waiters
 
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from agent.local.anti_entropy.catalogs import CatalogOfNode
     from agent.local.changes import Change
     from agent.local.state import LocalState
-    from agent.store.entries import CatalogWrite, CheckEntry, NodeEntry
+    from agent.model.entries import CatalogWrite, CheckEntry, NodeEntry
 
 __all__ = ["Syncer", "scale"]
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from agent.model.entries import Deregistration, DiskError, KeyEntry, StoreError
 from agent.store import sqlite
 from agent.store.changes import KeysRemoved, LockDelay, SessionEnded
 from agent.store.engine import Committed, Outcome, Pending
-from agent.store.entries import Deregistration, DiskError, KeyEntry, StoreError
 from agent.store.etcd.transaction import MAX_BYTES, Transaction
 from agent.store.writes import Txn
 

@@ -15,9 +15,9 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from agent.clock import now
+from agent.model.entries import DiskError
 from agent.overload import BusyError
 from agent.store.engine import NoLeaderError, Outcome, Pending, UncertainError
-from agent.store.entries import DiskError
 from agent.store.etcd.barrier import Barrier
 from agent.store.etcd.batch import Batch
 from agent.store.etcd.client import LARGE, OUTAGE, Client, DeniedError, EtcdError, RefusedError

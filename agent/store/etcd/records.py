@@ -21,6 +21,15 @@ import struct
 from dataclasses import astuple, dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
+from agent.model.entries import (
+    CheckEntry,
+    KeyEntry,
+    NodeEntry,
+    ServiceEntry,
+    SessionEntry,
+    TokenEntry,
+    folded,
+)
 from agent.secrets.credentials import digest
 from agent.store import rows
 from agent.store.catalog_file import INDEX_GAP
@@ -34,15 +43,6 @@ from agent.store.changes import (
     SessionEnded,
     SessionRenewed,
     TokenRemoved,
-)
-from agent.store.entries import (
-    CheckEntry,
-    KeyEntry,
-    NodeEntry,
-    ServiceEntry,
-    SessionEntry,
-    TokenEntry,
-    folded,
 )
 from agent.store.etcd.client import DeniedError, prefix_end
 

@@ -6,6 +6,15 @@ import asyncio
 import sqlite3
 from typing import TYPE_CHECKING
 
+from agent.model.entries import (
+    CheckEntry,
+    KeyEntry,
+    NodeEntry,
+    ServiceEntry,
+    SessionEntry,
+    TokenEntry,
+    folded,
+)
 from agent.store.changes import (
     Change,
     KeysRemoved,
@@ -14,15 +23,6 @@ from agent.store.changes import (
     Removed,
     SessionEnded,
     TokenRemoved,
-)
-from agent.store.entries import (
-    CheckEntry,
-    KeyEntry,
-    NodeEntry,
-    ServiceEntry,
-    SessionEntry,
-    TokenEntry,
-    folded,
 )
 from agent.store.etcd.client import DeniedError
 from agent.store.etcd.records import NOTES, Head, Record, decode_notes, decode_records, name_of

@@ -7,7 +7,7 @@ from binascii import a2b_base64
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from agent.store.entries import KeyEntry
+from agent.model.entries import KeyEntry
 from agent.store.etcd.client import OUTAGE, Client, DeniedError, EtcdError, Json, encode, prefix_end
 from agent.store.etcd.records import HEAD, MARKERS, NOTES, Head, Record, decode_records
 from agent.store.etcd.transaction import Transaction

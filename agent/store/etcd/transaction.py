@@ -6,7 +6,7 @@ from bisect import bisect_left
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from agent.store.entries import KeyEntry
+from agent.model.entries import KeyEntry
 from agent.store.etcd.client import Json, encode
 from agent.store.etcd.records import (
     HEAD,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from agent.model.entries import Deregistration, Registration
 from agent.store.changes import LockDelayEnded, SessionRenewed, TokenRemoved
-from agent.store.entries import Deregistration, Registration
 from agent.store.rules import keys, sessions, tokens, txn
 from agent.store.rules.catalog import CatalogRules
 from agent.store.writes import (

@@ -15,8 +15,7 @@ import uuid
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from agent.store.changes import Removed
-from agent.store.entries import (
+from agent.model.entries import (
     SERF_CHECK,
     CatalogWrite,
     CheckEntry,
@@ -30,6 +29,7 @@ from agent.store.entries import (
     are_two_nodes,
     folded,
 )
+from agent.store.changes import Removed
 from agent.store.rows import check_from, node_from, service_from
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import sys
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from agent.store.entries import CheckEntry, NodeEntry, ServiceEntry, TokenEntry
+from agent.model.entries import CheckEntry, NodeEntry, ServiceEntry, TokenEntry
 from agent.store.tables import execute
 
 if TYPE_CHECKING:

@@ -13,8 +13,8 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from typing import TYPE_CHECKING, TypeAlias
 
+from agent.model.entries import PREFIX_END, KeyEntry, SessionEntry, StoreError, key_problem
 from agent.store.changes import KeysRemoved, LockDelay
-from agent.store.entries import PREFIX_END, KeyEntry, SessionEntry, StoreError, key_problem
 from agent.store.rows import KEYS, key_from
 from agent.store.writes import ConflictError, KeyOperation
 

@@ -2,7 +2,7 @@
 
 This is what ties locks to gossip: the write that marks serfHealth critical also ends the node's sessions
 and frees their locks, so no reader sees a failed node that still holds one. The exception is an early
-verdict, after which the leader ends them in a later write; see `agent.catalog.grace`.
+verdict, after which the leader ends them in a later write; see `agent.leadership.grace`.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from agent.model.entries import CheckEntry, NodeEntry, SessionEntry, Status, StoreError, folded
 from agent.store.changes import Change, Removed, SessionEnded
-from agent.store.entries import CheckEntry, NodeEntry, SessionEntry, Status, StoreError, folded
 from agent.store.rows import session_from
 from agent.store.rules.catalog import CatalogRules
 from agent.store.rules.keys import free_locks

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from agent.store.entries import (
+from agent.model.entries import (
     CheckEntry,
     Deregistration,
     Entry,

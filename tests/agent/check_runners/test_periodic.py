@@ -8,7 +8,7 @@ import logging
 import pytest
 
 from agent.check_runners.periodic import Periodic, Result
-from agent.store.entries import Status
+from agent.model.entries import Status
 from gossip.tasks import Tasks
 from tests.support.virtual_time import in_virtual_time
 

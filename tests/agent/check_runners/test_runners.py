@@ -6,12 +6,12 @@ import asyncio
 from functools import partial
 from typing import TYPE_CHECKING
 
-from agent.catalog.definitions import check_definition
 from agent.check_runners import runners as module
 from agent.check_runners.periodic import Result
 from agent.check_runners.runners import Runners
 from agent.decode import Body
-from agent.store.entries import Status
+from agent.model.definitions import check_definition
+from agent.model.entries import Status
 from tests.support.virtual_time import in_virtual_time
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from agent.check_runners.script import run_script
-from agent.store.entries import Status
+from agent.model.entries import Status
 from tests.support.agents import eventually
 from tests.support.processes import is_alive, pid_in
 

@@ -11,8 +11,8 @@ import pytest
 
 from agent.check_runners.names import Names
 from agent.check_runners.tcp import connect
+from agent.model.entries import Status
 from agent.net.dial import Dialer, Tls
-from agent.store.entries import Status
 from tests.support.tls import Certificates
 
 if TYPE_CHECKING:

@@ -12,11 +12,11 @@ from urllib.parse import quote
 
 import pytest
 
-from agent.catalog.definitions import ServiceDefinition
 from agent.forward.envelope import is_sealed, open_clear, open_sealed, salt_of, seal
 from agent.forward.messages import Answer, Request, decode_request, encode_answer
 from agent.http.endpoint import Call, Reply
-from agent.store.entries import ServiceEntry
+from agent.model.definitions import ServiceDefinition
+from agent.model.entries import ServiceEntry
 from gossip import Cluster, Config
 from gossip.wire.address import join_host_port
 from tests.support.agents import TestAgent, eventually, running

@@ -12,7 +12,7 @@ import pytest
 
 from agent.config.reload import take_over
 from agent.local.anti_entropy import schedule
-from agent.store.entries import SERF_CHECK
+from agent.model.entries import SERF_CHECK
 from gossip import Cluster, Config
 from gossip.wire.address import join_host_port
 from tests.support.agents import TestAgent, agent_config, eventually, running

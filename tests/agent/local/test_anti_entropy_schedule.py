@@ -12,14 +12,13 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.catalog.definitions import check_definition, service_definition
 from agent.decode import Body
 from agent.local.anti_entropy.catalogs import NobodyError, NodeState, RefusedError
 from agent.local.anti_entropy.schedule import GRACE, PATIENCE, RETRY_INTERVAL, Syncer, scale
 from agent.local.changes import Kind
 from agent.local.state import LocalState
-from agent.overload import BusyError
-from agent.store.entries import (
+from agent.model.definitions import check_definition, service_definition
+from agent.model.entries import (
     CheckEntry,
     Deregistration,
     NodeEntry,
@@ -27,6 +26,7 @@ from agent.store.entries import (
     ServiceEntry,
     Status,
 )
+from agent.overload import BusyError
 from gossip.errors import GossipError
 from tests.support.agents import agent_config
 from tests.support.virtual_time import in_virtual_time
@@ -34,7 +34,7 @@ from tests.support.virtual_time import in_virtual_time
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Coroutine
 
-    from agent.store.entries import CatalogWrite
+    from agent.model.entries import CatalogWrite
 
 NODE = NodeEntry(node="one", address="127.0.0.1", id="", tagged_addresses={"lan": "127.0.0.1"})
 UPDATE = 300.0

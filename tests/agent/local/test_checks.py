@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from agent.catalog.definitions import check_definition
 from agent.check_runners.periodic import Result
 from agent.check_runners.runners import Runners
 from agent.decode import Body
 from agent.local.changes import Changes
 from agent.local.checks import Check, Checks, Source
 from agent.local.files import State
-from agent.store.entries import ServiceEntry, Status
+from agent.model.definitions import check_definition
+from agent.model.entries import ServiceEntry, Status
 from gossip.errors import GossipError
 from tests.support.virtual_time import in_virtual_time
 

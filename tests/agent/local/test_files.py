@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.catalog.definitions import check_definition, service_definition
 from agent.decode import Body
 from agent.local import files as local_files
 from agent.local.files import Folder, LocalFiles, State, check_data, service_data
-from agent.store.entries import Status
+from agent.model.definitions import check_definition, service_definition
+from agent.model.entries import Status
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:

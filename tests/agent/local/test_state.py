@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.catalog.definitions import check_definition, service_definition
 from agent.decode import Body
 from agent.local import state as module
 from agent.local.changes import Kind
 from agent.local.files import Folder, State
 from agent.local.maintenance import UnknownServiceError, maintain_node, maintain_service
 from agent.local.state import LocalState
-from agent.store.entries import Status
+from agent.model.definitions import check_definition, service_definition
+from agent.model.entries import Status
 from gossip.errors import ConfigError, GossipError, LimitError
 from tests.support.agents import agent_config, eventually
 from tests.support.virtual_time import in_virtual_time
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from agent.catalog.definitions import CheckDefinition, ServiceDefinition
     from agent.config.schema import AgentConfig
+    from agent.model.definitions import CheckDefinition, ServiceDefinition
 
 TTL = {"TTL": "10s"}
 

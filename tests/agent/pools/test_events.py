@@ -15,6 +15,7 @@ import re2
 from hypothesis import given
 from hypothesis import strategies as st
 
+from agent.model.entries import ServiceEntry
 from agent.pools import events as module
 from agent.pools.events import (
     EventBuffer,
@@ -24,7 +25,6 @@ from agent.pools.events import (
     event_index,
     new_event,
 )
-from agent.store.entries import ServiceEntry
 from gossip.consul_events import EventError, decode_event, encode_event, is_for_us
 from gossip.errors import LimitError, WireError
 

@@ -10,12 +10,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from agent.catalog.definitions import DefinitionError, service_entry
-from agent.catalog.registrations import check_of, node_of
 from agent.decode import Body, DecodeError
-from agent.store.catalog import Catalog
-from agent.store.engine import Committed
-from agent.store.entries import (
+from agent.model.definitions import DefinitionError, service_entry
+from agent.model.entries import (
     SERF_CHECK,
     CheckEntry,
     Deregistration,
@@ -26,6 +23,9 @@ from agent.store.entries import (
     Status,
     StoreError,
 )
+from agent.model.registrations import check_of, node_of
+from agent.store.catalog import Catalog
+from agent.store.engine import Committed
 from agent.store.rows import load
 from agent.store.sqlite import Database
 from agent.store.watch import ANY_STATE, NODES, SERVICES, Topic, Watch
@@ -33,7 +33,7 @@ from agent.store.watch import ANY_STATE, NODES, SERVICES, Topic, Watch
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from agent.store.entries import CatalogWrite
+    from agent.model.entries import CatalogWrite
 
 T = TypeVar("T")
 

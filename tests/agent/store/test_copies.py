@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from agent.model.entries import Deregistration, NodeEntry, Registration
 from agent.store import copies
-from agent.store.entries import Deregistration, NodeEntry, Registration
 from agent.store.store import Store
 from simulations.local.wait import eventually
 
@@ -204,7 +204,7 @@ KILLED = """
 import asyncio, os, signal, sys
 from pathlib import Path
 from agent.store import copies
-from agent.store.entries import NodeEntry, Registration
+from agent.model.entries import NodeEntry, Registration
 from agent.store.store import Store
 
 def killed(db):

@@ -5,8 +5,8 @@ import threading
 
 import pytest
 
+from agent.model.entries import DiskError
 from agent.store.disk_health import HANGING
-from agent.store.entries import DiskError
 from agent.store.writes import KeyOperation
 from tests.support.agents import eventually
 from tests.support.etcd import opened, put

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from agent.store.entries import CheckEntry, DiskError, NodeEntry, Registration, SessionEntry, Status
+from agent.model.entries import CheckEntry, DiskError, NodeEntry, Registration, SessionEntry, Status
 from agent.store.store import Store
 from agent.store.watch import Topic
 from agent.store.writes import ConflictError, CreateSession, EndSessions, KeyOperation

@@ -14,14 +14,14 @@ from agent.store.store import Store
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from agent.store.entries import NodeEntry
+    from agent.model.entries import NodeEntry
 
 KILLS = 8
 WRITERS = 5
 WRITER = """
 import asyncio, os, sys
 from pathlib import Path
-from agent.store.entries import CheckEntry, Deregistration, NodeEntry, Registration, ServiceEntry
+from agent.model.entries import CheckEntry, Deregistration, NodeEntry, Registration, ServiceEntry
 from agent.store.store import Store
 
 async def write(store, name):

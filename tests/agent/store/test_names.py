@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.store.entries import (
+from agent.model.entries import (
     SERF_CHECK,
     CheckEntry,
     Deregistration,

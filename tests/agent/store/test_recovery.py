@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.store.entries import (
+from agent.model.entries import (
     CheckEntry,
     Deregistration,
     NodeEntry,

@@ -12,9 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.overload import BusyError
-from agent.store import store as store_module
-from agent.store.entries import (
+from agent.model.entries import (
     CheckEntry,
     Deregistration,
     DiskError,
@@ -24,6 +22,8 @@ from agent.store.entries import (
     Status,
     StoreError,
 )
+from agent.overload import BusyError
+from agent.store import store as store_module
 from agent.store.store import Store
 from agent.store.watch import ANY_STATE, NODES, SERVICES, Topic
 from gossip.errors import ConfigError

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.store.entries import NodeEntry, Registration, ServiceEntry, SuspendedError
+from agent.model.entries import NodeEntry, Registration, ServiceEntry, SuspendedError
 from agent.store.store import Store
 from agent.store.watch import NODES
 from tests.support.agents import eventually

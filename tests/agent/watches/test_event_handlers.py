@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.decode import Body
+from agent.model.watches import PlanError, event_handler_plans, watch_definition
 from agent.pools import merged_events as merged
-from agent.watches.plan import PlanError, watch_definition
-from agent.watches.serf_handlers import event_handler_plans
 from agent.watches.watcher import Watches
 from gossip import QueryAnswer
 from tests.agent.process.test_run import client, started
@@ -25,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from agent.watches.plan import Plan
+    from agent.model.watches import Plan
     from tests.agent.process.test_run import Process
     from tests.support.agents import TestAgent
 

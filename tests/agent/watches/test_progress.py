@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from agent.decode import Body
+from agent.model.watches import watch_plan
 from agent.watches.pacing import NO_PROGRESS, POLL
-from agent.watches.plan import watch_plan
 from agent.watches.progress import MAX_RETRY, POSITION_HEADER, AnswerError, News, Progress
 
 SLOW = 5.0

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.pools.event_filters import Filter
-from agent.watches.plan import POOL, QUERY, PlanError, ScriptHandler
-from agent.watches.serf_handlers import event_handler_plans, member_event, query, user_event
+from agent.model.event_filters import Filter
+from agent.model.watches import POOL, QUERY, PlanError, ScriptHandler, event_handler_plans
+from agent.watches.serf_handlers import member_event, query, user_event
 from gossip.events import Member, MemberStatus
 
 

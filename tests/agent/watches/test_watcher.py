@@ -12,15 +12,15 @@ import pytest
 
 from agent.decode import Body
 from agent.forward.messages import Answer
+from agent.model.watches import watch_definition
 from agent.watches import watcher
-from agent.watches.plan import watch_definition
 from agent.watches.progress import Progress
 from agent.watches.watcher import LARGE, Watches
 from tests.support.agents import eventually
 from tests.support.virtual_time import in_virtual_time
 
 if TYPE_CHECKING:
-    from agent.watches.plan import ScriptHandler
+    from agent.model.watches import ScriptHandler
     from agent.watches.progress import News
 
 NODES = watch_definition(Body({"type": "nodes", "token": "t", "args": ["/nonexistent/x"]}))

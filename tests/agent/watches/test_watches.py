@@ -14,7 +14,7 @@ import pytest
 
 from agent.decode import Body
 from agent.http.app import HttpServer
-from agent.watches.plan import watch_definition
+from agent.model.watches import watch_definition
 from agent.watches.watcher import Watches
 from tests.agent.process.test_run import client, started
 from tests.support.agents import TestAgent, eventually, running
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from agent.watches.plan import Plan
+    from agent.model.watches import Plan
 
 
 def plan(kind: str = "event", **keys: Any) -> Plan:

@@ -9,9 +9,9 @@ from urllib.parse import quote
 
 import pytest
 
-from agent.catalog.definitions import check_definition, service_definition
 from agent.decode import Body
 from agent.http.api.checks import MAX_BODY, MAX_UPDATE
+from agent.model.definitions import check_definition, service_definition
 from tests.agent.config.test_reload import reload
 from tests.support.agents import Answer, TestAgent, eventually, running
 from tests.support.processes import is_alive

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.watches.serf_handlers import event_handler_plans
+from agent.model.watches import event_handler_plans
 from agent.watches.watcher import Watches
 from tests.support.agents import eventually, running
 

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.catalog.definitions import ServiceDefinition
 from agent.http.api.tokens import routes
 from agent.http.endpoint import Forwards
 from agent.local.anti_entropy.catalogs import ForwardedCatalog
-from agent.store.entries import ServiceEntry
+from agent.model.definitions import ServiceDefinition
+from agent.model.entries import ServiceEntry
 from tests.agent.process.test_run import client, started
 from tests.support.agents import eventually, running
 from tests.support.forwarding import join, server

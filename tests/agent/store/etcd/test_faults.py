@@ -7,9 +7,9 @@ from contextlib import aclosing
 
 import pytest
 
+from agent.model.entries import NodeEntry, Registration, SessionEntry
 from agent.store import transfer
 from agent.store.engine import NoLeaderError, UncertainError
-from agent.store.entries import NodeEntry, Registration, SessionEntry
 from agent.store.etcd.address import EtcdSettings
 from agent.store.etcd.client import Client, EtcdError, encode, span
 from agent.store.watch import Topic

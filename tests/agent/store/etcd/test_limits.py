@@ -6,8 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.store import transfer
-from agent.store.entries import (
+from agent.model.entries import (
     CheckEntry,
     Deregistration,
     DiskError,
@@ -17,6 +16,7 @@ from agent.store.entries import (
     ServiceEntry,
     SessionEntry,
 )
+from agent.store import transfer
 from agent.store.etcd import snapshot
 from agent.store.etcd.address import EtcdSettings
 from agent.store.etcd.client import Client, span

@@ -6,8 +6,7 @@ import uuid
 
 import pytest
 
-from agent.store import transfer, writes
-from agent.store.entries import (
+from agent.model.entries import (
     CheckEntry,
     Deregistration,
     NodeEntry,
@@ -18,6 +17,7 @@ from agent.store.entries import (
     StoreError,
     TokenEntry,
 )
+from agent.store import transfer, writes
 from agent.store.etcd.address import EtcdSettings
 from agent.store.watch import Topic
 from gossip.errors import GossipError

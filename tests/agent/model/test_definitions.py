@@ -9,7 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.catalog.definitions import (
+from agent.decode import Body, DecodeError
+from agent.local.files import check_data, service_data
+from agent.model.definitions import (
     NOT_RUN,
     CheckDefinition,
     DefinitionError,
@@ -17,9 +19,7 @@ from agent.catalog.definitions import (
     check_definition,
     service_definition,
 )
-from agent.decode import Body, DecodeError
-from agent.local.files import check_data, service_data
-from agent.store.entries import Status
+from agent.model.entries import Status
 
 RUN = {"Interval": "10s"}
 

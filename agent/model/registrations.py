@@ -1,6 +1,6 @@
 """Parses and builds the request bodies of catalog registration and deregistration.
 
-Services are parsed by `agent.catalog.definitions.service_entry`, which accepts both spellings.
+Services are parsed by `agent.model.definitions.service_entry`, which accepts both spellings.
 """
 
 from __future__ import annotations
@@ -8,19 +8,19 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from agent.catalog.consul_fields import CATALOG_CHECK, CATALOG_DEFINITION, SERVICE
-from agent.catalog.definitions import (
+from agent.durations import format_duration
+from agent.model.consul_fields import CATALOG_CHECK, CATALOG_DEFINITION, SERVICE
+from agent.model.definitions import (
     DefinitionError,
     check_service,
     service_entry,
     weights_problem,
 )
-from agent.durations import format_duration
-from agent.store.entries import CheckEntry, NodeEntry, Status
+from agent.model.entries import CheckEntry, NodeEntry, Status
 
 if TYPE_CHECKING:
     from agent.decode import Body
-    from agent.store.entries import Deregistration, Registration, ServiceEntry
+    from agent.model.entries import Deregistration, Registration, ServiceEntry
 
 __all__ = [
     "check_of",
@@ -128,7 +128,7 @@ def deregistration_data(write: Deregistration) -> dict[str, Any]:
 
 
 def service_fields(service: ServiceEntry, name: str) -> dict[str, Any]:
-    """Serialize a service for `agent.catalog.definitions`, with its name under the key `name`."""
+    """Serialize a service for `agent.model.definitions`, with its name under the key `name`."""
     passing, warning = service.weights
     return {
         "ID": service.id,

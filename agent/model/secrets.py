@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from agent.model.watches import HttpHandler
 from agent.secrets.credentials import credentials
 from agent.secrets.in_urls import url_secrets
-from agent.watches.plan import HttpHandler
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from agent.catalog.definitions import CheckDefinition, ServiceDefinition
-    from agent.watches.plan import Plan
+    from agent.model.definitions import CheckDefinition, ServiceDefinition
+    from agent.model.watches import Plan
 
 __all__ = ["secrets_in"]
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from urllib.parse import quote, urlsplit
 
 from agent.decode import DecodeError
-from agent.pools.event_filters import QUERY, Filter
+from agent.model.event_filters import QUERY, Filter, FilterError, parse_filters
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
@@ -29,6 +29,7 @@ __all__ = [
     "Plan",
     "PlanError",
     "ScriptHandler",
+    "event_handler_plans",
     "watch_definition",
     "watch_plan",
 ]
@@ -250,3 +251,33 @@ def _is_token(name: str) -> bool:
 
 def _quoted(text: str) -> str:
     return quote(text, safe="", errors="surrogateescape")
+
+
+def event_handler_plans(entry: str) -> tuple[Plan, ...]:
+    """Parse an ``event_handlers`` entry: ``FILTERS=COMMAND``, or a bare command for all events.
+
+    Queries get a separate plan, so that they do not wait behind other events.
+
+    Raises:
+        PlanError: an event is unknown, or there is no command.
+    """
+    expression, equals, command = entry.partition("=")
+    if not equals:
+        expression, command = "", entry
+    if not command.strip():
+        raise PlanError(f"there is no command in {entry[:60]!r}")
+    if "\0" in command:
+        raise PlanError("a command cannot have a NUL character")
+    try:
+        filters = parse_filters(expression)
+    except FilterError as error:
+        raise PlanError(str(error)) from None
+    handler = ScriptHandler(("/bin/sh", "-c", command))
+    queries = tuple(Filter(QUERY, one.name) for one in filters if one.kind in {QUERY, "*"})
+    others = tuple(one for one in filters if one.kind != QUERY)
+    plans = ((POOL, others), (QUERY, queries))
+    return tuple(
+        Plan(kind=kind, path="", filters=wanted, handler=handler)
+        for kind, wanted in plans
+        if wanted
+    )

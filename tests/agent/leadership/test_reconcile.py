@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, get_args
 
 import pytest
 
-from agent.catalog.reconcile import ALIVE, FAILED, Reconciler, wanted
-from agent.store.entries import (
+from agent.leadership.reconcile import ALIVE, FAILED, Reconciler, wanted
+from agent.model.entries import (
     CheckEntry,
     Deregistration,
     NameTakenError,
@@ -523,7 +523,7 @@ async def test_a_member_that_refutes_its_leave_passes_without_an_event() -> None
 async def test_only_nodes_that_stay_unknown_become_critical(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("agent.catalog.reconcile.UNKNOWN_TIMEOUT", 0.5)
+    monkeypatch.setattr("agent.leadership.reconcile.UNKNOWN_TIMEOUT", 0.5)
     no_agent = member("replaced", tags={"role": "web"})
     async with reconciling(member("lead"), no_agent, isolated=True) as (pool, store, reconciler):
         for name in ("dead", "late", "replaced"):
@@ -564,9 +564,9 @@ def sessions(store: Store) -> list[str]:
 async def test_the_next_leader_ends_kept_sessions_although_a_write_fails(
     monkeypatch: pytest.MonkeyPatch, successor: list[Member]
 ) -> None:
-    monkeypatch.setattr("agent.catalog.reconcile.TICK", 0.01)
-    monkeypatch.setattr("agent.catalog.reconcile.UNKNOWN_TIMEOUT", 0.01)
-    monkeypatch.setattr("agent.catalog.reconcile.keeps_sessions", lambda *_: True)
+    monkeypatch.setattr("agent.leadership.reconcile.TICK", 0.01)
+    monkeypatch.setattr("agent.leadership.reconcile.UNKNOWN_TIMEOUT", 0.01)
+    monkeypatch.setattr("agent.leadership.reconcile.keeps_sessions", lambda *_: True)
     async with reconciling(failed()) as (_, store, reconciler):
         await with_sessions(store)
         await reconciler.full_pass()
@@ -580,7 +580,7 @@ async def test_the_next_leader_ends_kept_sessions_although_a_write_fails(
             return await write(*args, **options)
 
         monkeypatch.setattr(store, "write", failing)
-        monkeypatch.setattr("agent.catalog.reconcile.keeps_sessions", lambda *_: False)
+        monkeypatch.setattr("agent.leadership.reconcile.keeps_sessions", lambda *_: False)
         second = Reconciler(FakePool(*successor), store, "dc1", is_isolated=lambda: True)
         running = asyncio.ensure_future(second.run())
         await eventually(lambda: sessions(store) == ["free"])
@@ -589,7 +589,7 @@ async def test_the_next_leader_ends_kept_sessions_although_a_write_fails(
 
 
 async def test_a_forced_leave_ends_kept_sessions_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.catalog.reconcile.keeps_sessions", lambda *_: True)
+    monkeypatch.setattr("agent.leadership.reconcile.keeps_sessions", lambda *_: True)
     async with reconciling(failed()) as (pool, store, reconciler):
         await with_sessions(store)
         await reconciler.full_pass()

@@ -10,7 +10,7 @@ over all members repairs any differences at startup, after lost events, and ever
 `RECONCILE_INTERVAL`.
 
 The write that makes serfHealth critical ends the sessions that depend on it, except after an early
-verdict (`agent.catalog.grace`). Nothing about those is stored: every leader ends the sessions that
+verdict (`agent.leadership.grace`). Nothing about those is stored: every leader ends the sessions that
 it finds on a failed or unknown node, once their time is up.
 
 Gossip does not tell a restarted leader about members that failed meanwhile, and the leader finds
@@ -30,12 +30,10 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
-from agent.catalog.definitions import CONSUL_SERVICE
-from agent.catalog.grace import keeps_sessions
+from agent.leadership.grace import keeps_sessions
 from agent.logs.lines import Value
-from agent.pools.servers import server_of
-from agent.pools.user_events import NEW_LEADER
-from agent.store.entries import (
+from agent.model.definitions import CONSUL_SERVICE
+from agent.model.entries import (
     SERF_CHECK,
     CheckEntry,
     Deregistration,
@@ -46,6 +44,8 @@ from agent.store.entries import (
     are_two_nodes,
     folded,
 )
+from agent.pools.servers import server_of
+from agent.pools.user_events import NEW_LEADER
 from agent.store.writes import EndSessions
 from gossip.errors import GossipError
 from gossip.events import (
@@ -60,8 +60,8 @@ from gossip.events import (
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 
+    from agent.model.entries import CatalogWrite
     from agent.store.catalog import Catalog
-    from agent.store.entries import CatalogWrite
     from agent.store.store import Store
     from gossip.aio import Cluster
     from gossip.events import Member

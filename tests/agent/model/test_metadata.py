@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.catalog.metadata import meta_problem
+from agent.model.metadata import meta_problem
 
 
 @pytest.mark.parametrize(

@@ -12,10 +12,10 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from agent.catalog.consul_fields import CHECK, SERVICE
-from agent.catalog.metadata import meta_problem
 from agent.durations import format_duration
-from agent.store.entries import SERF_CHECK, ServiceEntry, Status
+from agent.model.consul_fields import CHECK, SERVICE
+from agent.model.entries import SERF_CHECK, ServiceEntry, Status
+from agent.model.metadata import meta_problem
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:

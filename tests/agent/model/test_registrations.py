@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import json
 
-from agent.catalog.definitions import service_entry
-from agent.catalog.registrations import check_of, deregistration_data, node_of, registration_data
 from agent.decode import Body
-from agent.store.entries import (
+from agent.model.definitions import service_entry
+from agent.model.entries import (
     CheckEntry,
     Deregistration,
     NodeEntry,
@@ -15,6 +14,7 @@ from agent.store.entries import (
     ServiceEntry,
     Status,
 )
+from agent.model.registrations import check_of, deregistration_data, node_of, registration_data
 
 NODE = NodeEntry(
     node="web-1 ☃",

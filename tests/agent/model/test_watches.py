@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from agent.decode import Body, DecodeError
-from agent.watches.plan import (
+from agent.model.watches import (
     TYPES,
     HttpHandler,
     PlanError,

@@ -1,1 +1,0 @@
-"""Turns requests, files and gossip into catalog entries. `agent.store` stores them."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 
-from agent.pools.servers import FORWARD_TAG, FORWARD_VERSION
+from agent.model.tags import FORWARD_TAG, FORWARD_VERSION
 from agent.process.file_limit import gossip_share
 from agent.version import BUILD, PROTOCOL_MAX, PROTOCOL_MIN
 from gossip.config import Config

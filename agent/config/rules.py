@@ -18,9 +18,9 @@ from agent.config.addresses import UNIX, bind_problem, decode_rpc_addr, ip_probl
 from agent.config.store_rules import store_problems
 from agent.durations import format_duration
 from agent.forward.messages import MAX_BODY
-from agent.leadership.claims import LEAD_TAG, LONGEST_TAG
 from agent.model.definitions import MAX_CHECKS, MAX_SERVICES
 from agent.model.metadata import meta_problem
+from agent.model.tags import LEAD_TAG, LONGEST_TAG
 from agent.model.watches import MAX_WATCHES, PlanError, event_handler_plans
 from agent.secrets.credentials import MAX_TOKEN, TOKENS, can_be_sent
 from agent.tls.settings import tls_problems, token_warnings

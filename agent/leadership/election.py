@@ -19,14 +19,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.leadership.claims import Claim, Record, follows, may_lead, rank_of
+from agent.leadership.record import Record
+from agent.model.tags import Claim, follows, may_lead, rank_of
 from agent.pools.servers import tag_port
 from gossip.events import MemberStatus
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from agent.leadership.claims import Rank
+    from agent.model.tags import Rank
     from gossip.events import Member
 
 __all__ = ["TURN", "Election"]

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.pools.servers import GRACE_TAG, server_of
+from agent.model.tags import GRACE_TAG
+from agent.pools.servers import server_of
 from gossip.events import MemberStatus
 from gossip.swim.evidence import State
 from gossip.swim.suspicion import suspicion_bounds

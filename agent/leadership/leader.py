@@ -16,11 +16,12 @@ import logging
 import time
 from typing import TYPE_CHECKING
 
-from agent.leadership.claims import LEAD_TAG, Claim, Record, load_record, may_lead, save_record
 from agent.leadership.election import Election
 from agent.leadership.reconcile import Reconciler
+from agent.leadership.record import Record, load_record, save_record
 from agent.local.anti_entropy.catalogs import LeadersCatalog, StoredCatalog
 from agent.logs.lines import Value
+from agent.model.tags import LEAD_TAG, Claim, may_lead
 from agent.store.store import Store
 from gossip.errors import ConfigError, GossipError
 from gossip.events import (

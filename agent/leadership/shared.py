@@ -11,11 +11,11 @@ import logging
 from typing import TYPE_CHECKING
 
 from agent.config.store_rules import etcd_settings
-from agent.leadership.claims import ELECTED, LEAD_TAG, MAX_TERM, Claim
 from agent.leadership.reconcile import Reconciler
 from agent.local.anti_entropy.catalogs import CatalogOfNode, StoredCatalog
 from agent.logs.lines import Value
-from agent.pools.servers import GRACE_TAG, tag_port
+from agent.model.tags import ELECTED, GRACE_TAG, LEAD_TAG, MAX_TERM, Claim
+from agent.pools.servers import tag_port
 from agent.store.etcd.election import Peer
 from agent.store.etcd.engine import EtcdEngine
 from agent.store.etcd.records import MARKERS

@@ -11,34 +11,26 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from agent.leadership.claims import follows, is_elected, may_lead, rank_of
+from agent.model.tags import (
+    FORWARD_TAG,
+    FORWARD_VERSION,
+    follows,
+    is_elected,
+    may_lead,
+    rank_of,
+)
 from gossip.events import MemberStatus
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from agent.leadership.claims import Rank
+    from agent.model.tags import Rank
     from gossip.aio import Cluster
     from gossip.events import Member
     from gossip.wire.address import Address
 
-__all__ = [
-    "FORWARD_TAG",
-    "FORWARD_VERSION",
-    "GRACE_TAG",
-    "Server",
-    "Servers",
-    "leader_of",
-    "server_of",
-    "tag_port",
-]
-
-FORWARD_TAG = "gapi"
-"""Short, because all tags of a member share 512 bytes."""
-FORWARD_VERSION = 1
-GRACE_TAG = "gkeep"
-"""Marks a server on etcd that ends the sessions which an earlier leader kept on a failed node."""
+__all__ = ["Server", "Servers", "leader_of", "server_of", "tag_port"]
 
 
 @dataclass(slots=True, frozen=True)

@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.leadership.claims import LEAD_TAG
-from agent.pools.servers import FORWARD_TAG
+from agent.model.tags import FORWARD_TAG, LEAD_TAG
 from gossip.wire.keyring import encode_key
 from simulations.cluster.agent import FAILED, LEFT
 from simulations.local.wait import eventually

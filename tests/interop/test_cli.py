@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config.parse import parse
-from agent.pools.servers import FORWARD_TAG
+from agent.model.tags import FORWARD_TAG
 from simulations.peers import find_peer
 from tests import ROOT
 from tests.support.agents import eventually

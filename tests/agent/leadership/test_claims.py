@@ -7,16 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.leadership.claims import (
-    LEAD_TAG,
-    LONGEST_TAG,
-    MAX_SINCE,
-    MAX_TERM,
-    Claim,
-    Record,
-    load_record,
-    save_record,
-)
+from agent.leadership.record import Record, load_record, save_record
+from agent.model.tags import LEAD_TAG, LONGEST_TAG, MAX_SINCE, MAX_TERM, Claim
 from gossip.errors import ConfigError
 
 if TYPE_CHECKING:

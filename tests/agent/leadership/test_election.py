@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from agent.leadership.claims import LEAD_TAG, Claim, Record
 from agent.leadership.election import TURN, Election
+from agent.leadership.record import Record
+from agent.model.tags import LEAD_TAG, Claim
 from gossip.events import Member, MemberStatus
 
 ALIVE, LEFT, FAILED = MemberStatus.ALIVE, MemberStatus.LEFT, MemberStatus.FAILED

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config.schema import Ports
-from agent.leadership.claims import load_record
+from agent.leadership.record import load_record
 from gossip.events import MemberStatus
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import SERVER, join
@@ -21,7 +21,7 @@ from tests.support.forwarding import SERVER, join
 if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
-    from agent.leadership.claims import Claim
+    from agent.model.tags import Claim
 
 FAILED = MemberStatus.FAILED
 SOON = 2.0

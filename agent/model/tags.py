@@ -1,50 +1,50 @@
-"""Leadership claims, as stored on disk and published in a gossip tag.
+"""The tags by which our servers publish their abilities and their claim to leadership.
 
 A claim has two numbers. `since` is when its line of leaders began, and `term` counts the leaders of
 that line. A successor keeps `since` and raises `term`. A returning leader therefore ranks behind
 its successor, and a server started by mistake ranks behind both.
 
-    <data_dir>/leadership.json   {"since": 1766166424000, "term": 1, "leader": ""}
-    tag `glead`                  1766166424000.1.1      since, term, 1 if leading or else 0
+    tag `glead`   1766166424000.1.1   since, term, 1 if leading or else 0
 
 The clock is read only to create the first claim, so later clock jumps have no effect.
 """
 
 from __future__ import annotations
 
-import json
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Self, TypeAlias
-
-from gossip.errors import ConfigError
-from gossip.files import write_private
+from typing import TYPE_CHECKING, Self, TypeAlias
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
-    from pathlib import Path
 
     from gossip.events import Member
 
 __all__ = [
     "ELECTED",
+    "FORWARD_TAG",
+    "FORWARD_VERSION",
+    "GRACE_TAG",
     "LEAD_TAG",
     "LONGEST_TAG",
+    "MAX_SINCE",
     "MAX_TERM",
     "Claim",
     "Rank",
-    "Record",
     "follows",
     "is_elected",
-    "load_record",
     "may_lead",
     "rank_of",
-    "save_record",
 ]
 
 Rank: TypeAlias = "tuple[int, int, str, str]"
 """If two servers lead, the one with the smaller rank wins."""
 
+FORWARD_TAG = "gapi"
+"""The newest version of `agent.forward` that a server supports."""
+FORWARD_VERSION = 1
+GRACE_TAG = "gkeep"
+"""Marks a server on etcd that ends the sessions which an earlier leader kept on a failed node."""
 LEAD_TAG = "glead"
 """Short, because all tags of a member share 512 bytes."""
 ELECTED = 0
@@ -130,61 +130,3 @@ def rank_of(member: Member) -> Rank:
     """Return a candidate's rank. One without a claim cannot step down, so it ranks first."""
     claim, _ = Claim.of(member.tags) or (Claim(-1, 0), True)
     return claim.rank(member.tags.get("id", ""), member.name)
-
-
-@dataclass(slots=True, frozen=True)
-class Record:
-    """The election state that a candidate keeps across restarts.
-
-    Attributes:
-        claim: our own claim while we lead, otherwise the leader's last known claim, whose line we
-            may continue. A server in development mode always keeps its own.
-        leader: the name of the server we follow; empty while we lead.
-    """
-
-    claim: Claim
-    leader: str = ""
-
-    @property
-    def leads(self) -> bool:
-        """Whether this server leads."""
-        return not self.leader
-
-
-def load_record(path: Path) -> Record | None:
-    """Read the record, or return None if the file is missing. Blocks.
-
-    Raises:
-        ConfigError: the file is unreadable or damaged.
-    """
-    try:
-        data: Any = json.loads(path.read_bytes())
-        since, term, leader = data["since"], data["term"], data["leader"]
-        if not (_is_number(since, MAX_SINCE) and _is_number(term, MAX_TERM)):
-            raise ValueError("since or term is not an integer in range")
-        if not isinstance(leader, str):
-            raise TypeError("leader is not a string")
-    except FileNotFoundError:
-        return None
-    except OSError as error:
-        raise ConfigError(f"{path} cannot be read: {error.strerror or error}") from error
-    except (ValueError, KeyError, TypeError, RecursionError) as error:
-        raise ConfigError(
-            f"{path} is damaged: {error!r}. Remove it and start again: if another server of this"
-            " datacenter is in bootstrap mode, that one will lead"
-        ) from error
-    return Record(Claim(since, term), leader)
-
-
-def _is_number(value: object, largest: int) -> bool:
-    return type(value) is int and 0 <= value <= largest
-
-
-def save_record(path: Path, record: Record) -> None:
-    """Replace the file atomically and sync it to disk. Blocks, and may raise `OSError`."""
-    data = {
-        "since": record.claim.since,
-        "term": record.claim.term,
-        "leader": record.leader,
-    }
-    write_private(path, json.dumps(data).encode() + b"\n")

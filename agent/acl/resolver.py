@@ -14,10 +14,11 @@ from dataclasses import dataclass
 from hmac import compare_digest
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
-from agent.acl.rights import ANONYMOUS, DENIED, NOT_FOUND, AclError, Rights
+from agent.acl.rights import ANONYMOUS, AclError, Rights
 from agent.acl.rules import Policy, Rules, parse_rules
 from agent.decode import Body
 from agent.logs.lines import Value
+from agent.model.entries import DENIED, NOT_FOUND
 from agent.overload import BusyError
 from agent.secrets.credentials import can_be_sent, digest
 from gossip.errors import GossipError

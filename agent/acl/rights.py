@@ -7,12 +7,10 @@ from typing import NamedTuple
 from agent.acl.rules import Policy, Rules, comparable
 from gossip.errors import GossipError
 
-__all__ = ["ANONYMOUS", "DENIED", "MANAGE", "NOT_FOUND", "AclError", "Need", "Rights"]
+__all__ = ["ANONYMOUS", "MANAGE", "AclError", "Need", "Rights"]
 
 ANONYMOUS = "anonymous"
 """ID of the token for requests without one. It always exists, at first without rules."""
-DENIED = "Permission denied"
-NOT_FOUND = "ACL not found"
 
 
 class AclError(GossipError):

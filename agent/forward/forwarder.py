@@ -24,7 +24,6 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, TypeVar
 
-from agent.acl.rights import DENIED, NOT_FOUND
 from agent.forward.envelope import SALT_SIZE, open_clear, open_sealed, seal
 from agent.forward.messages import (
     MAX_HOPS,
@@ -38,6 +37,7 @@ from agent.forward.pending import Holder, Pending, SupersededError
 from agent.forward.post import Poster, PostError, RefusedError, UnreachedError
 from agent.forward.trust import may_send_token, sealing_key, without_token
 from agent.logs.lines import Value
+from agent.model.entries import DENIED, NOT_FOUND
 from agent.pools.servers import leader_of
 from gossip.errors import GossipError, WireError
 from gossip.wire.address import join_host_port

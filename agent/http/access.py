@@ -12,9 +12,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from agent.acl.needs import may_read
-from agent.acl.rights import DENIED, MANAGE, AclError, Need, Rights
+from agent.acl.rights import MANAGE, AclError, Need, Rights
 from agent.acl.rules import Policy
 from agent.http.endpoint import Call, Forwards, Reply, Route
+from agent.model.entries import DENIED
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable

@@ -16,7 +16,9 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 __all__ = [
+    "DENIED",
     "MAX_KEY_BYTES",
+    "NOT_FOUND",
     "PREFIX_END",
     "SERF_CHECK",
     "CatalogWrite",
@@ -39,6 +41,9 @@ __all__ = [
     "key_problem",
 ]
 
+DENIED = "Permission denied"
+NOT_FOUND = "ACL not found"
+"""Consul's texts for a refused token. Clients search errors for them."""
 SERF_CHECK = "serfHealth"
 """ID of the check that reflects a node's gossip status."""
 MAX_KEY_BYTES = 4096

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from agent.acl.resolver import RESOLVE_PATH
-from agent.acl.rights import ANONYMOUS, DENIED, AclError
+from agent.acl.rights import ANONYMOUS, AclError
 from agent.acl.rules import parse_rules
 from agent.config.acl_rules import ROOT_IDS
 from agent.decode import Body
@@ -20,7 +20,7 @@ from agent.http.error_responses import HttpError
 from agent.http.reading import FAILED_READ, check_read, index_headers, require_name, store_of
 from agent.logs.lines import Value
 from agent.model.consul_fields import INDEXES
-from agent.model.entries import TokenEntry
+from agent.model.entries import DENIED, TokenEntry
 from agent.secrets.credentials import can_be_sent
 from agent.store.watch import TOKENS
 from agent.store.writes import ConflictError, DeleteToken, PutToken

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from agent.acl.needs import may_read, to_run
-from agent.acl.rights import DENIED, Need, Rights
+from agent.acl.rights import Need, Rights
 from agent.decode import Body, DecodeError
 from agent.http.access import Access
 from agent.http.answers import json_text, to_json
@@ -19,7 +19,7 @@ from agent.http.error_responses import HttpError
 from agent.http.query import blocking, check_scope
 from agent.http.reading import store_of
 from agent.model.consul_fields import NODE, SCOPE, log_warnings
-from agent.model.entries import CheckEntry, Entry, KeyEntry, NodeEntry, ServiceEntry
+from agent.model.entries import DENIED, CheckEntry, Entry, KeyEntry, NodeEntry, ServiceEntry
 from agent.model.registrations import check_of, node_of, service_of
 from agent.store.writes import CatalogOperation, KeyOperation, Operation, Result, Txn, TxnError
 

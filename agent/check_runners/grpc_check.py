@@ -12,11 +12,11 @@ import importlib.util
 import logging
 from typing import TYPE_CHECKING
 
-from agent.check_runners.output import cut
 from agent.check_runners.periodic import Result
 from agent.logs.lines import Value
 from agent.model.entries import Status
 from agent.net.dial import DialError, Tls
+from agent.process.captured import cut
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:

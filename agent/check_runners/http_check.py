@@ -11,12 +11,12 @@ import asyncio
 from typing import TYPE_CHECKING
 from urllib.parse import urljoin, urlsplit
 
-from agent.check_runners.output import Tail
 from agent.check_runners.periodic import Result
 from agent.durations import format_duration
 from agent.model.entries import Status
 from agent.net.dial import DialError, Tls
 from agent.net.http_client import AnswerError, Request, send
+from agent.process.captured import Tail
 from agent.secrets.in_urls import hide, shown_url, url_secrets
 
 if TYPE_CHECKING:

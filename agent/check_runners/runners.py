@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Protocol
 from agent.check_runners.alias import ALIAS, ask_catalog
 from agent.check_runners.grpc_check import NEEDS_EXTRA, GrpcClient
 from agent.check_runners.http_check import ask
-from agent.check_runners.names import Names
 from agent.check_runners.periodic import Periodic, Result
 from agent.check_runners.script import run_script
 from agent.check_runners.tcp import connect
@@ -19,6 +18,7 @@ from agent.logs.lines import Value
 from agent.model.definitions import NOT_RUN
 from agent.model.entries import Status
 from agent.net.dial import Dialer, Tls
+from agent.net.names import Names
 from gossip.tasks import Tasks
 
 if TYPE_CHECKING:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.check_runners.output import Tail
 from agent.check_runners.periodic import Result
 from agent.durations import format_duration
 from agent.model.entries import Status
+from agent.process.captured import Tail
 from agent.process.programs import run_program
 
 if TYPE_CHECKING:

@@ -14,12 +14,12 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING
 
 from agent.check_runners.alias import ALIAS, Aliased, judge
-from agent.check_runners.output import cut
 from agent.check_runners.ttl import TtlClock
 from agent.local.changes import Kind
 from agent.local.files import State
 from agent.logs.lines import Value
 from agent.model.entries import CheckEntry, Status, folded
+from agent.process.captured import cut
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:

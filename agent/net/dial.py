@@ -11,7 +11,7 @@ from agent.net.unreachable import why_unreachable
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
-    from agent.check_runners.names import Names
+    from agent.net.names import Names
 
 __all__ = ["DialError", "Dialer", "Tls"]
 

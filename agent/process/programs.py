@@ -26,7 +26,7 @@ from agent.process.inherited import forget, start_known
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 
-    from agent.check_runners.output import Tail
+    from agent.process.captured import Tail
 
 __all__ = ["child_environment", "run_program"]
 

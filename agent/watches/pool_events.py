@@ -12,12 +12,12 @@ import logging
 from collections import deque
 from typing import TYPE_CHECKING
 
-from agent.check_runners.output import MAX_OUTPUT, Tail
 from agent.logs.lines import Value
 from agent.model.event_filters import USER
 from agent.model.watches import QUERY, ScriptHandler
 from agent.monitoring import witnesses
 from agent.pools.merged_events import BACKLOG, MEMBER_KINDS, MergedEvents
+from agent.process.captured import MAX_OUTPUT, Tail
 from agent.process.programs import run_program
 from agent.watches.serf_handlers import member_event, query, user_event
 from gossip.errors import GossipError

@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from agent.check_runners.output import Tail
 from agent.logs.lines import Value
+from agent.process.captured import Tail
 from agent.process.programs import run_program
 
 if TYPE_CHECKING:

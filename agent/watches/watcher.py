@@ -12,10 +12,10 @@ import logging
 from collections import Counter
 from typing import TYPE_CHECKING, assert_never
 
-from agent.check_runners.names import Names
 from agent.logs.lines import Value
 from agent.model.watches import EVENT, KV_TYPES, POOL, QUERY, HttpHandler, ScriptHandler
 from agent.net.dial import Dialer
+from agent.net.names import Names
 from agent.watches.missed import MissedEvents
 from agent.watches.pool_events import PoolEvents
 from agent.watches.progress import PEEK_INTERVAL, AnswerError, Progress

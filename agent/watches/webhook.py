@@ -10,11 +10,11 @@ import logging
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from agent.check_runners.output import Tail
 from agent.durations import format_duration
 from agent.logs.lines import Value
 from agent.net.dial import DialError, Tls
 from agent.net.http_client import AnswerError, Request, send
+from agent.process.captured import Tail
 from agent.secrets.in_urls import url_secrets
 
 if TYPE_CHECKING:

@@ -14,10 +14,10 @@ from h2.connection import H2Connection
 from h2.events import StreamEnded
 
 from agent.check_runners.grpc_check import NEEDS_EXTRA, GrpcClient
-from agent.check_runners.names import Names
 from agent.decode import Body
 from agent.model.definitions import check_definition
 from agent.net.dial import Dialer
+from agent.net.names import Names
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from tests import ROOT

@@ -12,12 +12,12 @@ import pytest
 
 from agent.check_runners import http_check as http
 from agent.check_runners.http_check import MAX_BODY
-from agent.check_runners.names import Names
 from agent.decode import Body
 from agent.model.definitions import check_definition
 from agent.model.entries import Status
 from agent.net.dial import Dialer
 from agent.net.http_client import MAX_HEAD
+from agent.net.names import Names
 from agent.net.unreachable import why_unreachable
 
 if TYPE_CHECKING:

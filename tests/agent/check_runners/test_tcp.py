@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.check_runners.names import Names
 from agent.check_runners.tcp import connect
 from agent.model.entries import Status
 from agent.net.dial import Dialer, Tls
+from agent.net.names import Names
 from tests.support.tls import Certificates
 
 if TYPE_CHECKING:

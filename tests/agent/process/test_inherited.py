@@ -10,7 +10,7 @@ from tests.support.peers import missing
 
 LEAVES_CHILDREN = """
 import asyncio, os, pathlib
-from agent.check_runners.output import Tail
+from agent.process.captured import Tail
 from agent.process.inherited import reap_inherited
 from agent.process.programs import run_program
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import uvloop
 
-from agent.check_runners.output import Tail
+from agent.process.captured import Tail
 from agent.process.programs import run_program
 from tests.support.agents import eventually
 from tests.support.processes import is_alive, pid_in

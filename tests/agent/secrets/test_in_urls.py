@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.check_runners.output import MAX_OUTPUT, Tail
+from agent.process.captured import MAX_OUTPUT, Tail
 from agent.secrets.in_urls import hide, shown_url, url_secrets
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.check_runners.output import MAX_OUTPUT, Tail, cut
+from agent.process.captured import MAX_OUTPUT, Tail, cut
 
 
 @given(st.lists(st.integers(0, 9000), max_size=6))

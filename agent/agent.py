@@ -1,7 +1,7 @@
 """The agent: owns the gossip pools, the local services and checks, and recent user events.
 
 Every agent is in the LAN pool; servers are also in the WAN pool. This module knows nothing about
-HTTP. `agent.process.run` connects the agent to its HTTP server.
+HTTP. `agent.daemon.run` connects the agent to its HTTP server.
 """
 
 from __future__ import annotations
@@ -55,8 +55,8 @@ from gossip.tasks import Tasks
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from agent.config.reload import Reloader
     from agent.config.schema import AgentConfig
+    from agent.daemon.reload import Reloader
     from agent.leadership.leader import Leader
     from agent.leadership.shared import SharedServer
     from agent.model.entries import NodeEntry
@@ -110,9 +110,9 @@ class Agent:
         tls: certificates for connections between agents, if configured.
         sync: keeps the catalog in step with `local`.
         http_port: updated by the HTTP server if the system chose the port.
-        reloader: reloads the configuration; set by `agent.process.run`.
-        watches: the configured watches; set by `agent.process.run`.
-        hide_secrets: redacts the secrets of `config` in the log; set by `agent.process.run`.
+        reloader: reloads the configuration; set by `agent.daemon.run`.
+        watches: the configured watches; set by `agent.daemon.run`.
+        hide_secrets: redacts the secrets of `config` in the log; set by `agent.daemon.run`.
         finished: resolves to the exit code when the agent has left or cannot continue.
     """
 

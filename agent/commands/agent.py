@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 from agent.commands.support.base import FORMAT, Command, CommandError, check_flags
 from agent.config.parse import AGENT_FLAGS, SECRET_FLAGS, parse
 from agent.config.schema import AgentConfigError
+from agent.daemon.early_ports import listen_early
 from agent.flags import UsageError, parse_flags
-from agent.process.early_ports import listen_early
 from agent.process.loading import load
 from agent.process.output import queue_output
 from agent.secrets.in_flags import SecretFlags
@@ -52,7 +52,7 @@ def _run(context: Context) -> int:
                 context.note(problem)
     with listen_early(config) as ports:
         # Import late, so that configuration errors are reported without loading the agent.
-        runner = load("agent.process.run")
+        runner = load("agent.daemon.run")
         return int(runner.run(config, reload=lambda: parse(argv, secrets), before_bind=ports.close))
 
 

@@ -148,7 +148,7 @@ class LocalState:
                 )
 
     def follow(self, config: AgentConfig) -> None:
-        """Apply a reloaded configuration; see `agent.config.reload`."""
+        """Apply a reloaded configuration; see `agent.daemon.reload`."""
         self._config = config
         gone = self._follow_services(config) | self._follow_checks(config, {})
         for check in self.checks:

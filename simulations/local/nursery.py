@@ -26,7 +26,7 @@ from importlib import import_module
 
 from simulations.local.child import prepare_child
 
-PRELOADED = ("agent.cli", "agent.commands.agent", "agent.process.run", "pkgutil", "uvloop")
+PRELOADED = ("agent.cli", "agent.commands.agent", "agent.daemon.run", "pkgutil", "uvloop")
 MAX_MESSAGE = 1 << 20
 
 

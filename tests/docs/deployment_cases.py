@@ -18,7 +18,7 @@ import aiohttp
 import pytest
 import yaml
 
-from agent.process.run import LEAVE_TIMEOUT
+from agent.daemon.run import LEAVE_TIMEOUT
 from simulations.cluster.machines import Router
 from simulations.local.http_requests import request
 from simulations.local.wait import eventually

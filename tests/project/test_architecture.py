@@ -32,7 +32,7 @@ FLOORS = {
     "agent": 4,
     "agent.__main__": 5,
     "agent.cli": 5,
-    "agent.process.run": 5,
+    "agent.daemon.run": 5,
     "agent.commands": 5,
     "agent.http": 5,
     "agent.rpc": 5,

@@ -198,5 +198,5 @@ async def test_a_check_that_cannot_run_is_critical_at_once_and_after_a_restart(
 
 
 def test_the_agent_does_not_import_the_library_by_itself():
-    code = "import sys, agent.process.run; sys.exit('grpclib' in sys.modules)"
+    code = "import sys, agent.daemon.run; sys.exit('grpclib' in sys.modules)"
     subprocess.run([sys.executable, "-c", code], cwd=ROOT, check=True)

@@ -22,7 +22,7 @@ class Runner(types.ModuleType):
     """Stands in for the module that runs an agent."""
 
     def __init__(self) -> None:
-        super().__init__("agent.process.run")
+        super().__init__("agent.daemon.run")
         self.configs: list[AgentConfig] = []
         self.result: int | Exception = 0
         self.reload: Callable[[], AgentConfig] | None = None
@@ -38,7 +38,7 @@ class Runner(types.ModuleType):
 @pytest.fixture
 def runner(monkeypatch: pytest.MonkeyPatch) -> Runner:
     runner = Runner()
-    monkeypatch.setitem(sys.modules, "agent.process.run", runner)
+    monkeypatch.setitem(sys.modules, "agent.daemon.run", runner)
     monkeypatch.setattr("agent.commands.agent.listen_early", lambda _: ExitStack())
     return runner
 

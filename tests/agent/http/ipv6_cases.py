@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config.schema import Addresses, Ports
-from agent.process.run import banner
+from agent.daemon.run import banner
 from agent.rpc.server import RpcServer
 from gossip.errors import ConfigError
 from gossip.wire.address import join_host_port

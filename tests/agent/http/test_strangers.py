@@ -9,7 +9,6 @@ from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
 import pytest
-
 from tests.agent.process.test_run import started
 
 if TYPE_CHECKING:
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
 FEW_FILES = "import resource\nresource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024))\n"
 
 LOOPS = {
-    "asyncio": "import agent.process.run\nagent.process.run._loop_factory = lambda: None\n",
+    "asyncio": "import agent.daemon.run\nagent.process.run._loop_factory = lambda: None\n",
     "uvloop": "import uvloop\n",  # the default when it is installed
 }
 

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config.reload import take_over
 from agent.config.schema import AgentConfig
+from agent.daemon.reload import take_over
 from agent.forward.envelope import seal
 from agent.forward.messages import Request, encode_request
 from agent.forward.post import FORWARD_PATH

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config.reload import take_over
+from agent.daemon.reload import take_over
 from agent.local.anti_entropy import schedule
 from agent.model.entries import SERF_CHECK
 from gossip import Cluster, Config

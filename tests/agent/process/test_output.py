@@ -17,21 +17,21 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.agent.process.test_run import ANY_PORTS, STUCK_RESOLVER
 
 from agent.logs.outlet import MAX_BYTES
-from tests.agent.process.test_run import ANY_PORTS, STUCK_RESOLVER
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 MAIN = "import sys, agent.cli\nsys.exit(agent.cli.main())\n"
 AFTER_THE_BANNER = """
-import agent.process.run, logging, warnings
-log, wait = logging.getLogger("agent.test"), agent.process.run._Process._wait
+import agent.daemon.run, logging, warnings
+log, wait = logging.getLogger("agent.test"), agent.daemon.run._Process._wait
 async def patched(self):
     {}
     return await wait(self)
-agent.process.run._Process._wait = patched
+agent.daemon.run._Process._wait = patched
 """
 HUNG_DISK = (
     "import agent.logs.file, time\nagent.logs.file.LogFile.write = lambda *_: time.sleep(300)\n"
@@ -92,7 +92,7 @@ def agent_args(folder: Path) -> list[str]:
 def running(folder: Path, *argv: str, before: str = "", **options: int | str) -> Iterator[Agent]:
     file = folder / "port"
     before += AFTER_THE_BANNER.format(
-        f"agent.process.run.Path({str(file)!r}).write_text(str(self._http.addresses[0][1]))\n"
+        f"agent.daemon.run.Path({str(file)!r}).write_text(str(self._http.addresses[0][1]))\n"
         "    warnings.warn('a library writes to stderr')"
     )
     with launched(*agent_args(folder), *argv, before=before, **options) as process:

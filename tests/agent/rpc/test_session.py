@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config.reload import take_over
+from agent.daemon.reload import take_over
 from agent.rpc.server import RpcLimits
 from agent.rpc.session import MAX_STREAMS
 from gossip.wire.rpc import encode_request

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 RUN = (
     "import sys\n"
     "from agent.config.parse import parse\n"
-    "from agent.process.run import run\n"
+    "from agent.daemon.run import run\n"
     "from gossip.errors import GossipError\n"
     "try:\n"
     "    sys.exit(run(parse(sys.argv[1:]), reload=lambda: parse(sys.argv[1:])))\n"
@@ -47,8 +47,8 @@ STUCK_RESOLVER = (
     "        time.sleep(300)\n"
     "    return really(host, *args, **options)\n"
     "socket.getaddrinfo = getaddrinfo\n"
-    "import agent.process.run\n"
-    "agent.process.run._loop_factory = lambda: None\n"  # uvloop has a resolver of its own
+    "import agent.daemon.run\n"
+    "agent.daemon.run._loop_factory = lambda: None\n"  # uvloop has a resolver of its own
 )
 
 
@@ -183,7 +183,7 @@ def test_h12_a_client_leaves_on_either_signal_with_code_0_and_a_clean_stderr(
         code, out, err = agent.end(number)
         assert (code, err) == (0, "")
         assert "leaving the pool" in out
-        assert out.rstrip().endswith("agent.process.run: stopped exit=0")
+        assert out.rstrip().endswith("agent.daemon.run: stopped exit=0")
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
@@ -193,7 +193,7 @@ def test_a_server_stays_a_member_and_stops_with_code_0(number: signal.Signals) -
         code, out, err = agent.end(number)
         assert (code, err) == (0, "")
         assert "leaving the pool" not in out
-        assert out.rstrip().endswith("agent.process.run: stopped exit=0")
+        assert out.rstrip().endswith("agent.daemon.run: stopped exit=0")
 
 
 def test_h12_stopping_with_blocked_and_idle_connections_leaves_stderr_clean(
@@ -379,7 +379,7 @@ def test_a_public_address_without_a_key_is_reported() -> None:
 
 def test_nothing_is_loaded_before_it_is_needed() -> None:
     code = (
-        "import sys, agent.process.run\n"
+        "import sys, agent.daemon.run\n"
         "early = {'re2', 'cryptography', 'uvloop', 'aiohttp.web', 'logging.handlers'}\n"
         "print(sorted(early & set(sys.modules)))\n"
     )

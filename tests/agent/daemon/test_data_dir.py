@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.process.data_dir import data_dir
+from agent.daemon.data_dir import data_dir
 from gossip.errors import ConfigError
 from tests.support.files import give_away
 

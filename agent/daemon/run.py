@@ -23,14 +23,14 @@ from typing import TYPE_CHECKING
 
 from agent.agent import Agent
 from agent.config.node_id import ensure_node_id
-from agent.config.reload import Reloader
+from agent.daemon.data_dir import data_dir
+from agent.daemon.notify import ServiceManager
+from agent.daemon.reload import Reloader
 from agent.http.app import HttpServer
 from agent.logs.lines import LogHandler, Value, set_up
 from agent.logs.outlet import Outlet
-from agent.process.data_dir import data_dir
 from agent.process.file_limit import FileWatch, raise_file_limit
 from agent.process.inherited import reap_inherited
-from agent.process.notify import ServiceManager
 from agent.process.output import drain_at_exit, drain_output, queue_output
 from agent.version import PRODUCT, VERSION
 from agent.watches.watcher import Watches

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from agent.commands.support.arguments import read_text, subcommand
 from agent.commands.support.base import FORMAT, Command, CommandError, Context
+from agent.config.etcd import EtcdSettings, parse_members
 from agent.flags import Flag, UsageError
 from agent.model.entries import (
     CheckEntry,
@@ -20,7 +21,6 @@ from agent.model.entries import (
     TokenEntry,
 )
 from agent.store import transfer
-from agent.store.etcd.address import EtcdSettings, parse_members
 from gossip.errors import ConfigError, GossipError
 
 __all__ = ["COMMAND"]

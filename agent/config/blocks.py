@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 __all__ = [
+    "MAX_BODY",
     "WAN_TUNING",
     "Addresses",
     "GossipTuning",
@@ -23,6 +24,9 @@ __all__ = [
     "TelemetrySettings",
     "TlsSettings",
 ]
+
+MAX_BODY = 1024 * 1024
+"""Largest body of a request between agents, in bytes."""
 
 
 @dataclass(frozen=True, kw_only=True)

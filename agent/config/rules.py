@@ -15,15 +15,15 @@ from typing import TYPE_CHECKING
 
 from agent.config.acl_rules import acl_problems, acl_warnings
 from agent.config.addresses import UNIX, bind_problem, decode_rpc_addr, ip_problem
+from agent.config.blocks import MAX_BODY
 from agent.config.store_rules import store_problems
+from agent.config.tls_rules import tls_problems, token_warnings
 from agent.durations import format_duration
-from agent.forward.messages import MAX_BODY
 from agent.model.definitions import MAX_CHECKS, MAX_SERVICES
 from agent.model.metadata import meta_problem
 from agent.model.tags import LEAD_TAG, LONGEST_TAG
 from agent.model.watches import MAX_WATCHES, PlanError, event_handler_plans
 from agent.secrets.credentials import MAX_TOKEN, TOKENS, can_be_sent
-from agent.tls.settings import tls_problems, token_warnings
 from agent.version import PROTOCOL_MAX, PROTOCOL_MIN
 from gossip.config import MAX_RECORD_SIZE
 from gossip.errors import ConfigError

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.store.etcd.address import EtcdSettings, parse_members
+from agent.config.etcd import EtcdSettings, parse_members
 from gossip.errors import ConfigError
 
 if TYPE_CHECKING:

@@ -80,7 +80,13 @@ def run(
         if config.log_file:
             from agent.logs.file import LogFile  # noqa: PLC0415 - rarely needed
 
-            handler.file = drain_at_exit(Outlet("file", LogFile.of(config).write))
+            file = LogFile(
+                config.log_file,
+                max_bytes=config.log_rotate_bytes,
+                max_seconds=config.log_rotate_duration,
+                max_files=config.log_rotate_max_files,
+            )
+            handler.file = drain_at_exit(Outlet("file", file.write))
             handler.report_drops(handler.file)
         with data_dir(config.data_dir), _pid_file(config.pid_file):
             node_id = ensure_node_id(config)

@@ -10,10 +10,10 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, NamedTuple
 
+from agent.config.blocks import MAX_BODY
 from agent.forward.messages import (
     BATCH_PATH,
     MAX_BATCH,
-    MAX_BODY,
     Answer,
     Request,
     decode_answer,

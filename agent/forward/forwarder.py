@@ -186,7 +186,7 @@ class Forwarder:
             dc: the target datacenter.
             method: the HTTP method.
             target: path and query. It must contain ``?dc=`` unless `dc` is our own.
-            body: at most `agent.forward.messages.MAX_BODY` bytes.
+            body: at most `agent.config.blocks.MAX_BODY` bytes.
             token: sent to verified servers only, and omitted otherwise; see `agent.forward.trust`.
             deadline: on the loop's clock; None waits indefinitely.
             hops: the number of agents that have already forwarded the request.

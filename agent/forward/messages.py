@@ -20,6 +20,7 @@ import struct
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from agent.config.blocks import MAX_BODY
 from gossip.errors import WireError
 
 if TYPE_CHECKING:
@@ -28,7 +29,6 @@ if TYPE_CHECKING:
 __all__ = [
     "BATCH_PATH",
     "MAX_BATCH",
-    "MAX_BODY",
     "MAX_HOPS",
     "RAW_HEADERS",
     "TOKEN_HEADER",
@@ -49,8 +49,6 @@ BATCH_PATH = "/v1/internal/batch"
 """The target of a request that contains others; see `agent.forward.batches`."""
 MAX_BATCH = 64
 """Messages in one batch."""
-MAX_BODY = 1024 * 1024
-"""Largest body of a request, bytes."""
 MAX_HEAD = 128 * 1024
 """Largest JSON object in bytes. A request line may have 13 KiB and a token 8 KiB, and JSON
 escaping can make them six times as long."""

@@ -11,7 +11,7 @@ import aiohttp
 
 from agent.net.post_target import PostTarget
 from agent.net.unreachable import why_unreachable
-from agent.tls.settings import server_name
+from agent.tls.verification import server_name
 from gossip.errors import GossipError
 from gossip.wire.address import join_host_port
 from gossip.zones import LINK_LOCAL

@@ -25,6 +25,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from agent.config.blocks import MAX_BODY
 from agent.forward.challenges import Challenges
 from agent.forward.envelope import (
     OVERHEAD,
@@ -37,7 +38,6 @@ from agent.forward.envelope import (
 )
 from agent.forward.messages import (
     BATCH_PATH,
-    MAX_BODY,
     MAX_HEAD,
     Answer,
     Request,
@@ -58,7 +58,7 @@ from agent.http.gate import GateLimits
 from agent.http.guard import Caller, proxy_header
 from agent.http.listener import ACCEPTED, Listener, local_ip, remote_ip
 from agent.logs.lines import Value
-from agent.tls.settings import TLS_ONLY
+from agent.tls.verification import TLS_ONLY
 from gossip.errors import WireError
 
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from agent.http.listener import ACCEPTED
 from agent.logs.lines import Value
-from agent.tls.settings import TLS_ONLY
+from agent.tls.verification import TLS_ONLY
 
 if TYPE_CHECKING:
     from collections import Counter

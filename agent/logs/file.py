@@ -10,13 +10,10 @@ import glob
 import os
 import time
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 from agent.logs.outlet import LineWriter
 from gossip.errors import ConfigError
-
-if TYPE_CHECKING:
-    from agent.config.schema import AgentConfig
 
 __all__ = ["LogFile"]
 
@@ -50,16 +47,6 @@ class LogFile:
             self._start()
         except OSError as error:
             raise ConfigError(f"cannot write log_file {path}: {error.strerror or error}") from error
-
-    @classmethod
-    def of(cls, config: AgentConfig) -> LogFile:
-        """Open the configured log file."""
-        return cls(
-            config.log_file,
-            max_bytes=config.log_rotate_bytes,
-            max_seconds=config.log_rotate_duration,
-            max_files=config.log_rotate_max_files,
-        )
 
     def write(self, *lines: str) -> int:
         """Write lines, rotating when due. Return how many were written before an error."""

@@ -23,8 +23,8 @@ from gossip.files import make_private_folder
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
+    from agent.config.etcd import EtcdSettings
     from agent.store.changes import Change
-    from agent.store.etcd.address import EtcdSettings
 
 __all__ = ["CATALOG", "copy", "mark_restored"]
 

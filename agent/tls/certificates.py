@@ -2,7 +2,7 @@
 
 The output is interchangeable with that of ``consul tls``. Keys are ECDSA on P-256. Only servers get
 the name ``server.<datacenter>.<domain>``, because that name authenticates a server (see
-`agent.tls.settings`).
+`agent.tls.verification`).
 """
 
 from __future__ import annotations

@@ -16,14 +16,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.tls.settings import server_name
+from agent.tls.verification import server_name
 from gossip.errors import ConfigError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from agent.config.blocks import TlsSettings
     from agent.config.schema import AgentConfig
-    from agent.tls.settings import TlsSettings
 
 __all__ = ["Tls", "load_tls"]
 

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from agent.config.blocks import TlsSettings
 from agent.config.schema import AgentConfig
 from agent.tls.contexts import load_tls
-from agent.tls.settings import TlsSettings
 from tests.support.peers import require
 
 if TYPE_CHECKING:

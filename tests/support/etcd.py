@@ -3,7 +3,7 @@
 import asyncio
 from contextlib import asynccontextmanager
 
-from agent.store.etcd.address import EtcdSettings
+from agent.config.etcd import EtcdSettings
 from agent.store.etcd.election import Peer
 from agent.store.etcd.engine import EtcdEngine
 from agent.store.store import Store

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
+from agent.config.blocks import TlsSettings
 from agent.tls.certificates import Authority, make_authority, make_certificate, save_new
-from agent.tls.settings import TlsSettings
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -10,7 +10,8 @@ from urllib.parse import quote, urlencode
 from agent.acl.needs import may_read
 from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
-from agent.forward.messages import MAX_BODY, RAW_HEADERS
+from agent.config.blocks import MAX_BODY
+from agent.forward.messages import RAW_HEADERS
 from agent.http.access import Access, in_path, writes
 from agent.http.answers import json_text
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows

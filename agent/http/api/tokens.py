@@ -9,12 +9,12 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
+from agent.config.tls_rules import token_warnings
 from agent.decode import Body
 from agent.http.access import own_node, writes
 from agent.http.endpoint import Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.secrets.credentials import TOKENS, can_be_sent
-from agent.tls.settings import token_warnings
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

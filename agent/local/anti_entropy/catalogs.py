@@ -8,9 +8,9 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Protocol
 from urllib.parse import quote
 
+from agent.config.blocks import MAX_BODY
 from agent.decode import Body
 from agent.forward.forwarder import NO_SERVERS
-from agent.forward.messages import MAX_BODY
 from agent.model.definitions import service_entry
 from agent.model.entries import DiskError, NameTakenError, Registration, StoreError
 from agent.model.registrations import check_of, deregistration_data, node_of, registration_data

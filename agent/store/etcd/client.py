@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 import aiohttp
 
+from agent.config.etcd import EtcdSettings, parse_members
 from agent.net.post_target import PostTarget
 from agent.net.unreachable import why_unreachable
-from agent.store.etcd.address import EtcdSettings, parse_members
 from gossip.errors import ConfigError, GossipError
 
 if TYPE_CHECKING:

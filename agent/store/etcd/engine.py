@@ -34,7 +34,7 @@ from gossip.tasks import Tasks
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from agent.store.etcd.address import EtcdSettings
+    from agent.config.etcd import EtcdSettings
     from agent.store.mirror import Mirror
     from agent.store.watch import Topic
 

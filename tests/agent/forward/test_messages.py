@@ -7,8 +7,8 @@ import struct
 
 import pytest
 
+from agent.config.blocks import MAX_BODY
 from agent.forward.messages import (
-    MAX_BODY,
     MAX_HEAD,
     RAW_HEADERS,
     Answer,

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from agent.config.blocks import TlsSettings
 from agent.config.schema import AgentConfig
 from agent.daemon.reload import take_over
 from agent.forward.envelope import seal
@@ -20,7 +21,6 @@ from agent.forward.post import FORWARD_PATH
 from agent.http.endpoint import Call, Methods, Reply
 from agent.http.gate import GateLimits
 from agent.tls.contexts import load_tls
-from agent.tls.settings import TlsSettings
 from gossip.errors import ConfigError
 from tests.support.agents import eventually, raw_exchange, running
 from tests.support.forwarding import (

@@ -7,7 +7,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from agent.store.etcd.address import EtcdSettings, parse_members
+from agent.config.etcd import EtcdSettings, parse_members
 from agent.store.etcd.client import Client, EtcdError, span
 from gossip.errors import ConfigError
 from simulations.local.ports import Ports

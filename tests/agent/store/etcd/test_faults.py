@@ -7,10 +7,10 @@ from contextlib import aclosing
 
 import pytest
 
+from agent.config.etcd import EtcdSettings
 from agent.model.entries import NodeEntry, Registration, SessionEntry
 from agent.store import transfer
 from agent.store.engine import NoLeaderError, UncertainError
-from agent.store.etcd.address import EtcdSettings
 from agent.store.etcd.client import Client, EtcdError, encode, span
 from agent.store.watch import Topic
 from agent.store.writes import ConflictError, CreateSession, KeyOperation

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.config.etcd import EtcdSettings
 from agent.model.entries import (
     CheckEntry,
     Deregistration,
@@ -18,7 +19,6 @@ from agent.model.entries import (
 )
 from agent.store import transfer
 from agent.store.etcd import snapshot
-from agent.store.etcd.address import EtcdSettings
 from agent.store.etcd.client import Client, span
 from agent.store.rules.draft import Draft
 from agent.store.sqlite import Loaded

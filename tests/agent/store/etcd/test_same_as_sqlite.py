@@ -6,6 +6,7 @@ import uuid
 
 import pytest
 
+from agent.config.etcd import EtcdSettings
 from agent.model.entries import (
     CheckEntry,
     Deregistration,
@@ -18,7 +19,6 @@ from agent.model.entries import (
     TokenEntry,
 )
 from agent.store import transfer, writes
-from agent.store.etcd.address import EtcdSettings
 from agent.store.watch import Topic
 from gossip.errors import GossipError
 from tests.support.etcd import contents, opened

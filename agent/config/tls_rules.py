@@ -1,27 +1,15 @@
-"""Settings for TLS between agents.
-
-Servers accept forwarded requests on one port (`agent.forward`). A server is verified if the
-configured CA signed its certificate for ``server.<datacenter>.<domain>``. This is Consul's rule for
-``verify_server_hostname``. Tokens are sent only to verified servers; see `agent.forward.trust`.
-
-`agent.tls.contexts` loads the certificates, and is imported only if some are configured.
-"""
+"""Validation of the TLS settings."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
-
-from agent.config.blocks import TlsSettings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from agent.config.schema import AgentConfig
 
-__all__ = ["TLS_ONLY", "TlsSettings", "server_name", "tls_problems", "token_warnings"]
-
-TLS_ONLY = "This server takes TLS only: set verify_outgoing"
-"""The response to a plain connection when TLS is required."""
+__all__ = ["tls_problems", "token_warnings"]
 
 
 def tls_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
@@ -49,8 +37,3 @@ def token_warnings(config: AgentConfig) -> Iterator[str]:
             "tokens are configured and not sent to any server: that needs verify_server_hostname and "
             "ca_file here, and cert_file and key_file on the servers"
         )
-
-
-def server_name(datacenter: str, domain: str) -> str:
-    """Return the name required in the certificate of a datacenter's servers."""
-    return f"server.{datacenter}.{domain.strip('.')}"

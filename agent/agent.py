@@ -24,7 +24,6 @@ from agent.local.anti_entropy.schedule import Syncer
 from agent.local.state import LocalState
 from agent.logs.lines import Value
 from agent.logs.stream import LogStream
-from agent.monitoring.agreement import Agreement
 from agent.monitoring.metrics.measurements import Measurements
 from agent.monitoring.survey import Survey
 from agent.overload import BusyError
@@ -93,6 +92,7 @@ class Agent:
         logs: the stream that log monitors read; empty by default.
 
     Attributes:
+        pools: the LAN pool, and the WAN pool if there is one.
         wan: the WAN pool; None on clients and when it is disabled.
         cluster: this agent's member of the LAN pool.
         seeds: the seeds of the LAN pool.
@@ -165,7 +165,7 @@ class Agent:
         if config.runs_wan:
             wan_pool = self._claiming(wan_pool or config.wan_gossip_config(node_id))
             self.wan = WanPool(config, wan_pool, self.cluster, give_up=self._give_up)
-        self._pools: list[Pool] = [self.lan, *([self.wan] if self.wan else [])]
+        self.pools: list[Pool] = [self.lan, *([self.wan] if self.wan else [])]
         self._server_port: int | None = None
         self.local = LocalState(config, config.local_dir)
         self.servers = Servers(
@@ -201,7 +201,6 @@ class Agent:
         self._leaving: asyncio.Task[None] | None = None
         self._tasks = Tasks(log)
         self.metrics = Measurements(self._tasks)
-        self.agreements = {pool.name: Agreement(pool.cluster, self._tasks) for pool in self._pools}
         self.survey = Survey(
             lambda: self.config,
             self.forwarder,
@@ -230,8 +229,8 @@ class Agent:
         before_bind()
         events = self.cluster.subscribe(limit=BACKLOG)  # a rejoin may deliver events at once
         if self.config.dev:
-            warn_when_joined(self._pools, self._tasks)
-        for pool in self._pools:
+            warn_when_joined(self.pools, self._tasks)
+        for pool in self.pools:
             pool.cluster.on_address_lost = self._lose_address
             await pool.start()
             self._tasks.spawn(self._resend_after_changes(pool.cluster))
@@ -261,7 +260,7 @@ class Agent:
 
     async def join_configured(self) -> None:
         """Join the configured seeds. Raise `JoinError` if no `start_join` address answers."""
-        for pool in self._pools:
+        for pool in self.pools:
             await pool.join_configured()
 
     async def reload(self) -> list[str]:
@@ -294,7 +293,7 @@ class Agent:
             self._syncing.cancel()  # a sync could register us again after the leader removed us
         if self.leading is not None:
             await self.leading.resign()
-        for pool in reversed(self._pools):
+        for pool in reversed(self.pools):
             await pool.leave()
         self._finish(0)
 
@@ -305,7 +304,7 @@ class Agent:
         await self.cache.close()
         await self.acl.close()
         await self.forwarder.close()
-        for pool in reversed(self._pools):
+        for pool in reversed(self.pools):
             await pool.stop()
         if self.leading is not None:
             await self.leading.close()
@@ -336,7 +335,7 @@ class Agent:
             ConfigError: the tags are too long. Nothing was published, because the LAN pool comes
                 first and has the longest tags.
         """
-        for pool in self._pools:
+        for pool in self.pools:
             wan_port = max(self.wan_port, 0) if pool is self.lan else 0
             tags = config.member_tags(
                 self.node_id, wan_port=wan_port, server_port=self._server_port

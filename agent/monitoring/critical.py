@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from agent.local.maintenance import NODE_CHECK, SERVICE_CHECK
 from agent.model.entries import SERF_CHECK, CheckEntry, Status, folded
-from agent.monitoring.phrases import shorten
+from agent.pools.phrases import shorten
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

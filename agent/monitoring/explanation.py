@@ -6,8 +6,8 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from agent.monitoring import witnesses
 from agent.monitoring.outages import check_story
+from agent.pools import witnesses
 from gossip.stories import NOTABLE_STALL, TCP, Story, blame, duration, listing, redact, tell
 from gossip.swim.evidence import Path, Probe, State
 from gossip.wire.address import join_host_port
@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from agent.monitoring.outages import Outages
-    from agent.monitoring.witnesses import Testimony
     from agent.pools.pool import Pool
+    from agent.pools.witnesses import Testimony
     from gossip.swim.evidence import Change
 
 __all__ = ["explain"]

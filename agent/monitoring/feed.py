@@ -68,7 +68,7 @@ class Feed:
 
     def overview(self, shows: Shows, report: Report) -> dict[str, Any]:
         """Return the overview, and keep its agreement current. Streams of one token share it."""
-        self._agent.agreements[self.pool.name].refresh()
+        self.pool.agreement.refresh()
         if report not in self._overviews:
             self._overviews[report] = Overview(self._agent, self.pool, shows, report).render()
         return self._overviews[report]

@@ -10,7 +10,7 @@ from agent.acl.rights import Need
 from agent.acl.rules import Policy
 from agent.model.entries import Status, folded
 from agent.monitoring.critical import is_maintenance, subject_of
-from agent.monitoring.phrases import counted, shorten, some_names
+from agent.pools.phrases import counted, shorten, some_names
 from gossip.stories import listing
 from gossip.swim.evidence import State
 

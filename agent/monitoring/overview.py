@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from agent.monitoring.critical import render_check
 from agent.monitoring.outages import MAX_NAMED, Finding, Outages
-from agent.monitoring.phrases import counted, members_that, roughly, some_names
+from agent.pools.phrases import counted, members_that, roughly, some_names
 from gossip.serf.coordinates import distance
 from gossip.stories import blame
 from gossip.swim.evidence import Path, State, Tcp
@@ -61,7 +61,7 @@ class Overview:
         self._last = {name: latest[name] for name in filter(shows, latest)}
         self._counts = Counter(change.after for change in self._last.values())
         self._size = len(self._last) - self._counts[State.LEFT]
-        comparison = agent.agreements[pool.name].current
+        comparison = pool.agreement.current
         self._agreement = comparison.render(shows) if comparison else None
         self._outages = Outages(agent, pool, report)
         self._datacenters = report.federation.datacenters
@@ -78,7 +78,7 @@ class Overview:
             "Node": self._own,
             "Datacenter": self._agent.config.datacenter,
             "Pool": self._pool.name,
-            "Pools": list(self._agent.agreements),
+            "Pools": [pool.name for pool in self._agent.pools],
             "Address": join_host_port(*self._cluster.local_address),
             "State": first.state,
             "Headline": first.headline,

@@ -21,7 +21,7 @@ from agent.forward.forwarder import is_leaderless
 from agent.model.entries import Status
 from agent.monitoring.critical import Critical, decode_check, summarize
 from agent.monitoring.datacenters import Datacenter, Federation, federation_of, raft_may_lead
-from agent.monitoring.phrases import shorten
+from agent.pools.phrases import shorten
 from agent.secrets.credentials import can_be_sent, digest
 from agent.store.engine import NoLeaderError
 from agent.store.watch import Topic

@@ -12,11 +12,12 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
-from agent.monitoring import witnesses
-from agent.monitoring.change_log import log_changes
-from agent.monitoring.history import History
+from agent.pools import witnesses
+from agent.pools.agreement import Agreement
+from agent.pools.change_log import log_changes
 from agent.pools.coordinates import node_coordinates
 from agent.pools.force_leave import force_leave
+from agent.pools.history import History
 from agent.pools.names import Identities
 from agent.pools.seeds import Seeds
 from gossip.aio import Cluster
@@ -78,6 +79,7 @@ class Pool:
         self.cluster.on_query(witnesses.QUERY, partial(witnesses.testify, self.cluster))
         self._joining: asyncio.Task[None] | None = None
         self._tasks = Tasks(self.log)
+        self.agreement = Agreement(self.cluster, self._tasks)
 
     # Lifecycle
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from agent.logs.lines import Value
 from agent.model.event_filters import USER
 from agent.model.watches import QUERY, ScriptHandler
-from agent.monitoring import witnesses
+from agent.pools import witnesses
 from agent.pools.merged_events import BACKLOG, MEMBER_KINDS, MergedEvents
 from agent.process.captured import MAX_OUTPUT, Tail
 from agent.process.programs import run_program

@@ -178,7 +178,7 @@ WALL_CLOCK = {
 }  # fmt: skip
 """The functions that read the wall clock, by module or class."""
 SHOWS_THE_TIME = {
-    "agent.monitoring.history": {"time"},  # dates the journal
+    "agent.pools.history": {"time"},  # dates the journal
     "gossip.aio": {"time"},  # dates a flight record
     # The validity of a certificate is a range of dates.
     "agent.tls.certificates": {"now"},

@@ -50,7 +50,7 @@ async def overview(call: Call) -> Reply:
 
 async def agreement(call: Call) -> Reply:
     """Tell whether the members see the same."""
-    comparison = await call.agent.agreements[pool_of(call).name].compare()
+    comparison = await pool_of(call).agreement.compare()
     return Reply(comparison.render(visible_members(call)))
 
 

@@ -107,7 +107,7 @@ def _own_series(agent: Agent, pool: Pool, telemetry: Telemetry) -> Iterator[Seri
     # The counts decide first, because `Seeds.isolated` walks the member list.
     isolated = telemetry.members["alive"] <= 1 and pool.seeds.isolated
     yield gauge("gossip.isolated", isolated, pool=pool.name)
-    yield gauge("gossip.views_differ", agent.agreements[pool.name].differing, pool=pool.name)
+    yield gauge("gossip.views_differ", pool.agreement.differing, pool=pool.name)
 
 
 def _agent_series(agent: Agent) -> Iterator[Series]:

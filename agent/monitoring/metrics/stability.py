@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from agent.monitoring.history import History
+    from agent.pools.history import History
 
 __all__ = ["Stability"]
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from agent import cli
-from agent.monitoring.witnesses import QUERY
+from agent.pools.witnesses import QUERY
 from gossip import MemberFailed, MemberSuspected
 from gossip.swim.evidence import State
 from tests.support.agents import eventually, running

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from agent.cli import main
-from agent.monitoring import agreement
+from agent.pools import agreement
 from gossip.events import QueryReceived
 from gossip.swim.evidence import Path, Tcp
 from gossip.wire.messages import Suspect
@@ -84,10 +84,10 @@ async def test_a_difference_is_reported_everywhere_until_it_ends(capsys, monkeyp
         assert seen["Agreement"] == (await one.get("/v1/agent/agreement")).json
         assert seen["Reason"] == "1 of 2 agree. The view differs at two (3 alive)."
         assert capsys.readouterr().out.startswith(seen["Reason"])
-        assert one.agent.agreements["lan"].differing == 1
+        assert one.agent.lan.agreement.differing == 1
 
         theirs.fail("ghost")
-        await eventually(lambda: not one.agent.agreements["lan"].differing)
+        await eventually(lambda: not one.agent.lan.agreement.differing)
         assert (await overview(one))["Headline"] == "All 2 members are alive, and all agree"
 
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from agent.cli import main
-from agent.monitoring import flaps
-from agent.monitoring.flaps import Flaps
+from agent.pools import flaps
+from agent.pools.flaps import Flaps
 from gossip.swim.evidence import Change, State
 from gossip.swim.journal import JOURNAL_SIZE
 from tests.support.agents import WAN

@@ -13,8 +13,8 @@ import time
 from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from agent.monitoring.phrases import members_that, some_names
 from agent.overload import BusyError
+from agent.pools.phrases import members_that, some_names
 from agent.version import REVISION
 from gossip.errors import GossipError
 from gossip.events import MemberStatus, QueryAnswer

@@ -10,7 +10,7 @@ from gossip.stories import tell
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
-    from agent.monitoring.history import History
+    from agent.pools.history import History
     from gossip.aio import Cluster
     from gossip.swim.evidence import Change
 

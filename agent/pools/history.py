@@ -9,7 +9,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from agent.monitoring.flaps import Episode, Flaps
+from agent.pools.flaps import Episode, Flaps
 from gossip.stories import redact, tell
 from gossip.swim.evidence import State
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.pools.keyring import NOT_OURS
+from agent.http.api.key_operations import NOT_OURS
 from gossip.wire.keyring import decode_key, encode_key, fingerprint
 from simulations.local.http_requests import request
 from simulations.local.wait import eventually

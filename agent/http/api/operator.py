@@ -14,10 +14,10 @@ from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
 from agent.decode import Body
 from agent.http.access import Access
+from agent.http.api.key_operations import KEYRING_PATH, METHODS, error_text, operate
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import parse_truth
-from agent.pools.keyring import KEYRING_PATH, METHODS, error_text, operate
 from gossip.wire.keyring import KeyringError, decode_key
 
 if TYPE_CHECKING:

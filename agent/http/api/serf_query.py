@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 from agent.durations import parse_duration
 from agent.http.access import in_path, writes
 from agent.http.api.operator import relay_factor_of
+from agent.http.api.query_replies import Expected
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
-from agent.pools.replies import Expected
 from gossip.events import QueryAck, QueryAnswer
 from gossip.patterns import PatternError, compile_pattern
 from gossip.serf.incoming_queries import INTERNAL_PREFIX

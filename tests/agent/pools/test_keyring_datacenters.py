@@ -11,8 +11,8 @@ from agent.forward.envelope import is_sealed, open_clear, seal
 from agent.forward.messages import Answer as Forwarded
 from agent.forward.messages import Request, decode_answer, encode_request
 from agent.forward.post import Poster
+from agent.http.api.key_operations import NOT_OURS, PoolKeys
 from agent.http.endpoint import Call, Methods, Reply
-from agent.pools.keyring import NOT_OURS, PoolKeys
 from gossip.errors import WireError
 from gossip.events import MemberStatus
 from gossip.wire.keyring import encode_key

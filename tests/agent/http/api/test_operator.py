@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.pools.keyring import PoolKeys, error_text
+from agent.http.api.key_operations import PoolKeys, error_text
 from gossip.events import MemberStatus
 from gossip.keys import KeyResult
 from gossip.wire.keyring import decode_key, encode_key, fingerprint

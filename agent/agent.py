@@ -16,6 +16,9 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from agent.acl.resolver import Resolver
+from agent.events.merged_events import BACKLOG
+from agent.events.recent import EventBuffer, UserEvent, new_event
+from agent.events.user_events import NEW_LEADER, UserEvents
 from agent.forward.cache import Cache
 from agent.forward.forwarder import Forwarder
 from agent.local.anti_entropy.catalogs import ForwardedCatalog
@@ -30,14 +33,11 @@ from agent.overload import BusyError
 from agent.pools.coordinate_table import CoordinateTable
 from agent.pools.coordinates import datacenter_coordinates
 from agent.pools.dev_timings import warn_when_joined
-from agent.pools.events import EventBuffer, UserEvent, new_event
 from agent.pools.force_leave import find_member
 from agent.pools.merge import address_problem, lan_problem
-from agent.pools.merged_events import BACKLOG
 from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings
 from agent.pools.servers import Servers, server_of
-from agent.pools.user_events import NEW_LEADER, UserEvents
 from agent.pools.wan import WanPool
 from agent.process.file_limit import SpareFiles
 from gossip.errors import GossipError
@@ -195,7 +195,10 @@ class Agent:
         self._syncing: asyncio.Task[None] | None = None
         self._watching_dates: asyncio.Task[None] | None = None
         self._user_events = UserEvents(
-            self.cluster, self.events, config.node_name, self.local.services.values()
+            self.cluster,
+            self.events,
+            config.node_name,
+            lambda: (one.entry for one in self.local.services.values()),
         )
         self._asking: Counter[bool] = Counter()  # by whether the client uses Serf's RPC
         self._leaving: asyncio.Task[None] | None = None

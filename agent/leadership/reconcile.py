@@ -30,6 +30,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
+from agent.events.user_events import NEW_LEADER
 from agent.leadership.grace import keeps_sessions
 from agent.logs.lines import Value
 from agent.model.definitions import CONSUL_SERVICE
@@ -45,7 +46,6 @@ from agent.model.entries import (
     folded,
 )
 from agent.pools.servers import server_of
-from agent.pools.user_events import NEW_LEADER
 from agent.store.writes import EndSessions
 from gossip.errors import GossipError
 from gossip.events import (

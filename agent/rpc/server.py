@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from agent.events.merged_events import MergedEvents
 from agent.logs.lines import Value
 from agent.net.listeners import listen_tcp, listen_unix, remove_socket, serve
-from agent.pools.merged_events import MergedEvents
 from agent.process.file_limit import rpc_share
 from agent.rpc.command_error import RpcError
 from agent.rpc.session import Session

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Mapping
 
     from agent.agent import Agent
-    from agent.pools.merged_events import MergedEvents
+    from agent.events.merged_events import MergedEvents
     from gossip.wire.rpc import Request
 
 __all__ = ["Session"]

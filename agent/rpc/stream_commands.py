@@ -9,11 +9,11 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Any
 
+from agent.events.merged_events import MEMBER_KINDS
 from agent.logs.lines import level_of
 from agent.logs.stream import LogEntry, lost
 from agent.model.event_filters import Filter, FilterError
 from agent.model.event_filters import parse_filters as parse_event_filters
-from agent.pools.merged_events import MEMBER_KINDS
 from agent.rpc.command_error import RpcError
 from agent.rpc.commands import render_member
 from gossip.events import Gap, QueryReceived, UserEvent
@@ -22,7 +22,7 @@ from gossip.wire.codec import text, u64
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
-    from agent.pools.merged_events import Shown
+    from agent.events.merged_events import Shown
     from agent.rpc.session import Session
     from gossip.subscriptions import Subscription
     from gossip.wire.rpc import Request
@@ -46,7 +46,7 @@ def parse_filters(expression: str) -> list[Filter]:
 
 
 async def stream(session: Session, request: Request) -> None:
-    """Stream the events that match the filter, coalesced by `agent.pools.merged_events`."""
+    """Stream the events that match the filter, coalesced by `agent.events.merged_events`."""
     filters = parse_filters(text(request.body, b"Type"))
     session.check_room_to_watch()
     subscription = session.events.subscribe(QUEUE, session.counter("rpc_events_dropped"))

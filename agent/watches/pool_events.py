@@ -12,11 +12,11 @@ import logging
 from collections import deque
 from typing import TYPE_CHECKING
 
+from agent.events.merged_events import BACKLOG, MEMBER_KINDS, MergedEvents
 from agent.logs.lines import Value
 from agent.model.event_filters import USER
 from agent.model.watches import QUERY, ScriptHandler
 from agent.pools import witnesses
-from agent.pools.merged_events import BACKLOG, MEMBER_KINDS, MergedEvents
 from agent.process.captured import MAX_OUTPUT, Tail
 from agent.process.programs import run_program
 from agent.watches.serf_handlers import member_event, query, user_event
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from agent.agent import Agent
+    from agent.events.merged_events import Shown
     from agent.model.watches import Plan
-    from agent.pools.merged_events import Shown
     from agent.watches.missed import MissedEvents
     from agent.watches.serf_handlers import Invocation
     from gossip.subscriptions import Subscription

@@ -7,13 +7,13 @@ from functools import cache, partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
+from agent.events.recent import SIZE_LIMIT, UserEvent, check_event
 from agent.http.access import in_path, lists, writes
 from agent.http.answers import to_json
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking, parse_truth
 from agent.http.unsupported import REMOTE_EXEC
-from agent.pools.events import SIZE_LIMIT, UserEvent, check_event
 from agent.watches.progress import MISSED_HEADER, POSITION_HEADER
 
 if TYPE_CHECKING:

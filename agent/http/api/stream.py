@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
+from agent.events.recent import event_index
 from agent.http.access import Access, authorize, own_node
 from agent.http.answers import to_json
 from agent.http.api.agent import render_member
@@ -24,7 +25,6 @@ from agent.http.error_responses import HttpError
 from agent.http.guard import Guard
 from agent.monitoring.feed import Feed
 from agent.monitoring.overview import Shows, round_trip
-from agent.pools.events import event_index
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import msgpack
 import pytest
 
-from agent.pools import merged_events as merged
+from agent.events import merged_events as merged
 from agent.rpc.server import RpcLimits, RpcServer
 from gossip.wire.rpc import encode_request
 from simulations.peers import SerfRpc

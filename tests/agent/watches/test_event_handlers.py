@@ -10,13 +10,13 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.agent.process.test_run import client, started
 
 from agent.decode import Body
+from agent.events import merged_events as merged
 from agent.model.watches import PlanError, event_handler_plans, watch_definition
-from agent.pools import merged_events as merged
 from agent.watches.watcher import Watches
 from gossip import QueryAnswer
-from tests.agent.process.test_run import client, started
 from tests.support.agents import eventually, running
 from tests.support.processes import is_alive, pid_in
 
@@ -24,8 +24,9 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from agent.model.watches import Plan
     from tests.agent.process.test_run import Process
+
+    from agent.model.watches import Plan
     from tests.support.agents import TestAgent
 
 

@@ -12,11 +12,11 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.agent.process.test_run import client, started
 
-from agent.pools import merged_events
+from agent.events import merged_events
 from agent.watches import missed, pool_events
 from gossip import UserEvent
-from tests.agent.process.test_run import client, started
 from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_watches import shell, told
 from tests.support.agents import eventually, running

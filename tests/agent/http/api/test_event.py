@@ -12,9 +12,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from agent.events.recent import UserEvent
 from agent.http.api import event as event_api
 from agent.http.gate import GateLimits
-from agent.pools.events import UserEvent
 from gossip.consul_events import EVENT_PREFIX, encode_event
 from gossip.events import UserEvent as SerfEvent
 from tests.support.agents import Answer, TestAgent, eventually, running
@@ -219,7 +219,7 @@ async def test_cve_2025_11374_a_broken_length_is_a_bad_request(one: TestAgent) -
 async def test_too_many_queued_events_are_429(
     one: TestAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agent.pools.user_events.MAX_FIRING", 0)
+    monkeypatch.setattr("agent.events.user_events.MAX_FIRING", 0)
     answer = await one.put("/v1/event/fire/x")
     assert (answer.status, answer.headers["retry-after"]) == (429, "1")
     assert one.agent.cluster.stats()["event_time"] == "1"

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 import aiohttp
 import pytest
 
-from agent.pools.events import RING_SIZE, new_event
+from agent.events.recent import RING_SIZE, new_event
 from tests.support.agents import eventually
 from tests.support.forwarding import KEY, SERVER, encrypted
 from tests.support.invented import invented

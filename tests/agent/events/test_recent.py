@@ -15,9 +15,8 @@ import re2
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.model.entries import ServiceEntry
-from agent.pools import events as module
-from agent.pools.events import (
+from agent.events import recent as module
+from agent.events.recent import (
     EventBuffer,
     UserEvent,
     check_event,
@@ -25,6 +24,7 @@ from agent.pools.events import (
     event_index,
     new_event,
 )
+from agent.model.entries import ServiceEntry
 from gossip.consul_events import EventError, decode_event, encode_event, is_for_us
 from gossip.errors import LimitError, WireError
 
@@ -194,7 +194,7 @@ def test_a_filter_that_does_not_compile_here_is_an_event_error() -> None:
 
 def test_re2_is_loaded_only_when_a_filter_is_used() -> None:
     code = (
-        "import sys\nfrom agent.pools.events import *\nfrom gossip.consul_events import *\n"
+        "import sys\nfrom agent.events.recent import *\nfrom gossip.consul_events import *\n"
         "e = new_event('deploy')\nassert is_for_us(e, 'n')\n"
         "decode_event(encode_event(e), 1)\nassert 're2' not in sys.modules\n"
         "new_event('deploy', node='x')\nassert 're2' in sys.modules\n"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.pools.merged_events import PERIOD, QUIET, MemberChange, MergedEvents
+from agent.events.merged_events import PERIOD, QUIET, MemberChange, MergedEvents
 from gossip.events import (
     Event,
     MemberJoined,

@@ -8,9 +8,9 @@ from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
+from agent.events.recent import RING_SIZE, UserEvent, check_size
 from agent.logs.lines import Value
 from agent.overload import BusyError
-from agent.pools.events import RING_SIZE, UserEvent, check_size
 from gossip.consul_events import (
     EVENT_PREFIX,
     INTERNAL_PREFIX,
@@ -23,10 +23,10 @@ from gossip.consul_events import (
 from gossip.errors import LimitError, WireError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
-    from agent.local.state import LocalService
-    from agent.pools.events import EventBuffer
+    from agent.events.recent import EventBuffer
+    from agent.model.entries import ServiceEntry
     from gossip.aio import Cluster
     from gossip.events import UserEvent as SerfEvent
 
@@ -47,7 +47,7 @@ HOLD_INTERVAL = 0.05
 class UserEvents:
     """Connects the LAN pool to `kept`, the buffer of recent events.
 
-    Event filters are matched against `node_name` and `services`, which must be a live view.
+    Event filters are matched against `node_name` and the current result of `services`.
     """
 
     def __init__(
@@ -55,7 +55,7 @@ class UserEvents:
         cluster: Cluster,
         kept: EventBuffer,
         node_name: str,
-        services: Iterable[LocalService],
+        services: Callable[[], Iterable[ServiceEntry]],
     ) -> None:
         self._cluster = cluster
         self._kept = kept
@@ -161,5 +161,4 @@ class UserEvents:
 
     def read(self, received: SerfEvent) -> UserEvent | None:
         """Decode an event if it is meant for this agent; see `select_event` for the errors."""
-        services = (service.entry for service in self._services)
-        return select_event(received, self._node_name, services)
+        return select_event(received, self._node_name, self._services())

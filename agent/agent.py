@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from agent.acl.resolver import Resolver
 from agent.events.merged_events import BACKLOG
-from agent.events.recent import EventBuffer, UserEvent, new_event
+from agent.events.recent import EventBuffer
 from agent.events.user_events import NEW_LEADER, UserEvents
 from agent.forward.cache import Cache
 from agent.forward.forwarder import Forwarder
@@ -96,6 +96,7 @@ class Agent:
         wan: the WAN pool; None on clients and when it is disabled.
         cluster: this agent's member of the LAN pool.
         seeds: the seeds of the LAN pool.
+        user_events: fires user events, and adds the received ones to `events`.
         answering: predicates on a query name, true if an external handler may answer the query.
         local: this agent's services and checks.
         leading: runs the election; None if this agent cannot lead.
@@ -194,7 +195,7 @@ class Agent:
         )
         self._syncing: asyncio.Task[None] | None = None
         self._watching_dates: asyncio.Task[None] | None = None
-        self._user_events = UserEvents(
+        self.user_events = UserEvents(
             self.cluster,
             self.events,
             config.node_name,
@@ -473,35 +474,7 @@ class Agent:
         wan = self.wan.cluster if self.wan else None
         return datacenter_coordinates(self.cluster, self.config.datacenter, wan)
 
-    # User events
-
-    async def fire_serf(
-        self, name: str, payload: bytes = b"", *, coalesce: bool = True
-    ) -> UserEvent:
-        """Fire a plain Serf event; see `UserEvents.fire_serf`."""
-        return await self._user_events.fire_serf(name, payload, coalesce=coalesce)
-
-    def read_event(self, received: SerfEvent) -> UserEvent | None:
-        """Decode a user event if it is meant for this agent; see `UserEvents.read`."""
-        return self._user_events.read(received)
-
-    async def fire(
-        self,
-        name: str,
-        payload: bytes = b"",
-        *,
-        node: str = "",
-        service: str = "",
-        tag: str = "",
-    ) -> UserEvent:
-        """Fire a user event in our datacenter. The result has no Lamport time yet.
-
-        `name` has no prefix. `node`, `service` and `tag` are regular expressions that select the
-        recipients. See `UserEvents.fire` for the errors.
-        """
-        event = new_event(name, payload, node=node, service=service, tag=tag)
-        await self._user_events.fire(event)
-        return event
+    # Background work
 
     async def _sync_after_refuting(self) -> None:
         """Sync when the pool had given this agent up: the leader may have removed its services."""
@@ -534,7 +507,7 @@ class Agent:
         async for event in events:
             match event:
                 case SerfEvent():
-                    self._user_events.receive(event)
+                    self.user_events.receive(event)
                     if event.name == NEW_LEADER:
                         self.sync.compare_soon()
                 case QueryReceived():

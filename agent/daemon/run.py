@@ -125,7 +125,9 @@ class _Process:
         self._agent = Agent(config, node_id, logs=handler.watched)
         self._agent.hide_secrets = self._hide_secrets
         self._http = HttpServer(self._agent)
-        self._watches = self._agent.watches = Watches(self._http.ask, self._agent)
+        self._watches = Watches(self._http.ask, self._agent.user_events, config.local_dir)
+        self._agent.watches = self._watches
+        self._agent.answering.append(self._watches.may_answer)
         self._agent.local.use_catalog(self._http.ask)
         self._forward: ForwardListener | None = None
         self._rpc = _rpc_server(self._agent)

@@ -8,7 +8,7 @@ from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from agent.events.recent import RING_SIZE, UserEvent, check_size
+from agent.events.recent import RING_SIZE, UserEvent, check_size, new_event
 from agent.logs.lines import Value
 from agent.overload import BusyError
 from gossip.consul_events import (
@@ -57,26 +57,35 @@ class UserEvents:
         node_name: str,
         services: Callable[[], Iterable[ServiceEntry]],
     ) -> None:
-        self._cluster = cluster
-        self._kept = kept
+        self.cluster = cluster
+        self.kept = kept
         self._node_name = node_name
         self._services = services
         self._firing = 0
         self._newest = 0
         self._held: list[UserEvent] = []
 
-    async def fire(self, event: UserEvent) -> None:
-        """Fire an event in our datacenter.
+    async def fire(
+        self, name: str, payload: bytes = b"", *, node: str = "", service: str = "", tag: str = ""
+    ) -> UserEvent:
+        """Fire an event in our datacenter. The result has no Lamport time yet.
+
+        `node`, `service` and `tag` are regular expressions that select the recipients.
 
         Raises:
+            EventError: the name or a filter is invalid.
             LimitError: the event is too large; nothing was sent.
             BusyError: too many events are waiting to be sent.
         """
+        event = new_event(name, payload, node=node, service=service, tag=tag)
         body = encode_event(event)
-        check_size(event, body, self._cluster.config.user_event_size_limit)
+        check_size(event, body, self.cluster.config.user_event_size_limit)
         await self._send(EVENT_PREFIX + event.name, body, coalesce=False)
+        return event
 
-    async def fire_serf(self, name: str, payload: bytes, *, coalesce: bool) -> UserEvent:
+    async def fire_serf(
+        self, name: str, payload: bytes = b"", *, coalesce: bool = True
+    ) -> UserEvent:
         """Fire a plain Serf event, which runs the handlers of Serf agents, and return it.
 
         With `coalesce`, handlers may receive only the last of several events with this name.
@@ -96,9 +105,9 @@ class UserEvents:
             raise BusyError("too many events wait to be sent")
         self._firing += 1
         try:
-            return await self._cluster.fire(name, payload, coalesce=coalesce)
+            return await self.cluster.fire(name, payload, coalesce=coalesce)
         except LimitError:
-            limit = self._cluster.config.user_event_size_limit
+            limit = self.cluster.config.user_event_size_limit
             raise LimitError(
                 f"user event exceeds configured limit of {limit} bytes after encoding"
             ) from None
@@ -134,14 +143,14 @@ class UserEvents:
         """
         if self._held:
             self._held.append(event)
-        elif event.ltime - max(self._newest, self._cluster.node.ring.min_time) > RING_SIZE:
+        elif event.ltime - max(self._newest, self.cluster.node.ring.min_time) > RING_SIZE:
             self._held.append(event)
             self._release(asyncio.get_running_loop().time() + HOLD_TIMEOUT, complete=False)
         else:
             self._append(event)
 
     def _is_far_ahead(self, event: UserEvent) -> bool:
-        node = self._cluster.node
+        node = self.cluster.node
         holes = node.ring.holes(self._newest + 1, event.ltime, node.event_clock.time)
         return sum(1 for _ in holes) >= RING_SIZE
 
@@ -157,7 +166,7 @@ class UserEvents:
 
     def _append(self, event: UserEvent) -> None:
         self._newest = max(self._newest, event.ltime)
-        self._kept.append(event)
+        self.kept.append(event)
 
     def read(self, received: SerfEvent) -> UserEvent | None:
         """Decode an event if it is meant for this agent; see `select_event` for the errors."""

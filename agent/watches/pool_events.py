@@ -18,7 +18,7 @@ from agent.model.event_filters import USER
 from agent.model.watches import QUERY, ScriptHandler
 from agent.pools import witnesses
 from agent.process.captured import MAX_OUTPUT, Tail
-from agent.process.programs import run_program
+from agent.watches.script import run_logged
 from agent.watches.serf_handlers import member_event, query, user_event
 from gossip.errors import GossipError
 from gossip.events import Gap, MemberStatus, QueryReceived, UserEvent
@@ -27,8 +27,8 @@ from gossip.tasks import Tasks
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from agent.agent import Agent
     from agent.events.merged_events import Shown
+    from agent.events.user_events import UserEvents
     from agent.model.watches import Plan
     from agent.watches.missed import MissedEvents
     from agent.watches.serf_handlers import Invocation
@@ -47,23 +47,24 @@ MAX_ANSWERING = 8
 class PoolEvents:
     """Runs the programs that handle the events and queries of an agent's pool.
 
-    The agent must be started before the first plan runs. User events that arrive earlier, such as
+    The cluster must be started before the first plan runs. User events that arrive earlier, such as
     those of a rejoin, are kept for the first plans. `count` awaits a handler and records whether it
     succeeded.
     """
 
     def __init__(
         self,
-        agent: Agent,
+        user_events: UserEvents,
         count: Callable[[Awaitable[bool]], Awaitable[None]],
         missed: MissedEvents,
     ) -> None:
-        self._agent = agent
+        self._cluster = user_events.cluster
+        self._user_events = user_events
         self._count = count
         self._merged: MergedEvents | None = None
         self._missed = missed
         self._early: Subscription[UserEvent] | None
-        self._early = agent.cluster.subscribe(limit=BACKLOG, kinds=(UserEvent,))
+        self._early = self._cluster.subscribe(limit=BACKLOG, kinds=(UserEvent,))
         self._tasks = Tasks(log)
 
     def forget_early_events(self) -> None:
@@ -119,11 +120,11 @@ class PoolEvents:
     def _events(self) -> MergedEvents:
         if self._merged is None:
             # As in Serf, handlers first see a join for every member, starting with this node.
-            cluster = self._agent.cluster
+            cluster = self._cluster
             alive = [one for one in cluster.members() if one.status is MemberStatus.ALIVE]
             self._merged = MergedEvents(cluster, lambda: None, known=alive, early=self._early)
             self._early = None
-            self._agent.events.listeners.add(self._missed.wake)
+            self._user_events.kept.listeners.add(self._missed.wake)
             self._tasks.spawn(self._merged.run())
         return self._merged
 
@@ -132,7 +133,7 @@ class PoolEvents:
         match event:
             case UserEvent():
                 try:
-                    read = self._agent.read_event(event)
+                    read = self._user_events.read(event)
                 except GossipError:
                     return None  # `UserEvents.receive` logs it
                 return user_event(read.name, event.ltime, read.payload) if read else None
@@ -143,7 +144,7 @@ class PoolEvents:
 
     async def _answer_all(self, plan: Plan) -> None:
         places = asyncio.Semaphore(MAX_ANSWERING)
-        cluster = self._agent.cluster
+        cluster = self._cluster
         async with (
             asyncio.TaskGroup() as answering,
             cluster.subscribe(limit=QUEUE, kinds=(QueryReceived,)) as queries,
@@ -170,7 +171,7 @@ class PoolEvents:
         try:
             if output.total > MAX_OUTPUT:
                 raise GossipError(f"the program printed {output.total} bytes")
-            await self._agent.cluster.respond(asked, output.data)
+            await self._cluster.respond(asked, output.data)
         except GossipError as error:
             log.warning("query not answered name=%s error=%s", Value(asked.name), Value(error))
             return False
@@ -179,19 +180,9 @@ class PoolEvents:
     async def _run(self, plan: Plan, call: Invocation, output: Tail) -> bool:
         """Run a plan's program, log its output, and return whether it succeeded."""
         assert isinstance(plan.handler, ScriptHandler)  # noqa: S101 - see `agent.model.watches`
-        args = plan.handler.args
-        what = Value(f"{call.kind}:{call.name}" if call.name else call.kind)
-        env = call.environment(self._agent.cluster.local_member())
-        try:
-            code = await run_program(args, output, stdin=call.stdin, env=env)
-        except (OSError, RuntimeError, ValueError) as error:  # out of threads, or NUL in a name
-            reason = error.strerror if isinstance(error, OSError) else error
-            log.error("event handler cannot run event=%s error=%s", what, Value(reason))
-            return False
-        if code:
-            log.error("event handler failed event=%s code=%d", what, code)
-        log.debug("event handler said event=%s output=%s", what, Value(output.captured()))
-        return code == 0
+        what = f"{call.kind}:{call.name}" if call.name else call.kind
+        env = call.environment(self._cluster.local_member())
+        return await run_logged(("event", what), plan.handler.args, output, call.stdin, env)
 
 
 def _wants(plan: Plan, call: Invocation) -> bool:

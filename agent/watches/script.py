@@ -1,4 +1,4 @@
-"""Script handlers: receive the result on stdin and its index in ``CONSUL_INDEX``."""
+"""Runs the program of a watch or of an event handler, and logs the outcome."""
 
 from __future__ import annotations
 
@@ -10,29 +10,47 @@ from agent.process.captured import Tail
 from agent.process.programs import run_program
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
     from agent.model.watches import ScriptHandler
     from agent.watches.progress import News
 
-__all__ = ["run_handler"]
+__all__ = ["run_handler", "run_logged"]
 
 log = logging.getLogger(__name__)
 
+# The formats differ, because the log limits repeats by format.
+_LINES = {
+    kind: (
+        f"{kind} handler cannot run {field}=%s error=%s",
+        f"{kind} handler failed {field}=%s code=%d",
+        f"{kind} handler said {field}=%s output=%s",
+    )
+    for kind, field in (("watch", "handler"), ("event", "event"))
+}
+
 
 async def run_handler(handler: ScriptHandler, news: News) -> bool:
-    """Run the handler, log its output, and return whether it succeeded."""
-    output = Tail()
-    program = Value(handler.args[0])
+    """Run a watch's handler with the result on stdin and its index in ``CONSUL_INDEX``."""
+    env = {"CONSUL_INDEX": str(news.index)}
+    return await run_logged(("watch", handler.args[0]), handler.args, Tail(), news.data, env)
+
+
+async def run_logged(
+    subject: tuple[str, str],
+    args: Sequence[str],
+    output: Tail,
+    stdin: bytes,
+    env: Mapping[str, str],
+) -> bool:
+    """Return whether a program succeeded. `subject` is ``watch`` or ``event``, and a name."""
+    (cannot_run, failed, said), name = _LINES[subject[0]], Value(subject[1])
     try:
-        code = await run_program(
-            handler.args,
-            output,
-            stdin=news.data,
-            env={"CONSUL_INDEX": str(news.index)},
-        )
-    except OSError as error:
-        log.error("watch handler cannot run handler=%s error=%s", program, error.strerror or error)
+        code = await run_program(args, output, stdin=stdin, env=env)
+    except (OSError, RuntimeError, ValueError) as error:  # out of threads, or NUL in a name
+        log.error(cannot_run, name, Value(getattr(error, "strerror", None) or error))
         return False
     if code:
-        log.error("watch handler failed handler=%s code=%d", program, code)
-    log.debug("watch handler said handler=%s output=%s", program, Value(output.captured()))
+        log.error(failed, name, code)
+    log.debug(said, name, Value(output.captured()))
     return code == 0

@@ -26,8 +26,9 @@ from gossip.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator
+    from pathlib import Path
 
-    from agent.agent import Agent
+    from agent.events.user_events import UserEvents
     from agent.forward.messages import Answer
     from agent.model.watches import Plan
     from agent.watches.progress import News
@@ -51,19 +52,20 @@ PEEK_TIMEOUT = 1.0
 class Watches:
     """Runs the watches of one agent.
 
-    `ask(target, token)` runs a GET inside the agent. `agent` is required for plans that handle pool
-    events or queries.
+    `ask(target, token)` runs a GET inside the agent. `user_events` is required for plans that
+    handle pool events or queries. `folder` keeps the count of missed events across a restart.
     """
 
     def __init__(
-        self, ask: Callable[[str, str], Awaitable[Answer]], agent: Agent | None = None
+        self,
+        ask: Callable[[str, str], Awaitable[Answer]],
+        user_events: UserEvents | None = None,
+        folder: Path | None = None,
     ) -> None:
         self._ask = ask
-        self._missed = MissedEvents(agent.config.local_dir if agent else None)
-        self._pool = None if agent is None else PoolEvents(agent, self._count, self._missed)
-        self._starting = agent is not None
-        if agent is not None:
-            agent.answering.append(self._may_answer)
+        self._missed = MissedEvents(folder)
+        self._pool = user_events and PoolEvents(user_events, self._count, self._missed)
+        self._starting = user_events is not None
         self._names = Names()
         self._dialer = Dialer(self._names)
         self._running: list[tuple[Plan, asyncio.Task[None]]] = []
@@ -112,12 +114,13 @@ class Watches:
         """Return the gauges ``watching`` and ``handling``, and the cumulative counters."""
         return {"watching": len(self._running), "handling": self._handling, **self._counts}
 
-    def _may_answer(self, name: str) -> bool:
+    def may_answer(self, name: str) -> bool:
+        """Whether a running plan takes queries with this name."""
         return any(one.takes(QUERY, name) for plan, _ in self._running for one in plan.filters)
 
     async def _run(self, plan: Plan, *, from_start: bool) -> None:
         if plan.filters:
-            assert self._pool is not None  # noqa: S101 - such plans require an agent
+            assert self._pool is not None  # noqa: S101 - such plans require the pool
             await self._pool.run(plan)
             return
         progress = Progress(plan, wait=WAIT, from_start=from_start)

@@ -52,9 +52,11 @@ async def fire(call: Call) -> Reply:
     if _is_serf(call):
         coalesce = _truth(call, "coalesce", default=True)
         return Reply(
-            render_event(await call.agent.fire_serf(call.rest, payload, coalesce=coalesce))
+            render_event(
+                await call.agent.user_events.fire_serf(call.rest, payload, coalesce=coalesce)
+            )
         )
-    event = await call.agent.fire(
+    event = await call.agent.user_events.fire(
         call.rest,
         payload,
         node=call.get("node"),

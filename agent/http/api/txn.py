@@ -8,7 +8,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from agent.acl.needs import may_read, to_run
-from agent.acl.rights import Need, Rights
 from agent.decode import Body, DecodeError
 from agent.http.access import Access
 from agent.http.answers import json_text, to_json
@@ -25,6 +24,8 @@ from agent.store.writes import CatalogOperation, KeyOperation, Operation, Result
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+
+    from agent.acl.rights import Need, Rights
 
 __all__ = ["routes"]
 

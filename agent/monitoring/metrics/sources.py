@@ -64,7 +64,7 @@ def read_series(agent: Agent) -> list[Series]:
     pools = {pool: pool.cluster.telemetry() for pool in (agent.lan, agent.wan) if pool}
     series = [*_consul_series(list(pools.values())), *_agent_series(agent)]
     for pool, telemetry in pools.items():
-        series += _own_series(agent, pool, telemetry)
+        series += _own_series(pool, telemetry)
     return series
 
 
@@ -86,7 +86,7 @@ def _consul_series(pools: Sequence[Telemetry]) -> Iterator[Series]:
     yield gauge("consul.memberlist.health.score", max(scores, default=0))
 
 
-def _own_series(agent: Agent, pool: Pool, telemetry: Telemetry) -> Iterator[Series]:
+def _own_series(pool: Pool, telemetry: Telemetry) -> Iterator[Series]:
     dropped = dict.fromkeys(_DROPS, 0)
     for stat, count in telemetry.stats.items():
         if reason := drop_reason(stat):

@@ -9,8 +9,8 @@ import uuid
 from contextlib import suppress
 
 import pytest
-from tests.agent.process.test_run import client, started
 
+from tests.agent.daemon.test_run import client, started
 from tests.support.agents import eventually
 
 

@@ -12,12 +12,12 @@ import time
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.agent.process.test_run import client, started
 
 from agent.config.schema import AgentConfig, GossipTuning, HttpConfig, Limits, Ports
 from agent.daemon.reload import Reloader, take_over
 from gossip.errors import ConfigError, GossipError
 from gossip.events import MemberStatus
+from tests.agent.daemon.test_run import client, started
 from tests.support.agents import WAN, TestAgent, eventually, running
 
 if TYPE_CHECKING:

@@ -374,7 +374,7 @@ def test_the_pid_file_is_there_while_the_agent_runs(tmp_path: Path) -> None:
 
 
 def test_a_public_address_without_a_key_is_reported() -> None:
-    run_in_own_network("empty", "tests/agent/process/public_address_cases.py", within=110)
+    run_in_own_network("empty", "tests/agent/daemon/public_address_cases.py", within=110)
 
 
 def test_nothing_is_loaded_before_it_is_needed() -> None:

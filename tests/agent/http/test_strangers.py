@@ -9,12 +9,13 @@ from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.agent.process.test_run import started
+
+from tests.agent.daemon.test_run import started
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.agent.process.test_run import Process
+    from tests.agent.daemon.test_run import Process
 
 FEW_FILES = "import resource\nresource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024))\n"
 

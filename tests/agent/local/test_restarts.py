@@ -9,12 +9,12 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any
 
-from tests.agent.process.test_run import client, started
+from tests.agent.daemon.test_run import client, started
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.agent.process.test_run import Process
+    from tests.agent.daemon.test_run import Process
 
 
 def get(agent: Process, path: str) -> Any:

@@ -17,9 +17,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.agent.process.test_run import ANY_PORTS, STUCK_RESOLVER
 
 from agent.logs.outlet import MAX_BYTES
+from tests.agent.daemon.test_run import ANY_PORTS, STUCK_RESOLVER
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

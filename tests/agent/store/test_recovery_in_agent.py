@@ -7,7 +7,7 @@ import signal
 import subprocess
 from typing import TYPE_CHECKING
 
-from tests.agent.process.test_run import Process, started
+from tests.agent.daemon.test_run import Process, started
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -10,13 +10,13 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.agent.process.test_run import client, started
 
 from agent.decode import Body
 from agent.events import merged_events as merged
 from agent.model.watches import PlanError, event_handler_plans, watch_definition
 from agent.watches.watcher import Watches
 from gossip import QueryAnswer
+from tests.agent.daemon.test_run import client, started
 from tests.support.agents import eventually, running
 from tests.support.processes import is_alive, pid_in
 
@@ -24,9 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from tests.agent.process.test_run import Process
-
     from agent.model.watches import Plan
+    from tests.agent.daemon.test_run import Process
     from tests.support.agents import TestAgent
 
 
@@ -39,7 +38,8 @@ def _soon(monkeypatch: pytest.MonkeyPatch) -> None:
 @asynccontextmanager
 async def handling(one: TestAgent, *plans: Plan | str) -> AsyncIterator[Watches]:
     """Run an agent's watches with these plans or Serf handler entries."""
-    watches = Watches(one.http.ask, one.agent)
+    watches = Watches(one.http.ask, one.agent.user_events, one.agent.config.local_dir)
+    one.agent.answering.append(watches.may_answer)
     watches.follow(
         [
             found
@@ -112,7 +112,7 @@ async def test_queries_are_answered_while_an_event_is_handled(
     os.mkfifo(gate)
     entry = f"user,query=test $SERF_EVENT = user && cat {gate} || echo free"
     async with handling(one, entry) as watches:
-        await one.agent.fire_serf("slow", coalesce=False)
+        await one.agent.user_events.fire_serf("slow", coalesce=False)
         await eventually(lambda: watches.stats()["handling"] == 1)
         assert await answers(one, "load") == [b"free\n"]
         await asyncio.to_thread(gate.write_text, "go")
@@ -123,11 +123,11 @@ async def test_handlers_receive_events_in_order_under_their_plain_names(
 ) -> None:
     file = tmp_path / "told"
     async with handling(one, f"user=(echo $SERF_USER_EVENT $SERF_USER_LTIME; cat) >>{file}"):
-        await one.agent.fire_serf("plain", b"v1", coalesce=False)
-        await one.agent.fire("consuls", b"v2")
-        await one.agent.fire("for-others", b"v3", node="^x$")
+        await one.agent.user_events.fire_serf("plain", b"v1", coalesce=False)
+        await one.agent.user_events.fire("consuls", b"v2")
+        await one.agent.user_events.fire("for-others", b"v3", node="^x$")
         await one.agent.cluster.fire("consul:new-leader", b"x", coalesce=False)
-        await one.agent.fire_serf("last", coalesce=False)
+        await one.agent.user_events.fire_serf("last", coalesce=False)
         await eventually(lambda: file.exists() and "last" in file.read_text())
 
     assert file.read_text() == "plain 1\nv1\nconsuls 2\nv2\nlast 5\n"

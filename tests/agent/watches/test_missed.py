@@ -12,11 +12,11 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.agent.process.test_run import client, started
 
 from agent.events import merged_events
 from agent.watches import missed, pool_events
 from gossip import UserEvent
+from tests.agent.daemon.test_run import client, started
 from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_watches import shell, told
 from tests.support.agents import eventually, running
@@ -40,7 +40,7 @@ def busy(file: Path, gate: Path) -> str:
 async def fire(one: TestAgent, *names: str) -> None:
     count = one.agent.events.count + len(names)
     for name in names:
-        await one.agent.fire(name)
+        await one.agent.user_events.fire(name)
     await eventually(lambda: one.agent.events.count == count)
 
 
@@ -91,11 +91,11 @@ async def test_a_slow_event_handler_keeps_the_newest_events_and_counts_only_its_
     monkeypatch.setattr(pool_events, "QUEUE", 2)
     file, gate = tmp_path / "told", tmp_path / "gate"
     async with handling(one, f"user:a={busy(file, gate)}"):
-        await one.agent.fire("a", b"0")
+        await one.agent.user_events.fire("a", b"0")
         await eventually(lambda: bool(told(file)))
         for number in range(1, 6):
-            await one.agent.fire("a", b"%d" % number)
-            await one.agent.fire("other")
+            await one.agent.user_events.fire("a", b"%d" % number)
+            await one.agent.user_events.fire("other")
         await eventually(lambda: one.agent.events.count == 11)
         gate.touch()
         await eventually(lambda: told(file) == [0, 4, 5])
@@ -115,7 +115,7 @@ async def test_the_count_of_waiting_events_is_written_when_the_disk_has_room_aga
     async with handling(one, "user=true"):
         with monkeypatch.context() as disk:
             disk.setattr(missed, "write_private", full)
-            await one.agent.fire_serf("delayed")
+            await one.agent.user_events.fire_serf("delayed")
             await eventually(lambda: "No space left" in caplog.text)
         await eventually(file.exists)
 
@@ -170,7 +170,7 @@ async def test_a_restarted_server_gives_the_missed_events_to_its_list_and_handle
         json.dumps({"watches": [watch], "event_handlers": [f"user=cat >>{handled}"]})
     )
     argv = client(tmp_path, "-server", f"-config-file={settings}", f"-retry-join={one.gossip}")
-    await one.agent.fire("old", b"-1")
+    await one.agent.user_events.fire("old", b"-1")
     with started(*argv) as agent:
         await asyncio.to_thread(agent.until, "joined nodes")
         port = agent.lan_port
@@ -178,7 +178,7 @@ async def test_a_restarted_server_gives_the_missed_events_to_its_list_and_handle
             await asyncio.to_thread(agent.get, "/v1/agent/leave", "PUT")
         await asyncio.to_thread(agent.end, None if leaves else signal.SIGTERM)
     for number in range(10):
-        await one.agent.fire("missed", b"%d" % number)
+        await one.agent.user_events.fire("missed", b"%d" % number)
 
     with started(*argv, f"-serf-lan-port={port}") as agent:
         await asyncio.to_thread(agent.until, "Log data")

@@ -237,7 +237,7 @@ async def test_an_empty_list_has_index_one(one: TestAgent) -> None:
 
 async def test_three_hundred_events_leave_the_newest_256_in_order(one: TestAgent) -> None:
     for number in range(300):
-        await one.agent.fire("even" if number % 2 == 0 else "odd", str(number).encode())
+        await one.agent.user_events.fire("even" if number % 2 == 0 else "odd", str(number).encode())
 
     async def complete() -> Answer | None:
         answer = await one.get("/v1/event/list")
@@ -336,7 +336,7 @@ async def test_l10_events_wake_a_hundred_waiting_clients_within_50_ms(one: TestA
     for client in clients:
         client.add_done_callback(lambda _: arrived.append(time.monotonic()))
     started = time.monotonic()
-    await one.agent.fire("x")
+    await one.agent.user_events.fire("x")
     await asyncio.gather(*clients)
     # Clients and server share this process, and the machine: half of them, with room for noise.
     assert sorted(arrived)[50] - started < 0.25

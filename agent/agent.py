@@ -27,8 +27,6 @@ from agent.local.anti_entropy.schedule import Syncer
 from agent.local.state import LocalState
 from agent.logs.lines import Value
 from agent.logs.stream import LogStream
-from agent.monitoring.metrics.measurements import Measurements
-from agent.monitoring.survey import Survey
 from agent.overload import BusyError
 from agent.pools.coordinate_table import CoordinateTable
 from agent.pools.coordinates import datacenter_coordinates
@@ -37,7 +35,7 @@ from agent.pools.force_leave import find_member
 from agent.pools.merge import address_problem, lan_problem
 from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings
-from agent.pools.servers import Servers, server_of
+from agent.pools.servers import Servers, raft_may_lead, server_of
 from agent.pools.wan import WanPool
 from agent.process.file_limit import SpareFiles
 from gossip.errors import GossipError
@@ -52,19 +50,16 @@ from gossip.serf.outgoing_queries import MAX_OPEN_QUERIES
 from gossip.tasks import Tasks
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Awaitable, Callable, Iterator
 
     from agent.config.schema import AgentConfig
-    from agent.daemon.reload import Reloader
     from agent.leadership.leader import Leader
     from agent.leadership.shared import SharedServer
     from agent.model.entries import NodeEntry
-    from agent.monitoring.feed import Feed
     from agent.pools.coordinates import DatacenterCoordinates
     from agent.pools.servers import Server
     from agent.store.store import Store
     from agent.tls.contexts import Tls
-    from agent.watches.watcher import Watches
     from gossip.aio import Cluster
     from gossip.config import Config
     from gossip.events import Event, Member
@@ -90,6 +85,8 @@ class Agent:
         pool: settings of the LAN pool; derived from `config` by default.
         wan_pool: settings of a server's WAN pool; derived from `config` by default.
         logs: the stream that log monitors read; empty by default.
+        reloader: reads the configuration again; see `agent.daemon.reload.Reloader.reload`.
+        hide_secrets: redacts the secrets of the current `config` in the log.
 
     Attributes:
         pools: the LAN pool, and the WAN pool if there is one.
@@ -110,10 +107,7 @@ class Agent:
         acl: resolves tokens to permissions.
         tls: certificates for connections between agents, if configured.
         sync: keeps the catalog in step with `local`.
-        http_port: updated by the HTTP server if the system chose the port.
-        reloader: reloads the configuration; set by `agent.daemon.run`.
-        watches: the configured watches; set by `agent.daemon.run`.
-        hide_secrets: redacts the secrets of `config` in the log; set by `agent.daemon.run`.
+        had_server: a server has been in the LAN pool, so a missing leader is an outage.
         finished: resolves to the exit code when the agent has left or cannot continue.
     """
 
@@ -125,6 +119,8 @@ class Agent:
         pool: Config | None = None,
         wan_pool: Config | None = None,
         logs: LogStream | None = None,
+        reloader: Callable[[], Awaitable[list[str]]] | None = None,
+        hide_secrets: Callable[[], None] = lambda: None,
     ) -> None:
         self.config = config
         self.node_id = node_id
@@ -132,11 +128,9 @@ class Agent:
         self.events = EventBuffer()
         self.answering: list[Callable[[str], bool]] = []
         self.logs = logs or LogStream()
-        self.http_port = config.ports.http
-        self.reloader: Reloader | None = None
-        self.watches: Watches | None = None
-        self.hide_secrets: Callable[[], None] = lambda: None
-        self.connections: dict[str, Callable[[], Mapping[str, int]]] = {}  # counts of each listener
+        self.reloader = reloader
+        self.hide_secrets = hide_secrets
+        self.had_server = config.server
         self.finished: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self.shared: SharedServer | None = None
         self.leading: Leader | SharedServer | None = None
@@ -204,16 +198,6 @@ class Agent:
         self._asking: Counter[bool] = Counter()  # by whether the client uses Serf's RPC
         self._leaving: asyncio.Task[None] | None = None
         self._tasks = Tasks(log)
-        self.metrics = Measurements(self._tasks)
-        self.survey = Survey(
-            lambda: self.config,
-            self.forwarder,
-            self._tasks,
-            wan=self.wan,
-            store=lambda: self.serving_store,
-            leader=self.leader,
-        )
-        self.feeds: dict[str, Feed] = {}  # by pool name, created for the first stream
 
     # Lifecycle
 
@@ -268,14 +252,14 @@ class Agent:
             await pool.join_configured()
 
     async def reload(self) -> list[str]:
-        """Reload the configuration; see `Reloader.reload`.
+        """Reload the configuration, and return the changed keys that need a restart.
 
         Raises:
             GossipError: the configuration is invalid or has no source. Nothing was changed.
         """
         if self.reloader is None:
             raise GossipError("there is no configuration to read again")
-        return await self.reloader.reload()
+        return await self.reloader()
 
     @property
     def leaving(self) -> bool:
@@ -454,6 +438,13 @@ class Agent:
             return leader.address if leader else ""
         return self.servers.leader(ourselves=self.leads)
 
+    def lacks_leader(self) -> bool:
+        """Whether gossip or etcd shows that this datacenter has no leader, and should have one."""
+        self.had_server |= bool(self.servers.of(self.servers.datacenter))
+        if not self.had_server or self.leader():
+            return False
+        return not raft_may_lead(self.cluster.members())
+
     def peers(self) -> list[str]:
         """``ip:port`` of the leader and of the other servers; empty without a leader."""
         if self.shared is not None:
@@ -494,7 +485,7 @@ class Agent:
         """Handle a server that joined or changed its tags."""
         if server is None:
             return
-        self.survey.had_server = True
+        self.had_server = True
         self.sync.compare_soon()
         if self.config.server and not server.ours:
             log.warning(

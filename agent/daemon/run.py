@@ -29,6 +29,7 @@ from agent.daemon.reload import Reloader
 from agent.http.app import HttpServer
 from agent.logs.lines import LogHandler, Value, set_up
 from agent.logs.outlet import Outlet
+from agent.monitoring.monitor import Monitor
 from agent.process.file_limit import FileWatch, raise_file_limit
 from agent.process.inherited import reap_inherited
 from agent.process.output import drain_at_exit, drain_output, queue_output
@@ -122,17 +123,24 @@ class _Process:
         self._at_start = config
         self._handler = handler
         self._manager = ServiceManager()
-        self._agent = Agent(config, node_id, logs=handler.watched)
-        self._agent.hide_secrets = self._hide_secrets
-        self._http = HttpServer(self._agent)
+        self._agent = Agent(
+            config,
+            node_id,
+            logs=handler.watched,
+            reloader=reload and self._reload,
+            hide_secrets=self._hide_secrets,
+        )
+        self._reloader = reload and Reloader(self._agent, reload, self._follow_config)
+        self._monitor = Monitor(self._agent)
+        self._http = HttpServer(self._monitor)
         self._watches = Watches(self._http.ask, self._agent.user_events, config.local_dir)
-        self._agent.watches = self._watches
+        self._monitor.watches = self._watches
         self._agent.answering.append(self._watches.may_answer)
         self._agent.local.use_catalog(self._http.ask)
         self._forward: ForwardListener | None = None
         self._rpc = _rpc_server(self._agent)
-        if reload is not None:
-            self._agent.reloader = Reloader(self._agent, reload, self._follow_config)
+        if self._rpc is not None:
+            self._monitor.connections["rpc"] = self._rpc.counts
         self._signals: asyncio.Queue[signal.Signals] = asyncio.Queue()
         self._hangup = asyncio.Event()
         self._tasks = Tasks(log)
@@ -141,7 +149,7 @@ class _Process:
         loop = asyncio.get_running_loop()
         files = FileWatch()
         loop.set_exception_handler(files)
-        self._agent.connections["files"] = files.counts
+        self._monitor.connections["files"] = files.counts
         reap_inherited()
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             loop.add_signal_handler(number, self._signals.put_nowait, number)
@@ -162,6 +170,7 @@ class _Process:
                 await self._forward.close()
             if self._rpc is not None:
                 await self._rpc.close()
+            await self._monitor.close()
             await self._agent.stop()
             for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
                 loop.remove_signal_handler(number)
@@ -201,7 +210,7 @@ class _Process:
     async def _take_forwarded(self) -> None:
         from agent.http.forward_listener import ForwardListener  # noqa: PLC0415 - only servers
 
-        self._forward = ForwardListener(self._agent)
+        self._forward = ForwardListener(self._monitor)
         try:
             await self._forward.start()
         except OSError as error:
@@ -266,6 +275,10 @@ class _Process:
                 await self._agent.reload()
             except GossipError as error:
                 log.error("configuration not read again error=%s", Value(error))
+
+    async def _reload(self) -> list[str]:
+        assert self._reloader is not None  # noqa: S101 - the agent gets this method only with one
+        return await self._reloader.reload()
 
     def _hide_secrets(self) -> None:
         # Secrets from startup, such as the gossip key or a client's token, may still be in use.

@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from aiohttp.web_request import BaseRequest
     from aiohttp.web_response import StreamResponse
 
-    from agent.agent import Agent
     from agent.http.sending import WholeAnswer
+    from agent.monitoring.monitor import Monitor
 
 __all__ = ["HttpServer"]
 
@@ -42,18 +42,19 @@ class HttpServer(Listener):
     `limits` defaults to the standard limits, with the configured connections per client.
     """
 
-    def __init__(self, agent: Agent, *, limits: GateLimits | None = None) -> None:
+    def __init__(self, monitor: Monitor, *, limits: GateLimits | None = None) -> None:
+        agent = monitor.agent
         config = agent.config
         super().__init__(
             limits or GateLimits(per_client=config.limits.http_max_conns_per_client),
             BASE_HEADERS,
             agent.spare_files,
         )
-        self._agent = agent
+        self._agent, self._monitor = agent, monitor
         self._set_headers()
-        agent.connections["http"] = self.gate.counts
+        monitor.connections["http"] = self.gate.counts
         self._paths: list[Path] = []
-        self.dispatcher = Dispatcher(agent, self.gate, ROUTES)
+        self.dispatcher = Dispatcher(monitor, self.gate, ROUTES)
 
     def follow_config(self) -> None:
         """Apply the agent's current configuration. Open connections stay open."""
@@ -86,7 +87,7 @@ class HttpServer(Listener):
                     await self._listen_on(listen_unix(path), path)
                     continue
                 await self._listen_tcp(bind, config.ports.http, v6_only=v6_only)
-                self._agent.http_port = self.addresses[0][1]
+                self._monitor.http_port = self.addresses[0][1]
         except BaseException:
             await self.close()
             raise

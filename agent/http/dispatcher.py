@@ -49,11 +49,11 @@ from gossip.errors import GossipError
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from agent.agent import Agent
     from agent.http.endpoint import Call, Route
     from agent.http.filters.pacing import Pacer
     from agent.http.gate import Gate
     from agent.leadership.shared import SharedServer
+    from agent.monitoring.monitor import Monitor
 
 __all__ = ["FORWARD_TIMEOUT", "Dispatcher"]
 
@@ -78,8 +78,9 @@ class Dispatcher:
         writes: the writes in progress. They continue if their client disconnects.
     """
 
-    def __init__(self, agent: Agent, gate: Gate, routes: Iterable[Route]) -> None:
-        self._agent = agent
+    def __init__(self, monitor: Monitor, gate: Gate, routes: Iterable[Route]) -> None:
+        self._monitor = monitor
+        self._agent = agent = monitor.agent
         self._gate = gate
         self._batcher = Batcher(agent.forwarder)
         self._warned_about_url_token = False
@@ -107,10 +108,11 @@ class Dispatcher:
         """Answer a request. Exceptions become the error responses that Consul gives.
 
         Args:
-            call: the request. Its `rest` and `parameters` are filled in here.
+            call: the request. Its `monitor`, `rest` and `parameters` are filled in here.
             caller: the client, if the request came through the HTTP interface.
             unsealed: another agent forwarded the request without sealing it.
         """
+        call.monitor = self._monitor
         try:
             target = self._checked_target(call, caller)
             route, call.rest = self.router.find(target)
@@ -132,7 +134,7 @@ class Dispatcher:
             finally:
                 if caller is not None:
                     seconds = perf_counter() - began
-                    self._agent.metrics.time_request(call.method, route.path, seconds)
+                    self._monitor.metrics.time_request(call.method, route.path, seconds)
         except (HttpError, GossipError) as error:
             return _error_answer(error)
         except Exception:

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from agent.agent import Agent
     from agent.http.access import Access
     from agent.http.filters.fields import Record
+    from agent.monitoring.monitor import Monitor
 
 __all__ = ["NOTHING", "Call", "Forwards", "Methods", "Paced", "Reply", "Route", "Rows"]
 
@@ -133,6 +134,7 @@ class Call:
     paced: Paced | None = None
     rights: Rights | None = None
     shows: Callable[[Any], bool] | None = None
+    monitor: Monitor = field(init=False)
 
     @property
     def token(self) -> str:

@@ -66,8 +66,8 @@ if TYPE_CHECKING:
 
     from aiohttp.web_request import BaseRequest
 
-    from agent.agent import Agent
     from agent.http.sending import WholeAnswer
+    from agent.monitoring.monitor import Monitor
 
 __all__ = ["LIMITS", "ForwardListener"]
 
@@ -92,19 +92,20 @@ NEEDS_PROTECTION = "ACLs are on, so this port needs TLS or a gossip key"
 class ForwardListener(Listener):
     """Serves the requests that other agents forward to this server."""
 
-    def __init__(self, agent: Agent, *, limits: GateLimits = LIMITS) -> None:
+    def __init__(self, monitor: Monitor, *, limits: GateLimits = LIMITS) -> None:
+        agent = monitor.agent
         super().__init__(
             limits,
             {"Server": "gossip-agent", "X-Content-Type-Options": "nosniff"},
             agent.spare_files,
             lambda ip: bool(agent.servers.clusters_with(ip)),
         )
-        agent.connections["server"] = self.gate.counts
+        monitor.connections["server"] = self.gate.counts
         self._agent = agent
         self._servers = agent.servers
         self._stats = agent.forwarder.stats
         routes = [route for route in ROUTES if route.forwards is not Forwards.NEVER]
-        self.dispatcher = Dispatcher(agent, self.gate, routes)
+        self.dispatcher = Dispatcher(monitor, self.gate, routes)
         self._certificates_read = 0.0
         self.follow_config()
         self._challenges = Challenges(lambda: os.urandom(16).hex())

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from agent.pools.servers import leader_of, server_of
-from agent.version import REVISION
+from agent.pools.servers import leader_of, raft_may_lead, server_of
 from gossip.events import MemberStatus
 
 if TYPE_CHECKING:
@@ -15,7 +14,7 @@ if TYPE_CHECKING:
     from agent.pools.pool import Pool
     from gossip.events import Member
 
-__all__ = ["Datacenter", "Federation", "federation_of", "raft_may_lead"]
+__all__ = ["Datacenter", "Federation", "federation_of"]
 
 
 class Datacenter(NamedTuple):
@@ -80,15 +79,6 @@ def federation_of(wan: Pool, own: str, shows: Callable[[str], bool]) -> Federati
     # After a restart, the pool has no record of the servers that failed before.
     is_cut_off = wan.seeds.isolated and not _count(members, MemberStatus.FAILED)
     return Federation(tuple(datacenters), is_cut_off)
-
-
-def raft_may_lead(members: Iterable[Member]) -> bool:
-    """Whether Consul's servers among `members` are enough to elect. No tag names their leader."""
-    servers = [m for m in members if server_of(m) and REVISION not in m.tags.get("build", "")]
-    expected = max((int(one.tags.get("expect", "0")) for one in servers), default=0)
-    has_majority = _count(servers, MemberStatus.ALIVE) > _count(servers, MemberStatus.FAILED)
-    # A member that joined late knows only the live servers, so a majority of `expect` suffices.
-    return has_majority and 2 * len(servers) > expected
 
 
 def _state(servers: list[Member]) -> str:

@@ -70,7 +70,7 @@ class Outages:
     def __init__(self, agent: Agent, pool: Pool, report: Report) -> None:
         self._agent, self._pool, self._report = agent, pool, report
         self._own = agent.config.datacenter
-        self._is_leaderless = report.is_leaderless or agent.survey.lacks_leader()
+        self._is_leaderless = report.is_leaderless or agent.lacks_leader()
 
     @cached_property
     def checks(self) -> Critical:
@@ -113,7 +113,7 @@ class Outages:
 
     def limits(self) -> Iterator[str]:
         """Yield what a calm overview does not cover."""
-        if not self._agent.survey.had_server and not self._agent.config.role:
+        if not self._agent.had_server and not self._agent.config.role:
             yield "This agent has seen no server, so there is no leader, catalog or key store."
         if self._report.is_foreign:
             yield (

@@ -20,7 +20,7 @@ from agent.decode import Body
 from agent.forward.forwarder import is_leaderless
 from agent.model.entries import Status
 from agent.monitoring.critical import Critical, decode_check, summarize
-from agent.monitoring.datacenters import Datacenter, Federation, federation_of, raft_may_lead
+from agent.monitoring.datacenters import Datacenter, Federation, federation_of
 from agent.pools.phrases import shorten
 from agent.secrets.credentials import can_be_sent, digest
 from agent.store.engine import NoLeaderError
@@ -28,14 +28,10 @@ from agent.store.watch import Topic
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from agent.acl.rights import Rights
-    from agent.config.schema import AgentConfig
-    from agent.forward.forwarder import Forwarder
+    from agent.agent import Agent
     from agent.forward.messages import Answer
     from agent.model.entries import CheckEntry
-    from agent.pools.pool import Pool
     from agent.store.store import Store
     from gossip.tasks import Tasks
 
@@ -110,33 +106,11 @@ class _Reader:
 
 
 class Survey:
-    """Makes the reports of one agent, in `tasks`.
+    """Makes the reports of one agent, in `tasks`."""
 
-    Args:
-        config: returns the configuration in force.
-        forwarder: reaches the servers.
-        wan: the WAN pool, if this agent is in it.
-        store: returns the store if this agent answers from one.
-        leader: returns the leader's address, or "".
-
-    Attributes:
-        had_server: a server has been in the LAN pool, so a missing leader is an outage.
-    """
-
-    def __init__(
-        self,
-        config: Callable[[], AgentConfig],
-        forwarder: Forwarder,
-        tasks: Tasks,
-        *,
-        wan: Pool | None,
-        store: Callable[[], Store | None],
-        leader: Callable[[], str],
-    ) -> None:
-        self.had_server = config().server
-        self._config, self._forwarder, self._tasks = config, forwarder, tasks
-        self._wan, self._store, self._leader = wan, store, leader
-        self._servers = forwarder.servers
+    def __init__(self, agent: Agent, tasks: Tasks) -> None:
+        self._agent, self._tasks = agent, tasks
+        self._servers = agent.servers
         self._readers: dict[tuple[bytes, Rights | None], _Reader] = {}
         self._index = 0
         self._critical: list[CheckEntry] = []
@@ -157,13 +131,6 @@ class Survey:
         assert reader.last is not None  # noqa: S101 - set by `_renew`
         return reader.last
 
-    def lacks_leader(self) -> bool:
-        """Whether gossip or etcd shows that this datacenter has no leader, and should have one."""
-        self.had_server |= bool(self._servers.of(self._servers.datacenter))
-        if not self.had_server or self._leader():
-            return False
-        return not raft_may_lead(self._servers.cluster_of(self._servers.datacenter).members())
-
     # What a server knows
 
     async def catalog_facts(self, store: Store, rights: Rights | None, asker: str) -> CatalogFacts:
@@ -180,10 +147,12 @@ class Survey:
 
     def federation(self, rights: Rights | None) -> Federation:
         """Read this agent's WAN pool."""
-        if self._wan is None:
+        if self._agent.wan is None:
             return Federation()
         own = self._servers.datacenter
-        return federation_of(self._wan, own, lambda name: not rights or rights.reads("node", name))
+        return federation_of(
+            self._agent.wan, own, lambda name: not rights or rights.reads("node", name)
+        )
 
     # Making a report
 
@@ -191,8 +160,11 @@ class Survey:
         await asyncio.sleep(max(reader.began_at + MIN_INTERVAL - _now(), 0))
         reader.waiting = None
         reader.began_at = began_at = _now()
-        report, deadline = Report(rights, is_leaderless=self.lacks_leader()), began_at + TIMEOUT
-        master = self._config().acl_agent_master_token
+        report, deadline = (
+            Report(rights, is_leaderless=self._agent.lacks_leader()),
+            began_at + TIMEOUT,
+        )
+        master = self._agent.config.acl_agent_master_token
         # The agent's master token is valid only here, and must not leave this agent.
         stays_here = bool(master) and compare_digest(digest(token), digest(master))
         sent = "" if stays_here or not can_be_sent(token) else token
@@ -207,13 +179,13 @@ class Survey:
     async def _add_catalog(
         self, report: Report, token: str, deadline: float, *, is_own_token: bool
     ) -> None:
-        if report.is_leaderless or not self.had_server:
+        if report.is_leaderless or not self._agent.had_server:
             return
         try:
-            if (store := self._store()) is not None:
+            if (store := self._agent.serving_store) is not None:
                 async with asyncio.timeout_at(deadline):
                     await store.confirm()
-                    own = self._config().node_name
+                    own = self._agent.config.node_name
                     report.catalog = await self.catalog_facts(store, report.rights, own)
             elif self._servers.has_leader_of_ours():
                 facts = await self._ask_catalog(token, deadline)
@@ -231,7 +203,7 @@ class Survey:
 
     async def _add_federation(self, report: Report, token: str, deadline: float) -> None:
         try:
-            if self._config().server:
+            if self._agent.config.server:
                 report.federation = self.federation(report.rights)
             elif any(server.ours for server in self._servers.of(self._servers.datacenter)):
                 report.federation = await self._ask_federation(token, deadline)
@@ -239,7 +211,7 @@ class Survey:
             report.federation_error = shorten(str(error), MAX_ERROR)
 
     async def _ask_catalog(self, token: str, deadline: float) -> CatalogFacts:
-        own = self._config().node_name
+        own = self._agent.config.node_name
         answer = await self._get(f"{CATALOG_PATH}?node={quote(own, safe='')}", deadline, token)
         if answer.status != 404:
             return CatalogFacts.decode(Body.parse(_content(answer)))
@@ -266,7 +238,7 @@ class Survey:
         return Datacenter(name, "leaderless" if leader.strip() == b'""' else "alive")
 
     async def _get(self, target: str, deadline: float, token: str = "") -> Answer:
-        return await self._forwarder.request(
+        return await self._agent.forwarder.request(
             self._servers.datacenter,
             "GET",
             target,

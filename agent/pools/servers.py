@@ -19,6 +19,7 @@ from agent.model.tags import (
     may_lead,
     rank_of,
 )
+from agent.version import REVISION
 from gossip.events import MemberStatus
 from gossip.wire.address import join_host_port
 
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from gossip.events import Member
     from gossip.wire.address import Address
 
-__all__ = ["Server", "Servers", "leader_of", "server_of", "tag_port"]
+__all__ = ["Server", "Servers", "leader_of", "raft_may_lead", "server_of", "tag_port"]
 
 
 @dataclass(slots=True, frozen=True)
@@ -191,3 +192,13 @@ def tag_port(member: Member, tag: str) -> int:
 def _number(text: str) -> int | None:
     """Parse a decimal number, or return None."""
     return int(text) if text.isascii() and text.isdigit() and len(text) < 10 else None
+
+
+def raft_may_lead(members: Iterable[Member]) -> bool:
+    """Whether Consul's servers among `members` are enough to elect. No tag names their leader."""
+    servers = [m for m in members if server_of(m) and REVISION not in m.tags.get("build", "")]
+    expected = max((int(one.tags.get("expect", "0")) for one in servers), default=0)
+    statuses = [one.status for one in servers]
+    has_majority = statuses.count(MemberStatus.ALIVE) > statuses.count(MemberStatus.FAILED)
+    # A member that joined late knows only the live servers, so a majority of `expect` suffices.
+    return has_majority and 2 * len(servers) > expected

@@ -61,6 +61,7 @@ class RpcServer:
 
     Attributes:
         address: the bound ``ip:port`` or socket path; set by `start`.
+        counts: returns the counters of the connection limit.
         stats: counters of rejected and dropped connections, requests and records.
     """
 
@@ -75,10 +76,9 @@ class RpcServer:
         # At the limit, a new connection immediately displaces one that is not yet admitted.
         bounds = Bounds(total=min(self._limits.connections, rpc_share()), grace=0)
         self._places = Places[_Connection](bounds, self._displace)
-        agent.connections["rpc"] = self._places.counts
-        agent.answering.append(
-            lambda _name: bool(self._events)
-        )  # clients with a stream may respond
+        self.counts = self._places.counts
+        # Clients with a stream may respond to queries.
+        agent.answering.append(lambda _name: bool(self._events))
         self.address = ""
         self.stats: Counter[str] = Counter()
 

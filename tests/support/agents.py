@@ -14,6 +14,7 @@ from agent.agent import Agent
 from agent.config.schema import AgentConfig, HttpConfig, Limits, Ports
 from agent.http.app import HttpServer
 from agent.http.forward_listener import LIMITS, ForwardListener
+from agent.monitoring.monitor import Monitor
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
@@ -65,6 +66,7 @@ class TestAgent:
     __test__ = False
 
     agent: Agent
+    monitor: Monitor
     http: HttpServer
     forward: ForwardListener | None = None
 
@@ -167,19 +169,21 @@ async def running(
             pool=config.gossip_config(node_id, **fast),
             wan_pool=config.wan_gossip_config(node_id, **fast) if config.runs_wan else None,
         )
-        http = HttpServer(agent, limits=limits)
+        monitor = Monitor(agent)
+        http = HttpServer(monitor, limits=limits)
         listens = config.server and config.ports.server == 0
-        forward = ForwardListener(agent, limits=forward_limits) if listens else None
+        forward = ForwardListener(monitor, limits=forward_limits) if listens else None
         try:
             await agent.start()
             if forward is not None:
                 await forward.start()
             await http.start()
-            yield TestAgent(agent, http, forward)
+            yield TestAgent(agent, monitor, http, forward)
         finally:
             await http.close()
             if forward is not None:
                 await forward.close()
+            await monitor.close()
             await agent.stop()
 
 

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from agent.agent import Agent
     from agent.logs.stream import LogStream
+    from agent.monitoring.monitor import Monitor
     from agent.pools.pool import Pool
     from gossip.events import Member
 
@@ -100,11 +101,11 @@ async def describe(call: Call) -> Reply:
     coordinate = agent.cluster.coordinate
     return Reply(
         {
-            "Config": _config(agent),
-            "DebugConfig": debug_config(agent),
+            "Config": _config(agent, call.monitor.http_port),
+            "DebugConfig": debug_config(agent, call.monitor.http_port),
             "Coord": None if coordinate is None else render_coordinate(coordinate),
             "Member": render_member(agent.cluster.local_member()),
-            "Stats": _stats(agent),
+            "Stats": _stats(call.monitor),
             "Meta": dict(agent.config.node_meta),
         }
     )
@@ -177,7 +178,7 @@ def render_member(member: Member) -> dict[str, Any]:
     }
 
 
-def _config(agent: Agent) -> dict[str, Any]:
+def _config(agent: Agent, http_port: int) -> dict[str, Any]:
     """Return the keys of Consul's first API and those that newer clients read.
 
     Unsupported settings show Consul's value for "off". Keys are listed explicitly so that a new
@@ -203,7 +204,7 @@ def _config(agent: Agent) -> dict[str, Any]:
         "AdvertiseAddr": member.addr,
         "Ports": {
             "DNS": config.ports.dns,
-            "HTTP": agent.http_port,
+            "HTTP": http_port,
             "RPC": config.ports.rpc,
             "SerfLan": member.port,
             "SerfWan": agent.wan_port,
@@ -228,8 +229,9 @@ def _config(agent: Agent) -> dict[str, Any]:
     }
 
 
-def _stats(agent: Agent) -> dict[str, dict[str, str]]:
+def _stats(monitor: Monitor) -> dict[str, dict[str, str]]:
     """Return the statistics by section. Go clients require every value to be a string."""
+    agent = monitor.agent
     config = agent.config
     return {
         "agent": {
@@ -247,10 +249,10 @@ def _stats(agent: Agent) -> dict[str, dict[str, str]]:
         "catalog": _texts(store.stats()) if (store := agent.serving_store) else {},
         "checks": _texts(agent.local.stats()),
         "sync": {"in_step": _truth(agent.sync.in_step)} | _texts(agent.sync.stats),
-        "watches": _texts(agent.watches.stats()) if agent.watches else {},
+        "watches": _texts(monitor.watches.stats()) if monitor.watches else {},
         "connections": {
             f"{listener}_{name}": str(count)
-            for listener, counts in agent.connections.items()
+            for listener, counts in monitor.connections.items()
             for name, count in counts().items()
         },
     }

@@ -18,6 +18,7 @@ from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
     from agent.agent import Agent
+    from agent.monitoring.monitor import Monitor
 
 __all__ = ["check_servers", "routes"]
 
@@ -51,7 +52,7 @@ def routes() -> tuple[Route, ...]:
 
 async def health(call: Call) -> Reply:
     """Report on the servers. As in Consul, the status is 429 unless all are healthy."""
-    report = await check_servers(call.agent)
+    report = await check_servers(call.monitor)
     return Reply(report, status=200 if report["Healthy"] else 429)
 
 
@@ -83,13 +84,14 @@ def _servers(agent: Agent) -> list[tuple[Member, Server]]:
     return sorted(found, key=lambda pair: pair[0].name)
 
 
-async def check_servers(agent: Agent) -> dict[str, Any]:
+async def check_servers(monitor: Monitor) -> dict[str, Any]:
     """Ask every server and etcd member for its health."""
+    agent = monitor.agent
     (etcd, etcd_spare), servers = await asyncio.gather(
         _etcd(agent),
         asyncio.gather(*(_server(agent, one, server) for one, server in _servers(agent))),
     )
-    agent.metrics.stability.stamp(servers, agent.lan.history)
+    monitor.metrics.stability.stamp(servers, agent.lan.history)
     is_healthy = bool(agent.leader()) and all(one["Healthy"] for one in (*servers, *etcd))
     spare = sum(one["Healthy"] and one["Voter"] for one in servers) - 1
     return {

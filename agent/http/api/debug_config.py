@@ -23,7 +23,7 @@ __all__ = ["debug_config"]
 HIDDEN = "hidden"
 
 
-def debug_config(agent: Agent) -> dict[str, Any]:
+def debug_config(agent: Agent, http_port: int) -> dict[str, Any]:
     """Return the configuration, sorted by key."""
     config, member = agent.config, agent.cluster.local_member()
     pools = {"LAN": config.gossip_lan, "WAN": config.gossip_wan}
@@ -64,10 +64,10 @@ def debug_config(agent: Agent) -> dict[str, Any]:
         "EncryptVerifyOutgoing": config.encrypt_verify_outgoing,
         "GRPCAddrs": [],
         "GRPCPort": -1,
-        "HTTPAddrs": [_listener(bind, agent.http_port) for bind in config.http_binds],
+        "HTTPAddrs": [_listener(bind, http_port) for bind in config.http_binds],
         "HTTPBlockEndpoints": list(config.http_config.block_endpoints),
         "HTTPMaxConnsPerClient": config.limits.http_max_conns_per_client,
-        "HTTPPort": agent.http_port,
+        "HTTPPort": http_port,
         "HTTPResponseHeaders": dict(config.http_config.response_headers),
         "HTTPSAddrs": [],
         "HTTPSPort": -1,

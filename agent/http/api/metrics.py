@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from agent.http.access import own_node, reads
 from agent.http.api.autopilot import check_servers
 from agent.http.endpoint import Call, Methods, Reply, Route
@@ -18,11 +20,11 @@ def routes() -> tuple[Route, ...]:
 
 async def metrics(call: Call) -> Reply:
     """Report both pools. As in Consul 1.8, only ``?format=prometheus`` selects the text."""
-    measured = call.agent.metrics
+    measured = call.monitor.metrics
     if measured.reporter is None:
         from agent.monitoring.metrics.reporter import Reporter  # noqa: PLC0415 - only if scraped
 
-        measured.reporter = Reporter(call.agent, check_servers)
+        measured.reporter = Reporter(call.agent, measured, partial(check_servers, call.monitor))
     if call.get("format") == "prometheus":
         text = await measured.reporter.text(call.rights)
         return Reply(text=text, headers={"Content-Type": TEXT_TYPE})

@@ -56,18 +56,18 @@ async def agreement(call: Call) -> Reply:
 
 async def catalog_facts(call: Call) -> Reply:
     """Summarize the catalog for the overview of the agent that ``?node=`` names."""
-    facts = await call.agent.survey.catalog_facts(store_of(call), call.rights, call.get("node"))
+    facts = await call.monitor.survey.catalog_facts(store_of(call), call.rights, call.get("node"))
     return Reply(facts.render())
 
 
 async def federation(call: Call) -> Reply:
     """Describe the other datacenters for the overview of a client."""
-    return Reply(call.agent.survey.federation(call.rights).render())
+    return Reply(call.monitor.survey.federation(call.rights).render())
 
 
 async def report_for(call: Call, *, fresh: bool = True) -> Report:
     """Return what the token may know about leader, checks and datacenters."""
-    return await call.agent.survey.report(call.token, call.rights, fresh=fresh)
+    return await call.monitor.survey.report(call.token, call.rights, fresh=fresh)
 
 
 def pool_of(call: Call) -> Pool:

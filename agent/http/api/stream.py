@@ -76,7 +76,7 @@ async def stream(call: Call, of: str = "") -> Reply:
     for part in parts:
         Guard.of(call.agent.config).check_path(PARTS[part])
     pool = pool_of(call)
-    feed = call.agent.feeds.setdefault(pool.name, Feed(call.agent, pool))
+    feed = call.monitor.feeds[pool.name]
     return Reply(headers=dict(HEADERS), lines=_Stream(call, feed, parts).messages())
 
 

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
     from agent.acl.rights import Rights
     from agent.agent import Agent
+    from agent.monitoring.metrics.measurements import Measurements
     from agent.monitoring.metrics.series import Key, Series
 
 __all__ = ["Reporter"]
@@ -36,24 +37,30 @@ class Reporter:
     """
 
     def __init__(
-        self, agent: Agent, check_servers: Callable[[Agent], Awaitable[dict[str, Any]]]
+        self,
+        agent: Agent,
+        measured: Measurements,
+        check_servers: Callable[[], Awaitable[dict[str, Any]]],
     ) -> None:
-        self._agent = agent
+        self._agent, self._measured = agent, measured
         self._at_end: dict[Key, Series] = {}
         self.end_interval(max(time.time() - agent.started.timestamp(), INTERVAL))
-        agent.metrics.tasks.spawn(self._run_intervals())
+        measured.tasks.spawn(self._run_intervals())
         self._autopilot: list[Series] = []
         self._checked = asyncio.Event()
         if agent.config.server:
-            agent.metrics.tasks.spawn(self._watch_servers(check_servers))
+            measured.tasks.spawn(self._watch_servers(check_servers))
 
     def end_interval(self, seconds: float) -> None:
         """Finish an interval of this length, and sample the broadcast queues."""
         agent = self._agent
         for pool in filter(None, (agent.lan, agent.wan)):
             for name, length in pool.cluster.telemetry().queues.items():
-                agent.metrics.meter.observe(f"serf.queue.{name.title()}", length)
-        self._at_start, self._at_end = self._at_end, {one.key: one for one in read_series(agent)}
+                self._measured.meter.observe(f"serf.queue.{name.title()}", length)
+        self._at_start, self._at_end = (
+            self._at_end,
+            {one.key: one for one in read_series(agent, self._measured)},
+        )
         self._began_at, self._seconds = time.time() - min(seconds, INTERVAL), seconds
 
     async def _run_intervals(self) -> None:
@@ -68,9 +75,9 @@ class Reporter:
             began = now
             deadline += INTERVAL * (1 + round((now - deadline) / INTERVAL))  # more after a stall
 
-    async def _watch_servers(self, check: Callable[[Agent], Awaitable[dict[str, Any]]]) -> None:
+    async def _watch_servers(self, check: Callable[[], Awaitable[dict[str, Any]]]) -> None:
         while True:
-            report = await check(self._agent)
+            report = await check()
             self._autopilot = [
                 gauge("consul.autopilot.healthy", report["Healthy"]),
                 gauge("consul.autopilot.failure_tolerance", report["FailureTolerance"]),
@@ -103,7 +110,9 @@ class Reporter:
                 async with asyncio.timeout(FIRST_CHECK_TIMEOUT):
                     await self._checked.wait()
         settings = self._agent.config.telemetry
-        for position, series in enumerate([*read_series(self._agent), *self._autopilot, *extra]):
+        for position, series in enumerate(
+            [*read_series(self._agent, self._measured), *self._autopilot, *extra]
+        ):
             if position % BATCH == 0:
                 await asyncio.sleep(0)
             name, labels = series.key

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from agent.agent import Agent
+    from agent.monitoring.metrics.measurements import Measurements
     from agent.pools.pool import Pool
     from gossip.telemetry import Telemetry
 
@@ -59,10 +60,10 @@ def drop_reason(stat: str) -> str | None:
     return next((reason for reason, pattern in _DROPS.items() if re.search(pattern, stat)), None)
 
 
-def read_series(agent: Agent) -> list[Series]:
+def read_series(agent: Agent, measured: Measurements) -> list[Series]:
     """Return the current series of both formats. Consul's names begin with ``consul.``."""
     pools = {pool: pool.cluster.telemetry() for pool in (agent.lan, agent.wan) if pool}
-    series = [*_consul_series(list(pools.values())), *_agent_series(agent)]
+    series = [*_consul_series(list(pools.values())), *_agent_series(agent, measured)]
     for pool, telemetry in pools.items():
         series += _own_series(pool, telemetry)
     return series
@@ -110,8 +111,8 @@ def _own_series(pool: Pool, telemetry: Telemetry) -> Iterator[Series]:
     yield gauge("gossip.views_differ", pool.agreement.differing, pool=pool.name)
 
 
-def _agent_series(agent: Agent) -> Iterator[Series]:
-    measured, forwarded = agent.metrics, agent.forwarder.stats
+def _agent_series(agent: Agent, measured: Measurements) -> Iterator[Series]:
+    forwarded = agent.forwarder.stats
     for name, live in measured.meter.samples.items():
         copy = Sample(live.count, live.total, live.squares, live.recent.copy())
         yield Series("summary", f"consul.{name}", [copy])

@@ -30,7 +30,7 @@ NOWHERE = "127.0.0.1:1"
 
 def reloadable(one: TestAgent, read: Callable[[], AgentConfig]) -> None:
     """Let an agent read its configuration again."""
-    one.agent.reloader = Reloader(one.agent, read, one.http.follow_config)
+    one.agent.reloader = Reloader(one.agent, read, one.http.follow_config).reload
 
 
 async def reload(one: TestAgent, **changes: Any) -> list[str]:

@@ -375,7 +375,7 @@ async def test_a_busy_port_is_an_error_and_leaves_nothing_open() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         ports = Ports(http=0, serf_lan=0, server=taken.getsockname()[1])
         async with running("one", server=True, ports=ports) as one:
-            listener = ForwardListener(one.agent)
+            listener = ForwardListener(one.monitor)
             with pytest.raises(OSError, match="in use"):
                 await listener.start()
             assert listener.addresses == []

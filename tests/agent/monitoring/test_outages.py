@@ -127,7 +127,7 @@ async def test_many_checks_are_bounded_and_readers_share_requests():
         await register(one, "ext", "api", 200, output="x" * 1000)
         await register(one, "ext", "zoo")
         before = stats(web).get("sent", 0)
-        reports = await asyncio.gather(*(web.agent.survey.report("", None) for _ in range(100)))
+        reports = await asyncio.gather(*(web.monitor.survey.report("", None) for _ in range(100)))
         assert (len(set(reports)), stats(web)["sent"] - before < 20) == (1, True)
         seen = await overview(web)
     assert seen["Headline"] == "201 checks are critical: api and zoo"

@@ -39,7 +39,7 @@ def shell(text: str, kind: str = "event", **keys: Any) -> Plan:
 @asynccontextmanager
 async def watching(one: TestAgent, *plans: Plan) -> AsyncIterator[Watches]:
     """The watches that an agent has while it runs."""
-    watches = one.agent.watches = Watches(one.http.ask)
+    watches = one.monitor.watches = Watches(one.http.ask)
     watches.follow(plans)
     try:
         yield watches
@@ -309,7 +309,7 @@ async def test_a_watch_needs_no_listener_and_is_exempt_from_client_rules(tmp_pat
     file = tmp_path / "told"
     rules = {"block_endpoints": ("/v1/",)}
     async with running(http_config=rules) as one:
-        unheard = HttpServer(one.agent)
+        unheard = HttpServer(one.monitor)
         watches = Watches(unheard.ask)
         watches.follow([shell(f"cat >>{file}", "members")])
         await eventually(lambda: told(file))

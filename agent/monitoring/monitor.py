@@ -1,0 +1,46 @@
+"""The monitor: the state that the readers of one agent share."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from agent.monitoring.feed import Feed
+from agent.monitoring.metrics.measurements import Measurements
+from agent.monitoring.survey import Survey
+from gossip.tasks import Tasks
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from agent.agent import Agent
+    from agent.watches.watcher import Watches
+
+__all__ = ["Monitor"]
+
+log = logging.getLogger(__name__)
+
+
+class Monitor:
+    """Observes an agent and the parts that run beside it. Its listeners share one monitor.
+
+    Attributes:
+        feeds: what the streams of a pool share, by the pool's name.
+        connections: the counters of each listener, by its name.
+        http_port: updated by the HTTP server if the system chose the port.
+        watches: the configured watches, if they run.
+    """
+
+    def __init__(self, agent: Agent) -> None:
+        self.agent = agent
+        self._tasks = Tasks(log)
+        self.metrics = Measurements(self._tasks)
+        self.survey = Survey(agent, self._tasks)
+        self.feeds = {pool.name: Feed(agent, pool) for pool in agent.pools}
+        self.connections: dict[str, Callable[[], Mapping[str, int]]] = {}
+        self.http_port = agent.config.ports.http
+        self.watches: Watches | None = None
+
+    async def close(self) -> None:
+        """Stop the background work of surveys and metrics. Idempotent."""
+        await self._tasks.cancel()

@@ -12,6 +12,7 @@ from __future__ import annotations
 import os
 import sys
 
+from agent.commands import COMMANDS
 from agent.commands.support.base import (
     FORMAT,
     CommandError,
@@ -27,42 +28,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-__all__ = ["COMMANDS", "main"]
+__all__ = ["main"]
 
-COMMANDS = {
-    "acl": "Create, change or list ACL tokens",
-    "agent": "Run an agent",
-    "catalog": "List the nodes, services or datacenters of the catalog",
-    "completion": "Print a shell script for tab completion",
-    "decode": "Decode a gossip packet or stream",
-    "event": "Fire a user event",
-    "events": "List the recent user events, or follow them",
-    "explain": "Tell why a member has its status, and what to do next",
-    "force-leave": "Put a failed member into the left state",
-    "health": "Show the checks of a datacenter, or the instances of a service",
-    "info": "Show counters of the agent",
-    "join": "Make the agent join other members",
-    "keygen": "Generate a gossip key",
-    "keyring": "List, change or rotate the gossip keys of the whole cluster",
-    "kv": "Read, write, delete, export or import keys",
-    "leave": "Make the agent leave its cluster and stop",
-    "lock": "Run a program while holding a lock or a semaphore slot",
-    "maint": "Take the node or a service out of service, or bring it back",
-    "members": "List the members of the cluster, or follow their changes",
-    "monitor": "Follow the log of the agent",
-    "query": "Send a Serf query to the members",
-    "reachability": "Test whether every live member answers",
-    "record": "Save the recent gossip for an offline replay",
-    "reload": "Make the agent read its configuration again",
-    "rtt": "Estimate the round trip time between two nodes",
-    "services": "List, register or deregister the services of the agent",
-    "session": "List, show or destroy sessions",
-    "store": "Copy a datacenter between catalog.db and etcd",
-    "tls": "Make certificates for TLS between agents",
-    "top": "Show the state of the cluster, live in the terminal",
-    "version": "Show the version",
-    "watch": "Run a program whenever something changes",
-}
 
 _HELP = frozenset({"-h", "-help", "--help", "--h", "help"})
 _VERSION = frozenset({"-v", "-version", "--version", "--v"})

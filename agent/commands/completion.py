@@ -23,7 +23,7 @@ def run(context: Context) -> int:
     if len(context.args) != 1 or context.args[0] not in _SHELLS:
         raise UsageError([f"expects one of {', '.join(_SHELLS)}"])
     (shell,) = context.args
-    from agent.cli import COMMANDS  # noqa: PLC0415 - it loads this module by name
+    from agent.commands import COMMANDS  # noqa: PLC0415 - it loads this module by name
 
     commands = [(name, text, command_of(name)) for name, text in COMMANDS.items()]
     script = _SHELLS[shell](commands)

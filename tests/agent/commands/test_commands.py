@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.acl.resolver import NEEDS_TLS, UNREACHABLE
-from agent.cli import COMMANDS
+from agent.commands import COMMANDS
 from agent.commands.support.client import ApiError, Client
 from tests.agent.commands.fake_agent import Answer, FakeAgent, member
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.cli import COMMANDS
+from agent.commands import COMMANDS
 from agent.commands.support.base import command_of
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import TYPE_CHECKING, Literal, TypeAlias
+from typing import TYPE_CHECKING, Literal, Protocol, TypeAlias
 
 from gossip.arguments import checked_payload
 from gossip.errors import GossipError, LimitError, WireError
@@ -18,7 +18,8 @@ from gossip.wire.serf import KeyRequest, KeyResponse, decode_serf
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
 
-    from gossip.aio import Cluster
+    from gossip.events import Member
+    from gossip.queries import QueryReplies
     from gossip.rotation import RotationAction
 
 __all__ = ["KeyManager", "KeyOperation", "KeyResult", "RotationStep", "key_counts"]
@@ -86,6 +87,14 @@ class KeyResult:
         return "; ".join(parts)
 
 
+class _Pool(Protocol):
+    """What key management needs from a `gossip.Cluster`."""
+
+    def members(self) -> list[Member]: ...
+
+    def query(self, name: str, payload: bytes, *, relay_factor: int) -> QueryReplies: ...
+
+
 class KeyManager:
     """Manages the keys of a pool. Available as `gossip.Cluster.keys`.
 
@@ -93,7 +102,7 @@ class KeyManager:
     default query timeout.
     """
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: _Pool) -> None:
         self._cluster = cluster
         self._turn = asyncio.Lock()
 
@@ -147,7 +156,7 @@ class KeyManager:
         Yields:
             Each step when it is over. The one that is not `ok` is the last.
         """
-        return rotate(_Rotated(self._cluster, relay_factor, ignore_failed), key)
+        return rotate(_Rotated(self, self._cluster, relay_factor, ignore_failed), key)
 
     async def operate(
         self, operation: KeyOperation, key: bytes = b"", *, relay_factor: int = 0
@@ -183,7 +192,8 @@ class KeyManager:
 class _Rotated:
     """The keys of one pool for `gossip.rotation`."""
 
-    cluster: Cluster
+    keys: KeyManager
+    cluster: _Pool
     relay_factor: int
     ignore_failed: bool
 
@@ -191,7 +201,7 @@ class _Rotated:
         """Ask all members."""
         operation = "list" if action == "verify" else action
         try:
-            return await self.cluster.keys.operate(operation, key, relay_factor=self.relay_factor)
+            return await self.keys.operate(operation, key, relay_factor=self.relay_factor)
         except GossipError as error:
             raise RotationError(str(error)) from None
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
-from gossip.changes import Changes
 from gossip.errors import GossipError
 from gossip.events import MemberStatus, MemberSuspected
 from gossip.machine import Machine
@@ -16,6 +15,7 @@ from gossip.swim.evidence import State, Suspected
 from gossip.swim.meter import Meter
 from gossip.swim.tcp_only import some_of
 from gossip.telemetry import Telemetry, collect
+from gossip.waiters import Changes
 from gossip.wire.address import join_host_port
 from gossip.wire.serf import LeaveIntent
 

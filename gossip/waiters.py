@@ -8,7 +8,7 @@ from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from typing import Generic, TypeVar
 
-__all__ = ["Waiters"]
+__all__ = ["Changes", "Waiters"]
 
 K = TypeVar("K", bound=Hashable)
 
@@ -97,3 +97,29 @@ class Waiters(Generic[K]):
 def _time_out(woken: asyncio.Future[bool]) -> None:
     if not woken.done():
         woken.set_result(False)
+
+
+class Changes:
+    """Wakes callers when the increasing number returned by `version` changes."""
+
+    def __init__(self, version: Callable[[], int]) -> None:
+        self._version = version
+        self._seen = 0
+        self._waiters: Waiters[None] = Waiters()
+        self._closed = False
+
+    async def wait(self, seen: int) -> int:
+        """Wait until the version is not `seen`, or `close` is called; returns it."""
+        await self._waiters.until(None, lambda: self._closed or self._version() != seen)
+        return self._version()
+
+    def check(self) -> None:
+        """Wake the waiters if the version has changed since the last call."""
+        if (version := self._version()) != self._seen:
+            self._seen = version
+            self._waiters.wake(None)
+
+    def close(self) -> None:
+        """Wake all waiters and make later waits return immediately."""
+        self._closed = True
+        self._waiters.wake(None)

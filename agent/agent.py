@@ -47,7 +47,7 @@ from gossip.events import (
 )
 from gossip.events import UserEvent as SerfEvent
 from gossip.serf.outgoing_queries import MAX_OPEN_QUERIES
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
@@ -61,9 +61,9 @@ if TYPE_CHECKING:
     from agent.store.store import Store
     from agent.tls.contexts import Tls
     from gossip.aio import Cluster
+    from gossip.api.subscriptions import Subscription
     from gossip.config import Config
     from gossip.events import Event, Member
-    from gossip.subscriptions import Subscription
 
 __all__ = ["Agent"]
 

@@ -19,6 +19,9 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from gossip.aio import Cluster
+    from gossip.api.keys import KeyManager, KeyResult, RotationStep
+    from gossip.api.queries import QueryReplies
+    from gossip.api.subscriptions import Subscription
     from gossip.config import Config
     from gossip.consul_events import FiredEvent, read_event
     from gossip.errors import (
@@ -49,10 +52,7 @@ if TYPE_CHECKING:
         QueryReceived,
         UserEvent,
     )
-    from gossip.keys import KeyManager, KeyResult, RotationStep
-    from gossip.queries import QueryReplies
     from gossip.serf.coordinates import Coordinate, distance
-    from gossip.subscriptions import Subscription
     from gossip.swim.evidence import Change
     from gossip.sync import SyncCluster, SyncSubscription
 
@@ -114,10 +114,10 @@ _HOMES = {
         "RecordError",
         "WireError",
     },
-    "gossip.keys": {"KeyManager", "KeyResult", "RotationStep"},
-    "gossip.queries": {"QueryReplies"},
+    "gossip.api.keys": {"KeyManager", "KeyResult", "RotationStep"},
+    "gossip.api.queries": {"QueryReplies"},
     "gossip.serf.coordinates": {"Coordinate", "distance"},
-    "gossip.subscriptions": {"Subscription"},
+    "gossip.api.subscriptions": {"Subscription"},
     "gossip.swim.evidence": {"Change"},
     "gossip.sync": {"SyncCluster", "SyncSubscription"},
 }

@@ -14,27 +14,27 @@ from operator import index
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
-from gossip.admission import Admission
+from gossip.api.admission import Admission
+from gossip.api.keys import KeyManager
+from gossip.api.queries import QueryHandlers, QueryReplies
+from gossip.api.retry import Joiner
+from gossip.api.subscriptions import Subscription
+from gossip.api.view import PoolView
 from gossip.arguments import checked_names, checked_payload, checked_tags, checked_text
 from gossip.config import Config
-from gossip.driver import Driver
+from gossip.driver.driver import Driver
+from gossip.driver.history import History
+from gossip.driver.keyring_file import KeyringFile
+from gossip.driver.notices import NoticeLog
+from gossip.driver.own_address import OwnAddress
+from gossip.driver.snapshot_file import SnapshotWriter
 from gossip.errors import GossipError, LimitError, RecordError, config_error
 from gossip.events import MemberStatus, QueryReceived
-from gossip.history import History
-from gossip.keyring_file import KeyringFile
-from gossip.keys import KeyManager
-from gossip.machine import machine_of
-from gossip.notices import NoticeLog
-from gossip.own_address import OwnAddress
-from gossip.queries import QueryHandlers, QueryReplies
 from gossip.recording.recorder import Recorder
-from gossip.retry import Joiner
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
 from gossip.serf.outgoing_queries import Question
-from gossip.snapshot_file import SnapshotWriter
-from gossip.subscriptions import Subscription
-from gossip.view import PoolView
+from gossip.system.machine import machine_of
 from gossip.wire.address import normal_ip, parse_ip
 from gossip.wire.keyring import Keyring
 
@@ -42,8 +42,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from types import TracebackType
 
+    from gossip.api.queries import QueryHandler
     from gossip.events import Admit
-    from gossip.queries import QueryHandler
     from gossip.serf.key_queries import KeyChange
 
 __all__ = ["Cluster", "Subscription"]

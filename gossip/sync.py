@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from pathlib import Path
     from types import TracebackType
 
+    from gossip.api.subscriptions import Subscription
     from gossip.config import Config
     from gossip.events import (
         Admit,
@@ -41,7 +42,6 @@ if TYPE_CHECKING:
         QueryReceived,
         QueryReply,
     )
-    from gossip.subscriptions import Subscription
     from gossip.swim.evidence import Change, Suspected
     from gossip.swim.evidence import Path as ProbePath
     from gossip.telemetry import Telemetry

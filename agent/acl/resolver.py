@@ -22,7 +22,7 @@ from agent.model.entries import DENIED, NOT_FOUND
 from agent.overload import BusyError
 from agent.secrets.credentials import can_be_sent, digest
 from gossip.errors import GossipError
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Callable

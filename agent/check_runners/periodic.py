@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from agent.model.entries import Status
-    from gossip.tasks import Tasks
+    from gossip.system.tasks import Tasks
 
 __all__ = ["Periodic", "Probe", "Result"]
 

@@ -19,7 +19,7 @@ from agent.model.definitions import NOT_RUN
 from agent.model.entries import Status
 from agent.net.dial import Dialer, Tls
 from agent.net.names import Names
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -16,7 +16,7 @@ from agent.process.loading import load
 from agent.process.output import queue_output
 from agent.secrets.in_flags import SecretFlags
 from gossip.errors import GossipError
-from gossip.ownership import exposure_of
+from gossip.system.ownership import exposure_of
 
 if TYPE_CHECKING:
     from agent.commands.support.base import Context

@@ -22,7 +22,7 @@ def run(context: Context) -> int:
     """Fetch the record and write it, readable only by its owner."""
     from pathlib import Path  # noqa: PLC0415 - help and completion load this module too
 
-    from gossip.files import write_private  # noqa: PLC0415
+    from gossip.system.files import write_private  # noqa: PLC0415
 
     _, args = subcommand(context, "record", {"save": _OPTIONS})
     if len(args) != 1 or not args[0]:

@@ -1,4 +1,4 @@
-"""``gossip keyring -rotate``: run `gossip.rotation` over Consul's keyring API.
+"""``gossip keyring -rotate``: run `gossip.api.rotation` over Consul's keyring API.
 
 An operation succeeds only if every live member of the WAN pool and of each LAN pool confirms it.
 """
@@ -13,9 +13,9 @@ from agent.commands.keyring import PATH, ask, explained, key_argument, pool_name
 from agent.commands.support.base import CommandError, printable
 from agent.commands.support.client import ApiError
 from agent.commands.support.requests import with_next_step
-from gossip.keys import KeyResult, key_counts
-from gossip.rotation import RotationError, RotationStep
-from gossip.rotation import rotate as steps_of
+from gossip.api.keys import KeyResult, key_counts
+from gossip.api.rotation import RotationError, RotationStep
+from gossip.api.rotation import rotate as steps_of
 from gossip.wire.keyring import KeyringError, decode_key, encode_key, fingerprint
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from agent.commands.support.base import Context
     from agent.commands.support.client import Client
-    from gossip.rotation import RotationAction
+    from gossip.api.rotation import RotationAction
 
 __all__ = ["rotate"]
 

@@ -19,7 +19,8 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from agent.flags import suggest
 from gossip.errors import ConfigError, GossipError
-from gossip.interfaces import (
+from gossip.patterns import compile_pattern, searches
+from gossip.system.interfaces import (
     BROADCAST,
     LOOPBACK,
     MULTICAST,
@@ -28,7 +29,6 @@ from gossip.interfaces import (
     InterfaceAddress,
     interface_addresses,
 )
-from gossip.patterns import compile_pattern, searches
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
-from gossip.texts import decode_text
+from gossip.system.texts import decode_text
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError
-from gossip.files import write_private
-from gossip.ownership import problem_with
+from gossip.system.files import write_private
+from gossip.system.ownership import problem_with
 
 if TYPE_CHECKING:
     from agent.config.schema import AgentConfig

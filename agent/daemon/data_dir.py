@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 from agent.local.files import Folder
 from agent.logs.lines import Value
 from gossip.errors import ConfigError
-from gossip.files import make_private_folder, remove_unfinished
-from gossip.ownership import problem_with
+from gossip.system.files import make_private_folder, remove_unfinished
+from gossip.system.ownership import problem_with
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -10,7 +10,7 @@ import socket
 from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING
 
-from gossip.sockets import BACKLOG, bound_socket
+from gossip.system.sockets import BACKLOG, bound_socket
 
 if TYPE_CHECKING:
     from agent.config.schema import AgentConfig

@@ -36,7 +36,7 @@ from agent.process.output import drain_at_exit, drain_output, queue_output
 from agent.version import PRODUCT, VERSION
 from agent.watches.watcher import Watches
 from gossip.errors import ConfigError, GossipError, JoinError
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

@@ -12,6 +12,7 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeAlias
 
+from gossip.api.subscriptions import Subscription
 from gossip.events import (
     Event,
     Gap,
@@ -27,7 +28,6 @@ from gossip.events import (
     UserEvent,
 )
 from gossip.serf.coalesce import Coalescer
-from gossip.subscriptions import Subscription
 from gossip.swim.timers import Timers
 
 if TYPE_CHECKING:

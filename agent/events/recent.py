@@ -18,7 +18,7 @@ from gossip.consul_events import EVENT_PREFIX, EventError
 from gossip.consul_events import FiredEvent as UserEvent
 from gossip.errors import LimitError
 from gossip.patterns import Budget, PatternError, compile_pattern
-from gossip.waiters import Waiters
+from gossip.system.waiters import Waiters
 
 if TYPE_CHECKING:
     import asyncio

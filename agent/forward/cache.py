@@ -24,7 +24,7 @@ from math import inf
 from typing import NamedTuple, TypeAlias
 
 from agent.forward.messages import Answer
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 
 __all__ = ["Cache", "Fetch", "Freshness", "Result"]
 

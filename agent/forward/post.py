@@ -13,8 +13,8 @@ from agent.net.post_target import PostTarget
 from agent.net.unreachable import why_unreachable
 from agent.tls.verification import server_name
 from gossip.errors import GossipError
+from gossip.system.zones import LINK_LOCAL
 from gossip.wire.address import join_host_port
-from gossip.zones import LINK_LOCAL
 
 if TYPE_CHECKING:
     from aiohttp.connector import Connection

@@ -26,7 +26,7 @@ from urllib.parse import urlsplit
 
 from agent.config.addresses import UNIX
 from agent.http.error_responses import HttpError
-from gossip.interfaces import is_own
+from gossip.system.interfaces import is_own
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

@@ -22,7 +22,7 @@ from agent.http.gate import Gate, GateLimits
 from agent.http.sending import TEXT, WholeAnswer
 from agent.net.listeners import listen_tcp, serve
 from agent.process.file_limit import port_share
-from gossip.sockets import stop_listening
+from gossip.system.sockets import stop_listening
 from gossip.wire.address import plain_ip
 
 if TYPE_CHECKING:

@@ -32,7 +32,7 @@ from gossip.events import (
     MemberReaped,
     MemberUpdated,
 )
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable

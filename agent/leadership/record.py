@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.model.tags import MAX_SINCE, MAX_TERM, Claim
 from gossip.errors import ConfigError
-from gossip.files import write_private
+from gossip.system.files import write_private
 
 if TYPE_CHECKING:
     from pathlib import Path

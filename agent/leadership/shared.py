@@ -22,7 +22,7 @@ from agent.store.etcd.records import MARKERS
 from agent.store.store import Store
 from gossip.errors import GossipError
 from gossip.events import MemberStatus
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:

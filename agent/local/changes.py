@@ -10,7 +10,7 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass
 
-from gossip.waiters import Waiters
+from gossip.system.waiters import Waiters
 
 __all__ = ["Change", "Changes", "Kind"]
 

@@ -35,10 +35,10 @@ from agent.model.definitions import (
 )
 from agent.model.registrations import service_fields
 from gossip.errors import GossipError
-from gossip.files import remove_private, write_private
-from gossip.ownership import problem_with
-from gossip.tasks import Tasks
-from gossip.worker import Worker
+from gossip.system.files import remove_private, write_private
+from gossip.system.ownership import problem_with
+from gossip.system.tasks import Tasks
+from gossip.system.worker import Worker
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -29,8 +29,8 @@ from agent.model.definitions import (
 )
 from agent.model.entries import Status
 from gossip.errors import ConfigError, GossipError, LimitError
-from gossip.tasks import Tasks
-from gossip.waiters import Waiters
+from gossip.system.tasks import Tasks
+from gossip.system.waiters import Waiters
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping

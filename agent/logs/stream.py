@@ -16,7 +16,7 @@ from collections import deque
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from gossip.subscriptions import Subscription
+from gossip.api.subscriptions import Subscription
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from agent.monitoring.feed import Feed
 from agent.monitoring.metrics.measurements import Measurements
 from agent.monitoring.survey import Survey
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from agent.forward.messages import Answer
     from agent.model.entries import CheckEntry
     from agent.store.store import Store
-    from gossip.tasks import Tasks
+    from gossip.system.tasks import Tasks
 
 __all__ = ["CATALOG_PATH", "WAN_PATH", "CatalogFacts", "Report", "Survey"]
 

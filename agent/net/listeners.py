@@ -7,7 +7,7 @@ import os
 import socket
 from typing import TYPE_CHECKING
 
-from gossip.sockets import ACCEPTS, bound_socket
+from gossip.system.sockets import ACCEPTS, bound_socket
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -23,7 +23,7 @@ SEND_BUFFER = 64 * 1024
 
 
 def listen_tcp(ip: str, port: int, *, v6_only: bool = False) -> socket.socket:
-    """Listen on a TCP address; see `gossip.sockets.bound_socket`. Port 0 picks a free port.
+    """Listen on a TCP address; see `gossip.system.sockets.bound_socket`. Port 0 picks a free port.
 
     Raises:
         OSError: binding failed. The message names the address.

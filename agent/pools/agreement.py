@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from gossip.aio import Cluster
-    from gossip.tasks import Tasks
+    from gossip.system.tasks import Tasks
 
 __all__ = ["Agreement", "Comparison"]
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from agent.model.entries import folded
 from agent.pools.coordinates import node_coordinates
 from agent.store.watch import NODES
-from gossip.waiters import Waiters
+from gossip.system.waiters import Waiters
 
 if TYPE_CHECKING:
     from agent.pools.coordinates import NodeCoordinate

@@ -12,8 +12,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from agent.pools.pool import Pool
-    from gossip.subscriptions import Subscription
-    from gossip.tasks import Tasks
+    from gossip.api.subscriptions import Subscription
+    from gossip.system.tasks import Tasks
 
 __all__ = ["warn_when_joined"]
 

@@ -23,7 +23,7 @@ from agent.pools.seeds import Seeds
 from gossip.aio import Cluster
 from gossip.errors import JoinError
 from gossip.events import MemberUpdated
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from agent.rpc.session import Session
-    from gossip.keys import KeyOperation, KeyResult
+    from gossip.api.keys import KeyOperation, KeyResult
     from gossip.wire.rpc import Request
 
     _Command: TypeAlias = Callable[[Session, Request], Awaitable[Mapping[str, Any]]]

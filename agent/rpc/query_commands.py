@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from agent.rpc.session import Session
+    from gossip.api.queries import QueryReplies
     from gossip.events import QueryReceived, QueryReply
-    from gossip.queries import QueryReplies
     from gossip.wire.rpc import Request
 
 __all__ = ["COMMANDS", "PendingQueries"]

@@ -21,9 +21,9 @@ from agent.process.file_limit import rpc_share
 from agent.rpc.command_error import RpcError
 from agent.rpc.session import Session
 from gossip.errors import WireError
-from gossip.sockets import stop_listening
 from gossip.swim.places import Bounds, Places
-from gossip.tasks import Tasks
+from gossip.system.sockets import stop_listening
+from gossip.system.tasks import Tasks
 from gossip.wire.address import join_host_port, plain_ip
 from gossip.wire.rpc import RequestReader
 

@@ -19,7 +19,7 @@ from agent.rpc import query_commands as queries
 from agent.rpc import stream_commands as streams
 from agent.rpc.command_error import RpcError
 from gossip.errors import GossipError, WireError
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 from gossip.wire.codec import FieldError, int64, text
 from gossip.wire.rpc import ANSWERS_WITH_BODY, AUTH_REQUIRED, VERSION, encode_answer
 

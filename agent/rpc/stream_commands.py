@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from agent.events.merged_events import Shown
     from agent.rpc.session import Session
-    from gossip.subscriptions import Subscription
+    from gossip.api.subscriptions import Subscription
     from gossip.wire.rpc import Request
 
 __all__ = ["COMMANDS", "Filter", "parse_filters"]

@@ -38,7 +38,7 @@ def secret_line(data: bytes) -> str:
 
     A UTF-16 line break has two bytes, so `readline` may leave a stray NUL at the end.
     """
-    from gossip.texts import decode_text  # noqa: PLC0415 - few commands take a secret
+    from gossip.system.texts import decode_text  # noqa: PLC0415 - few commands take a secret
 
     data = data.removesuffix(b"\n")
     data = data[:-1] if len(data) % 2 and data.endswith(b"\0") else data

@@ -22,8 +22,8 @@ from typing import TYPE_CHECKING
 from agent.durations import format_duration
 from agent.store.rows import APPLICATION, VERSION, upgrade
 from gossip.errors import ConfigError, GossipError
-from gossip.files import make_private_folder, sync_folder
-from gossip.ownership import problem_with
+from gossip.system.files import make_private_folder, sync_folder
+from gossip.system.ownership import problem_with
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

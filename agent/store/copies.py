@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
 from agent.store.catalog_file import INDEX_GAP, check, remove_leftovers, replacing
-from gossip.worker import Worker
+from gossip.system.worker import Worker
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -20,7 +20,7 @@ from gossip.errors import GossipError
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
 
-    from gossip.tasks import Tasks
+    from gossip.system.tasks import Tasks
 
 __all__ = ["HANGING", "DiskHealth"]
 

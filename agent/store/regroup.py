@@ -7,7 +7,7 @@ them return first, like PostgreSQL's ``commit_delay``.
 
 from __future__ import annotations
 
-from gossip.waiters import Waiters
+from gossip.system.waiters import Waiters
 
 __all__ = ["Regroup"]
 

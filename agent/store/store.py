@@ -27,7 +27,7 @@ from agent.store.regroup import Regroup
 from agent.store.timers import Timers
 from agent.store.watch import ANY_WRITE, Topic
 from agent.store.writes import EndSessions, PutToken, RenewSession, Write
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 
 __all__ = ["MAX_WAITING", "Store"]
 

@@ -16,7 +16,7 @@ from agent.model.entries import SessionEntry
 from agent.store.changes import Change, LockDelay, LockDelayEnded, SessionEnded, SessionRenewed
 from agent.store.writes import EndLockDelay, EndSessions
 from gossip.errors import GossipError
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -18,7 +18,7 @@ from agent.store.rows import load, upgrade
 from agent.store.sqlite import Loaded
 from agent.store.tables import execute
 from gossip.errors import GossipError
-from gossip.files import make_private_folder
+from gossip.system.files import make_private_folder
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
 from agent.model.watches import POOL, HttpHandler, ScriptHandler
-from gossip.files import remove_private, write_private
-from gossip.tasks import Tasks
+from gossip.system.files import remove_private, write_private
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

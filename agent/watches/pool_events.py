@@ -22,7 +22,7 @@ from agent.watches.script import run_logged
 from agent.watches.serf_handlers import member_event, query, user_event
 from gossip.errors import GossipError
 from gossip.events import Gap, MemberStatus, QueryReceived, UserEvent
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from agent.model.watches import Plan
     from agent.watches.missed import MissedEvents
     from agent.watches.serf_handlers import Invocation
-    from gossip.subscriptions import Subscription
+    from gossip.api.subscriptions import Subscription
 
 __all__ = ["PoolEvents"]
 

@@ -22,7 +22,7 @@ from agent.watches.progress import PEEK_INTERVAL, AnswerError, Progress
 from agent.watches.script import run_handler
 from agent.watches.webhook import call_handler
 from gossip.errors import GossipError
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator

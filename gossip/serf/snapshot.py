@@ -12,7 +12,7 @@ Our extensions are comments, which Serf skips:
   only the last survivors.
 * ``#reserved: N``: event times up to N may have been used without being recorded.
 * ``#closed``: as the last line, marks a clean shutdown. Reopening appends ``#opened``.
-* ``#image: ...``: the first line; see `gossip.history`.
+* ``#image: ...``: the first line; see `gossip.driver.history`.
 * ``#crc32: HEX``: checksum of the bytes since the previous checksum. A block that fails it is
   ignored, so corruption cannot invent addresses.
 

@@ -38,7 +38,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from gossip.config import Config
 from gossip.errors import ConfigError, GossipError
-from gossip.texts import decode_text
+from gossip.system.texts import decode_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

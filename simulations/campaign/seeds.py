@@ -1,4 +1,4 @@
-"""The seed name of a simulated pool, and the driver of each node's `gossip.seeking.Seeker`."""
+"""The seed name of a simulated pool, and the driver of each node's `gossip.api.seeking.Seeker`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from math import inf
 from random import Random
 from typing import TYPE_CHECKING
 
-from gossip.seeking import WAVE_INTERVAL, Seeker
+from gossip.api.seeking import WAVE_INTERVAL, Seeker
 
 if TYPE_CHECKING:
     from gossip.wire.address import Address

@@ -6,9 +6,9 @@ import errno
 import socket
 from typing import TYPE_CHECKING, Any, cast
 
-from gossip.machine import Machine
+from gossip.system.machine import Machine
+from gossip.system.worker import Worker
 from gossip.wire.address import normal_ip
-from gossip.worker import Worker
 
 if TYPE_CHECKING:
     import asyncio

@@ -10,7 +10,7 @@ import socket
 from contextvars import copy_context
 from typing import TYPE_CHECKING, Any
 
-from gossip.dialing import PortClosedError
+from gossip.system.dialing import PortClosedError
 from gossip.wire.address import join_host_port
 from simulations.virtual.transports import Stream, VirtualServer
 

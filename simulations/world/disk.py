@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from gossip.history import History
+from gossip.driver.history import History
+from gossip.driver.snapshot_file import FLUSH_INTERVAL, RETRY_INTERVAL
 from gossip.serf.snapshot import Snapshot
-from gossip.snapshot_file import FLUSH_INTERVAL, RETRY_INTERVAL
 
 if TYPE_CHECKING:
     from random import Random
@@ -17,7 +17,7 @@ __all__ = ["Disk", "damaged"]
 
 
 class Disk:
-    """Keeps a snapshot's file as `gossip.snapshot_file` does; it outlives the process.
+    """Keeps a snapshot's file as `gossip.driver.snapshot_file` does; it outlives the process.
 
     Attributes:
         data: the file.

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from gossip import MemberStatus
-from gossip.keyring_file import write_keyring
+from gossip.driver.keyring_file import write_keyring
 from gossip.wire.address import join_host_port
 from gossip.wire.keyring import encode_key
 from simulations.local.wait import eventually

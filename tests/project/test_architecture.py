@@ -45,7 +45,7 @@ ONLY_IN = {  # within gossip
     "msgpack": {"gossip.wire.codec", "gossip.recording.format"},
     "cryptography": {"gossip.wire.keyring"},
     "re2": {"gossip.patterns"},
-    "asyncio_dgram": {"gossip.datagrams"},
+    "asyncio_dgram": {"gossip.driver.datagrams"},
 }
 LAZY = {"cryptography", "re2"}
 """Imported at first use to shorten the start. Most nodes never need them."""

@@ -20,7 +20,7 @@ OWN_NETWORK = "GOSSIP_TESTS_OWN_NETWORK"
 
 _LOCAL = {"", "::", "::1", "0.0.0.0"}
 _ROUTE_PROBES = {("192.0.2.1", 9), ("2001:db8::1", 9)}
-"""`gossip.sockets` connects a UDP socket to these to read the routing table. Nothing is sent."""
+"""`gossip.system.sockets` connects a UDP socket to these to read the routing table. Nothing is sent."""
 
 
 def _namespace() -> Path | None:

@@ -63,7 +63,7 @@ def read_data(context: Context, argument: str) -> bytes:
 
 def read_text(context: Context, argument: str) -> str:
     """Like `read_data`, for text in UTF-8 or UTF-16 with any line endings."""
-    from gossip.texts import decode_text  # noqa: PLC0415 - keeps `gossip` out of short commands
+    from gossip.system.texts import decode_text  # noqa: PLC0415 - keeps `gossip` out of short commands
 
     try:
         return decode_text(read_data(context, argument))

@@ -14,9 +14,9 @@ import json
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from gossip.api.keys import key_counts
 from gossip.errors import GossipError, WireError, listed
 from gossip.events import MemberStatus
-from gossip.keys import key_counts
 from gossip.wire.keyring import encode_key
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from agent.agent import Agent
     from agent.pools.pool import Pool
-    from gossip.keys import KeyOperation, KeyResult
+    from gossip.api.keys import KeyOperation, KeyResult
 
 __all__ = ["KEYRING_PATH", "METHODS", "PoolKeys", "error_text", "operate"]
 

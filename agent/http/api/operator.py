@@ -21,7 +21,7 @@ from agent.http.query import parse_truth
 from gossip.wire.keyring import KeyringError, decode_key
 
 if TYPE_CHECKING:
-    from gossip.keys import KeyOperation
+    from gossip.api.keys import KeyOperation
 
 __all__ = ["routes"]
 

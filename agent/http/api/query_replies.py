@@ -11,8 +11,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence
 
     from agent.agent import Agent
+    from gossip.api.queries import QueryReplies
     from gossip.events import QueryReply
-    from gossip.queries import QueryReplies
 
 __all__ = ["Expected"]
 

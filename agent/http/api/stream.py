@@ -23,12 +23,13 @@ from agent.http.api.overview import pool_of, report_for, visible_members
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.guard import Guard
-from agent.monitoring.feed import Feed
 from agent.monitoring.overview import Shows, round_trip
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterator
+
+    from agent.monitoring.feed import Feed
 
 __all__ = ["routes"]
 

@@ -28,7 +28,7 @@ from agent.logs.lines import Value
 from agent.model.entries import Deregistration, Registration, are_two_nodes
 from agent.pools.names import NAME_ADVICE
 from gossip.errors import GossipError
-from gossip.waiters import Waiters
+from gossip.system.waiters import Waiters
 
 if TYPE_CHECKING:
     import random

@@ -12,7 +12,7 @@ from gossip.swim.meter import Meter
 
 if TYPE_CHECKING:
     from agent.monitoring.metrics.reporter import Reporter
-    from gossip.tasks import Tasks
+    from gossip.system.tasks import Tasks
 
 __all__ = ["Measurements"]
 

@@ -16,7 +16,7 @@ from agent.store.engine import NoLeaderError
 from agent.store.etcd.client import OUTAGE, Client, EtcdError
 from agent.store.etcd.snapshot import read_head
 from agent.store.regroup import Regroup
-from gossip.waiters import Waiters
+from gossip.system.waiters import Waiters
 
 if TYPE_CHECKING:
     from agent.store.etcd.follower import Follower

@@ -29,7 +29,7 @@ from agent.store.etcd.snapshot import head_in, read_head
 from agent.store.etcd.transaction import put
 from agent.store.etcd.upkeep import MemberHealth, compact, inspect_members, log_version
 from gossip.errors import ConfigError, GossipError
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

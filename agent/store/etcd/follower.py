@@ -23,7 +23,7 @@ from agent.logs.lines import Value
 from agent.store.etcd.client import Client, DeniedError, EtcdError, RefusedError
 from agent.store.etcd.records import HEAD, MARKERS, Head
 from agent.store.etcd.snapshot import Item, read_snapshot, replace_head
-from gossip.waiters import Waiters
+from gossip.system.waiters import Waiters
 
 if TYPE_CHECKING:
     from agent.store.etcd.replica import Replica

@@ -6,9 +6,9 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from typing import TYPE_CHECKING, TypeAlias
 
+from gossip.driver.snapshot_file import FLUSH_INTERVAL
 from gossip.events import UserEvent
 from gossip.serf.snapshot import CLOCK_GAP
-from gossip.snapshot_file import FLUSH_INTERVAL
 from simulations.world.watch import Checker
 
 if TYPE_CHECKING:

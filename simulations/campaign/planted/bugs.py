@@ -3,7 +3,7 @@
 
 from __future__ import annotations
 
-from gossip.seeking import Seeker
+from gossip.api.seeking import Seeker
 from gossip.serf.delegate import SerfDelegate
 from gossip.serf.lamport import LamportClock
 from gossip.serf.leave import Departure

@@ -9,7 +9,7 @@ import pytest
 
 from agent.check_runners.periodic import Periodic, Result
 from agent.model.entries import Status
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 from tests.support.virtual_time import in_virtual_time
 
 

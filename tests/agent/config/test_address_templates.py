@@ -13,7 +13,7 @@ from agent.config.address_templates import expand
 from agent.config.parse import parse
 from agent.config.schema import AgentConfigError
 from gossip.errors import ConfigError
-from gossip.interfaces import BROADCAST, LOOPBACK, UP, InterfaceAddress
+from gossip.system.interfaces import BROADCAST, LOOPBACK, UP, InterfaceAddress
 
 if TYPE_CHECKING:
     from pathlib import Path

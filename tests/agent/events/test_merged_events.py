@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.events.merged_events import PERIOD, QUIET, MemberChange, MergedEvents
+from gossip.api.subscriptions import Subscription
 from gossip.events import (
     Event,
     MemberJoined,
@@ -17,7 +18,6 @@ from gossip.events import (
     UserEvent,
 )
 from gossip.serf.members import describe_member
-from gossip.subscriptions import Subscription
 from tests.support.rigs import info_of
 
 if TYPE_CHECKING:

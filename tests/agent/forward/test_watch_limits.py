@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from agent.http.gate import GateLimits
-from gossip.waiters import Waiters
+from gossip.system.waiters import Waiters
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import join, join_wan, server
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from agent.logs.lines import MAX_BUFFERED, TRACE, LogHandler, RepeatFilter, Value, level_of, set_up
-from gossip.notices import NoticeLog
+from gossip.driver.notices import NoticeLog
 from gossip.swim.outbox import Routine
 
 if TYPE_CHECKING:

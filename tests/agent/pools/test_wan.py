@@ -12,8 +12,8 @@ import pytest
 
 from agent.pools import wan
 from gossip import Cluster, Config, JoinError
+from gossip.api.retry import Joiner
 from gossip.events import Member, MemberStatus
-from gossip.retry import Joiner
 from gossip.wire.address import join_host_port
 from tests.support.agents import WAN, TestAgent, eventually, running
 

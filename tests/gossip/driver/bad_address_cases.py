@@ -13,7 +13,7 @@ from gossip.wire.packet import PacketCodec
 from tests.gossip.driver import test_datagrams
 
 if TYPE_CHECKING:
-    from gossip.datagrams import Datagrams
+    from gossip.driver.datagrams import Datagrams
     from tests.gossip.driver.conftest import StartNode
 
 sender, receiver, received = test_datagrams.sender, test_datagrams.receiver, test_datagrams.received

@@ -8,7 +8,7 @@ import struct
 
 import pytest
 
-from gossip.dialing import FilteredError, connect
+from gossip.system.dialing import FilteredError, connect
 from tests.support.own_network import ip
 
 TUNSETIFF, TUN_WITHOUT_HEADER = 0x400454CA, 0x1001

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from gossip import Cluster, Config, ConfigError, MemberUpdated, own_address
-from gossip.interfaces import is_own
+from gossip import Cluster, Config, ConfigError, MemberUpdated
+from gossip.driver import own_address
+from gossip.system.interfaces import is_own
 from gossip.wire.address import join_host_port
 from tests.support.agents import eventually, running
 from tests.support.driver import address, until, until_alive

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from gossip.datagrams import SEND_ATTEMPTS, Datagrams, Inbox
-from gossip.machine import Machine
+from gossip.driver.datagrams import SEND_ATTEMPTS, Datagrams, Inbox
+from gossip.system.machine import Machine
 from gossip.wire.messages import Ack, Alive, Dead, Ping, UserMessage
 from gossip.wire.packet import PacketCodec, is_probe_traffic
 
@@ -162,7 +162,7 @@ async def test_h5_packets_wait_for_a_congested_transport_and_leave_in_order(
 async def test_h5_lasting_congestion_drops_packets_without_blocking(
     sender: Datagrams, receiver: Datagrams, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gossip.datagrams.SEND_TIMEOUT", 0.01)
+    monkeypatch.setattr("gossip.driver.datagrams.SEND_TIMEOUT", 0.01)
     congest(sender)
     sender.send(numbered(5, receiver))
 
@@ -181,7 +181,7 @@ async def test_h5_lasting_congestion_drops_packets_without_blocking(
 async def test_h4_packets_that_wait_for_a_congested_transport_are_bounded(
     sender: Datagrams, receiver: Datagrams, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gossip.datagrams.UNSENT_LIMIT", 2)
+    monkeypatch.setattr("gossip.driver.datagrams.UNSENT_LIMIT", 2)
     congest(sender)
 
     sender.send(numbered(9, receiver))

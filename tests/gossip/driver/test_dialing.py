@@ -4,8 +4,8 @@ import socket
 
 import pytest
 
-from gossip import dialing
-from gossip.sockets import bound_socket
+from gossip.system import dialing
+from gossip.system.sockets import bound_socket
 from tests.support.own_network import run_in_own_network
 
 

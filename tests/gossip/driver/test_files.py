@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from gossip.files import make_private_folder, remove_unfinished, write_private
+from gossip.system.files import make_private_folder, remove_unfinished, write_private
 
 
 @pytest.fixture

@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from gossip import Cluster, Config, ConfigError, MemberStatus, keyring_file
-from gossip.keyring_file import read_keyring, write_keyring
+from gossip import Cluster, Config, ConfigError, MemberStatus
+from gossip.driver import keyring_file
+from gossip.driver.keyring_file import read_keyring, write_keyring
 from gossip.wire.keyring import encode_key, fingerprint
 
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from gossip import KeyResult, RotationStep
-    from gossip.keys import KeyOperation
+    from gossip.api.keys import KeyOperation
 
     Start = Callable[..., Awaitable[Cluster]]
 

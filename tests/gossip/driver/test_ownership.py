@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from gossip.ownership import exposure_of, problem_with, problem_with_file
+from gossip.system.ownership import exposure_of, problem_with, problem_with_file
 from tests.support.files import give_away
 
 

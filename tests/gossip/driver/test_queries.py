@@ -21,12 +21,12 @@ from gossip import (
     QueryError,
     QueryReceived,
 )
-from gossip.queries import HANDLER_THREADS, MAX_BUFFERED_BYTES, MAX_HANDLING, QueryReplies
+from gossip.api.queries import HANDLER_THREADS, MAX_BUFFERED_BYTES, MAX_HANDLING, QueryReplies
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
-    from gossip.queries import QueryHandler
+    from gossip.api.queries import QueryHandler
     from tests.gossip.driver.conftest import StartNode
 
 

@@ -14,11 +14,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from gossip import Cluster, Config, ConfigError, MemberStatus, UserEvent, snapshot_file
+from gossip import Cluster, Config, ConfigError, MemberStatus, UserEvent
+from gossip.driver import snapshot_file
+from gossip.driver.snapshot_file import FLUSH_INTERVAL, SnapshotFile, SnapshotWriter
 from gossip.events import Member, MemberJoined
 from gossip.serf.lamport import LamportClock
 from gossip.serf.snapshot import MIN_COMPACT_SIZE, Snapshot
-from gossip.snapshot_file import FLUSH_INTERVAL, SnapshotFile, SnapshotWriter
 from tests.support.driver import address, alive, until, until_alive
 
 if TYPE_CHECKING:

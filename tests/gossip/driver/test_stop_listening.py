@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 import uvloop
 
-from gossip.sockets import bound_socket, stop_listening
+from gossip.system.sockets import bound_socket, stop_listening
 
 if TYPE_CHECKING:
     from collections.abc import Callable

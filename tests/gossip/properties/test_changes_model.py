@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from gossip.waiters import Changes
+from gossip.system.waiters import Changes
 from tests.support.effort import MACHINES
 
 if TYPE_CHECKING:

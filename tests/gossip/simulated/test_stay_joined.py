@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from gossip import Cluster, Config, UserEvent
-from gossip.resolve import MAX_RESOLVED
+from gossip.system.resolve import MAX_RESOLVED
 from simulations.virtual.machine import VirtualMachine
 
 if TYPE_CHECKING:

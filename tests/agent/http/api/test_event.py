@@ -20,7 +20,7 @@ from gossip.events import UserEvent as SerfEvent
 from tests.support.agents import Answer, TestAgent, eventually, running
 
 if TYPE_CHECKING:
-    from gossip.subscriptions import Subscription
+    from gossip.api.subscriptions import Subscription
 
 KEYS = [
     "ID",

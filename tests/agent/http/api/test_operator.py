@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.http.api.key_operations import PoolKeys, error_text
+from gossip.api.keys import KeyResult
 from gossip.events import MemberStatus
-from gossip.keys import KeyResult
 from gossip.wire.keyring import decode_key, encode_key, fingerprint
 from tests import ROOT
 from tests.support.agents import WAN, Answer, TestAgent, eventually, running

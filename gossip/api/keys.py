@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import TYPE_CHECKING, Literal, Protocol, TypeAlias
 
+from gossip.api.rotation import RotationError, RotationStep, rotate
 from gossip.arguments import checked_payload
 from gossip.errors import GossipError, LimitError, WireError
 from gossip.events import MemberStatus, QueryAnswer
-from gossip.rotation import RotationError, RotationStep, rotate
 from gossip.wire.keyring import KeyringError, decode_key, encode_key
 from gossip.wire.limits import KEY_SIZES
 from gossip.wire.serf import KeyRequest, KeyResponse, decode_serf
@@ -18,9 +18,9 @@ from gossip.wire.serf import KeyRequest, KeyResponse, decode_serf
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
 
+    from gossip.api.queries import QueryReplies
+    from gossip.api.rotation import RotationAction
     from gossip.events import Member
-    from gossip.queries import QueryReplies
-    from gossip.rotation import RotationAction
 
 __all__ = ["KeyManager", "KeyOperation", "KeyResult", "RotationStep", "key_counts"]
 
@@ -145,7 +145,7 @@ class KeyManager:
     ) -> AsyncIterator[RotationStep]:
         """Move the pool to a new key: install, use, and remove all others.
 
-        Every alive member must confirm each step; see `gossip.rotation`. After a failed step the
+        Every alive member must confirm each step; see `gossip.api.rotation`. After a failed step the
         pool keeps working with its current keys. Fix the cause and rotate again.
 
         Args:
@@ -190,7 +190,7 @@ class KeyManager:
 
 @dataclass(slots=True)
 class _Rotated:
-    """The keys of one pool for `gossip.rotation`."""
+    """The keys of one pool for `gossip.api.rotation`."""
 
     keys: KeyManager
     cluster: _Pool

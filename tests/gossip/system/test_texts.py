@@ -6,7 +6,7 @@ import codecs
 
 import pytest
 
-from gossip.texts import decode_text
+from gossip.system.texts import decode_text
 
 TEXT = '{"node_name": "k\u00f6ln"}\n'
 

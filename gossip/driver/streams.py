@@ -10,17 +10,17 @@ import logging
 import socket
 from typing import TYPE_CHECKING
 
-from gossip.dialing import FilteredError, PortClosedError
-from gossip.sockets import ACCEPTS, BACKLOG, stop_listening
-from gossip.tasks import Tasks
+from gossip.system.dialing import FilteredError, PortClosedError
+from gossip.system.sockets import ACCEPTS, BACKLOG, stop_listening
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from gossip.machine import Machine
     from gossip.swim.exchange import Exchange
+    from gossip.system.machine import Machine
+    from gossip.system.zones import Zones
     from gossip.wire.address import Address
-    from gossip.zones import Zones
 
 __all__ = ["Streams"]
 

@@ -1,6 +1,6 @@
 """Joins a pool: once, until a node answers, and for as long as the cluster runs.
 
-`gossip.seeking` decides what to dial and when. This module supplies lookups, time and log lines.
+`gossip.api.seeking` decides what to dial and when. This module supplies lookups, time and log lines.
 """
 
 from __future__ import annotations
@@ -13,24 +13,24 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
+from gossip.api.seeking import WAVE_INTERVAL, Seeker
 from gossip.arguments import checked_names
 from gossip.errors import JoinError, LimitError, listed
-from gossip.resolve import MAX_RESOLVED, Resolver
-from gossip.seeking import WAVE_INTERVAL, Seeker
 from gossip.serf.leave import Lifecycle
 from gossip.swim.comeback import name_in_use
 from gossip.swim.tcp_only import some_of
-from gossip.tasks import Tasks
+from gossip.system.resolve import MAX_RESOLVED, Resolver
+from gossip.system.tasks import Tasks
 from gossip.wire.address import join_host_port, parse_seed
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
-    from gossip.history import History
-    from gossip.machine import Machine
-    from gossip.resolve import Lookup
+    from gossip.driver.history import History
     from gossip.serf.node import Node
     from gossip.swim.exchange import Exchange
+    from gossip.system.machine import Machine
+    from gossip.system.resolve import Lookup
     from gossip.wire.address import Address
 
 __all__ = ["FIRST_PAUSE", "Joiner"]

@@ -14,15 +14,15 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError
-from gossip.interfaces import is_on_an_interface
+from gossip.system.interfaces import is_on_an_interface
 from gossip.wire.address import parse_ip
 
 if TYPE_CHECKING:
     import socket
     from collections.abc import Callable
 
-    from gossip.machine import Machine
     from gossip.serf.node import Node
+    from gossip.system.machine import Machine
 
 __all__ = ["OwnAddress"]
 

@@ -12,10 +12,10 @@ import random
 import time
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
-from gossip.dialing import connect
-from gossip.interfaces import watch_network
-from gossip.sockets import bound_socket, is_routed, own_ip
-from gossip.worker import Worker
+from gossip.system.dialing import connect
+from gossip.system.interfaces import watch_network
+from gossip.system.sockets import bound_socket, is_routed, own_ip
+from gossip.system.worker import Worker
 
 if TYPE_CHECKING:
     import socket
@@ -39,13 +39,13 @@ class Machine:
         return os.urandom(12)
 
     def bind(self, kind: socket.SocketKind, ip: str, port: int) -> socket.socket:
-        """A bound socket, as `gossip.sockets.bound_socket` makes it."""
+        """A bound socket, as `gossip.system.sockets.bound_socket` makes it."""
         return bound_socket(kind, ip, port)
 
     async def connect(
         self, ip: str, port: int
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Open a TCP connection; see `gossip.dialing.connect`."""
+        """Open a TCP connection; see `gossip.system.dialing.connect`."""
         return await connect(ip, port)
 
     def worker(self, name: str) -> Worker:
@@ -53,15 +53,15 @@ class Machine:
         return Worker(name)
 
     def own_ip(self, bind: str) -> str:
-        """Return the address to advertise for `bind`; see `gossip.sockets.own_ip`."""
+        """Return the address to advertise for `bind`; see `gossip.system.sockets.own_ip`."""
         return own_ip(bind)
 
     def is_settled(self, bind: str) -> bool:
-        """Whether `own_ip` will not find a better address later; see `gossip.sockets.is_routed`."""
+        """Whether `own_ip` will not find a better address later; see `gossip.system.sockets.is_routed`."""
         return is_routed(bind)
 
     def watch_network(self) -> socket.socket | None:
-        """Return a socket that reports changes; see `gossip.interfaces.watch_network`."""
+        """Return a socket that reports changes; see `gossip.system.interfaces.watch_network`."""
         return watch_network()
 
 

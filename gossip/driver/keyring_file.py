@@ -11,9 +11,9 @@ import logging
 from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError
-from gossip.files import remove_unfinished, write_private
-from gossip.ownership import problem_with_file
-from gossip.tasks import Tasks
+from gossip.system.files import remove_unfinished, write_private
+from gossip.system.ownership import problem_with_file
+from gossip.system.tasks import Tasks
 from gossip.wire.keyring import Keyring, KeyringError, decode_key, encode_key, fingerprint
 
 if TYPE_CHECKING:

@@ -16,19 +16,19 @@ import logging
 from contextvars import copy_context
 from typing import TYPE_CHECKING
 
-from gossip.datagrams import Datagrams, Inbox
-from gossip.streams import Streams
+from gossip.driver.datagrams import Datagrams, Inbox
+from gossip.driver.streams import Streams
 from gossip.swim.meter import Meter
-from gossip.tasks import Tasks
-from gossip.zones import Zones
+from gossip.system.tasks import Tasks
+from gossip.system.zones import Zones
 
 if TYPE_CHECKING:
     from collections import Counter
     from collections.abc import Callable
 
-    from gossip.machine import Machine
     from gossip.serf.node import Node
     from gossip.swim.exchange import Exchange
+    from gossip.system.machine import Machine
     from gossip.wire.address import Address
 
 __all__ = ["Driver"]

@@ -14,7 +14,7 @@ from gossip.arguments import checked_text
 from gossip.errors import GossipError
 from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply
 from gossip.serf.incoming_queries import INTERNAL_PREFIX
-from gossip.tasks import Tasks
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections import Counter

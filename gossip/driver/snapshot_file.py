@@ -6,7 +6,7 @@
 One write is in flight at a time. Meanwhile changes collect in the snapshot's bounded buffer, and an
 overflow forces a rewrite. A failed write may leave a partial line, so after an error the whole file
 is rewritten, with retries until that succeeds. It is also rewritten when its header changes, and at
-the end, so that the header counts all lines of a closed file; see `gossip.history`.
+the end, so that the header counts all lines of a closed file; see `gossip.driver.history`.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ import logging
 import os
 from typing import TYPE_CHECKING
 
+from gossip.driver.history import History
 from gossip.errors import ConfigError
-from gossip.files import create_private, make_private_folder, sync_folder
-from gossip.history import History
-from gossip.machine import Machine
-from gossip.ownership import problem_with, problem_with_file
 from gossip.serf.snapshot import OPENED, Snapshot
 from gossip.swim.meter import Meter
+from gossip.system.files import create_private, make_private_folder, sync_folder
+from gossip.system.machine import Machine
+from gossip.system.ownership import problem_with, problem_with_file
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from pathlib import Path
     from typing import Self
 
-    from gossip.worker import Worker
+    from gossip.system.worker import Worker
 
 __all__ = ["SnapshotFile", "SnapshotWriter"]
 

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
+from gossip.api.own_failures import OwnFailures
+from gossip.api.subscriptions import Subscription
+from gossip.driver.stalls import StallLog
 from gossip.errors import GossipError
 from gossip.events import MemberStatus, MemberSuspected
-from gossip.machine import Machine
-from gossip.own_failures import OwnFailures
-from gossip.stalls import StallLog
-from gossip.subscriptions import Subscription
 from gossip.swim.evidence import State, Suspected
 from gossip.swim.meter import Meter
 from gossip.swim.tcp_only import some_of
+from gossip.system.machine import Machine
+from gossip.system.waiters import Changes
 from gossip.telemetry import Telemetry, collect
-from gossip.waiters import Changes
 from gossip.wire.address import join_host_port
 from gossip.wire.serf import LeaveIntent
 

@@ -19,7 +19,7 @@ from gossip.wire.keyring import decode_key, encode_key, fingerprint
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
-    from gossip.keys import KeyResult
+    from gossip.api.keys import KeyResult
 
 __all__ = ["RotatedKeys", "RotationAction", "RotationError", "RotationStep", "rotate"]
 

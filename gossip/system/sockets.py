@@ -7,7 +7,7 @@ import contextlib
 import socket
 
 from gossip.errors import ConfigError
-from gossip.interfaces import InterfaceAddress, candidates, interface_addresses
+from gossip.system.interfaces import InterfaceAddress, candidates, interface_addresses
 from gossip.wire.address import join_host_port, normal_ip, plain_ip
 
 __all__ = ["ACCEPTS", "BACKLOG", "bound_socket", "is_routed", "own_ip", "stop_listening"]

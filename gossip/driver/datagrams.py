@@ -22,13 +22,13 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import asyncio_dgram
 
+from gossip.system.zones import Zones
 from gossip.wire.packet import is_probe_traffic
-from gossip.zones import Zones
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine
 
-    from gossip.machine import Machine
+    from gossip.system.machine import Machine
     from gossip.wire.address import Address
 
 __all__ = ["Datagrams", "Inbox"]

@@ -385,7 +385,7 @@ class Agent:
     @property
     def encrypted(self) -> bool:
         """Whether the LAN pool has a key, configured or from its keyring file."""
-        return bool(self.cluster.node.keyring)
+        return bool(self.cluster.gossip_keys())
 
     @contextmanager
     def asking(self, *, rpc: bool = False) -> Iterator[None]:

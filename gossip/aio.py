@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
 from gossip.api.admission import Admission
+from gossip.api.insight import PoolInsight
 from gossip.api.keys import KeyManager
 from gossip.api.queries import QueryHandlers, QueryReplies
 from gossip.api.retry import Joiner
 from gossip.api.subscriptions import Subscription
-from gossip.api.view import PoolView
 from gossip.arguments import checked_names, checked_payload, checked_tags, checked_text
 from gossip.config import Config
 from gossip.driver.driver import Driver
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 __all__ = ["Cluster", "Subscription"]
 
 
-class Cluster(PoolView):
+class Cluster(PoolInsight):
     """One member of a gossip pool.
 
     ::

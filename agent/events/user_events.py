@@ -143,16 +143,14 @@ class UserEvents:
         """
         if self._held:
             self._held.append(event)
-        elif event.ltime - max(self._newest, self.cluster.node.ring.min_time) > RING_SIZE:
+        elif event.ltime - max(self._newest, self.cluster.first_event_time) > RING_SIZE:
             self._held.append(event)
             self._release(asyncio.get_running_loop().time() + HOLD_TIMEOUT, complete=False)
         else:
             self._append(event)
 
     def _is_far_ahead(self, event: UserEvent) -> bool:
-        node = self.cluster.node
-        holes = node.ring.holes(self._newest + 1, event.ltime, node.event_clock.time)
-        return sum(1 for _ in holes) >= RING_SIZE
+        return self.cluster.missing_events(self._newest + 1, event.ltime) >= RING_SIZE
 
     def _release(self, deadline: float, *, complete: bool) -> None:
         loop = asyncio.get_running_loop()

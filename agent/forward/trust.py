@@ -43,21 +43,20 @@ def sealing_key(cluster: Cluster, *, secret: bool = False) -> bytes | None:
     A `secret` request is sealed even while encryption is being rolled out. For such a request, None
     means that it cannot be sent.
     """
-    keyring = cluster.node.keyring
-    if not keyring or not (secret or cluster.config.verify_outgoing):
+    keys = cluster.gossip_keys()
+    if not keys or not (secret or cluster.config.verify_outgoing):
         return None
-    return keyring.primary
+    return keys[0]
 
 
 def opening_keys(servers: Servers) -> tuple[bytes, ...]:
     """Return every key that proves membership, in the order to try them."""
-    rings = (cluster.node.keyring for cluster in servers.clusters)
-    return tuple(dict.fromkeys(key for ring in rings if ring for key in ring.keys))
+    return tuple(dict.fromkeys(key for pool in servers.clusters for key in pool.gossip_keys()))
 
 
 def believes_address(servers: Servers, ip: str) -> bool:
     """Whether an unsealed request from this address is accepted."""
     return any(
-        not cluster.node.keyring or not cluster.config.verify_incoming
+        not cluster.gossip_keys() or not cluster.config.verify_incoming
         for cluster in servers.clusters_with(ip)
     )

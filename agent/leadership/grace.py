@@ -13,7 +13,6 @@ from agent.model.tags import GRACE_TAG
 from agent.pools.servers import server_of
 from gossip.events import MemberStatus
 from gossip.swim.evidence import State
-from gossip.swim.suspicion import suspicion_bounds
 
 if TYPE_CHECKING:
     from gossip.aio import Cluster
@@ -24,10 +23,10 @@ __all__ = ["keeps_sessions"]
 
 def keeps_sessions(cluster: Cluster, name: str) -> bool:
     """Whether a failed member was declared dead early, and its suspicion would still be running."""
-    config, change = cluster.config, cluster.node.journal.latest.get(name)
+    config, change = cluster.config, cluster.last_changes().get(name)
     if change is None:
         return False
-    _, suspicion, _ = suspicion_bounds(config, len(cluster.node.membership.table))
+    suspicion = cluster.suspicion_timeout()
     cut_short = suspicion - (change.lasted if change.before is State.SUSPECT else 0.0)
     if cut_short <= config.probe_timeout:  # the first accuser's suspicion began just before ours
         return False

@@ -83,7 +83,7 @@ def _shows(visible: Callable[[str], bool] | None, name: str) -> bool:
 def _claim(pool: Pool, last: Change) -> Story | None:
     """Describe a process that wants the member's name at another address, if there is one."""
     cluster = pool.cluster
-    claim = cluster.node.membership.claims.current(last.member, time.monotonic())
+    claim = cluster.address_claim(last.member)
     member = cluster.member(last.member)
     if claim is None or member is None:
         return None
@@ -109,8 +109,7 @@ def _present(pool: Pool, last: Change, visible: Callable[[str], bool] | None) ->
             "Wait: it will either refute the suspicion or be declared failed.",
         )
     elif last.after is State.FAILED:
-        journal = cluster.node.journal
-        accused, case = journal.accused_by(name, time.monotonic()), journal.cases.get(name)
+        accused, case = cluster.accused_by(name), cluster.case_of(name)
         probe = last.probe or (case.probe if case else None)
         fuller = replace(last, probe=probe, accused=accused, heard=last.heard or bool(accused))
         fuller = redact(fuller, visible) if visible else fuller
@@ -144,7 +143,7 @@ async def _inquire(
     began = next((one for one in earlier if one.before is State.ALIVE), earlier[-1])
     candidates = dict.fromkeys((name, *incident.accusers, incident.declared_by))
     others = [one for one in candidates if one and one != cluster.config.name]
-    states = {one: cluster.node.journal.state(one) for one in others if _shows(visible, one)}
+    states = {one: cluster.state_of(one) for one in others if _shows(visible, one)}
     names = [one for one, state in states.items() if state is State.ALIVE]
     seconds = time.monotonic() - began.at + LEAD
     answers = await witnesses.ask(cluster, names[:MAX_WITNESSES], name, seconds)

@@ -84,7 +84,7 @@ class Outages:
         )
         gone = {
             folded(name.removesuffix(suffix))
-            for name, change in self._pool.cluster.node.journal.latest.items()
+            for name, change in self._pool.cluster.last_changes().items()
             if change.after in {State.FAILED, State.LEFT}
         }
         return self._report.catalog.critical.completed(local, gone)

@@ -45,7 +45,7 @@ def round_trip(cluster: Cluster, name: str) -> float | None:
     own, other = cluster.coordinate, cluster.coordinate_of(name)
     if own is None or other is None or name == cluster.config.name:
         return None
-    if cluster.node.journal.state(name) in {State.FAILED, State.LEFT}:
+    if cluster.state_of(name) in {State.FAILED, State.LEFT}:
         return None
     return round(seconds, 6) if isfinite(seconds := distance(own, other)) else None
 
@@ -57,7 +57,7 @@ class Overview:
         self._agent, self._pool, self._shows = agent, pool, shows
         self._cluster = pool.cluster
         self._own = pool.cluster.config.name
-        latest = pool.cluster.node.journal.latest
+        latest = pool.cluster.last_changes()
         self._last = {name: latest[name] for name in filter(shows, latest)}
         self._counts = Counter(change.after for change in self._last.values())
         self._size = len(self._last) - self._counts[State.LEFT]
@@ -126,7 +126,7 @@ class Overview:
             "Stalls": stalls.count,
             "StalledSeconds": round(stalls.total, 1),
             "Queued": sum(telemetry.queues.values()),
-            "Encrypted": bool(self._cluster.node.keyring),
+            "Encrypted": bool(self._cluster.gossip_keys()),
         }
 
     def _changes_to(self, *states: State) -> list[Change]:

@@ -18,7 +18,7 @@ from agent.pools.phrases import members_that, some_names
 from agent.version import REVISION
 from gossip.errors import GossipError
 from gossip.events import MemberStatus, QueryAnswer
-from gossip.serf.views import ANSWER, COUNTED, MARK, VIEW_QUERY, Views, ticket
+from gossip.serf.views import ANSWER, COUNTED, MARK, VIEW_QUERY, ticket
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
@@ -98,7 +98,6 @@ class Agreement:
     def __init__(self, cluster: Cluster, tasks: Tasks) -> None:
         self._cluster = cluster
         self._tasks = tasks
-        self._views: Views | None = None
         self._last: Comparison | None = None
         self._asked_at = -inf
         self._asking: asyncio.Task[None] | None = None
@@ -128,16 +127,15 @@ class Agreement:
 
     def _recent(self, seconds: float) -> Comparison | None:
         last = self._last
-        if not last or _now() - last.asked_at >= seconds or last.digest != self._digest():
+        if (
+            not last
+            or _now() - last.asked_at >= seconds
+            or last.digest != self._cluster.view_digest()
+        ):
             return None
         # A member that failed and returned restores our digest, but perhaps not that of the others.
         changes = self._cluster.changes(last.number)
         return None if any(one.after in {State.FAILED, State.LEFT} for one in changes) else last
-
-    def _digest(self) -> bytes:
-        # Not the node's own instance: only recorded inputs may change the node's state.
-        self._views = self._views or Views(self._cluster.node)
-        return self._views.digest()
 
     def _start(self) -> asyncio.Task[None]:
         if self._asking is None or self._asking.done():
@@ -166,7 +164,9 @@ class Agreement:
 
     async def _ask(self) -> Comparison:
         cluster, own = self._cluster, self._cluster.config.name
-        result = Comparison(self._digest(), _now(), cluster.changes_version, [own], {}, [], [])
+        result = Comparison(
+            self._cluster.view_digest(), _now(), cluster.changes_version, [own], {}, [], []
+        )
         able: list[str] = []
         for member in cluster.members():
             if member.status is MemberStatus.ALIVE and member.name != own:
@@ -181,7 +181,7 @@ class Agreement:
             VIEW_QUERY,
             MARK + salt + ticket(salt, result.silent[-1]),
             tags={"build": REVISION},
-            timeout=min(cluster.node.query_manager.default_timeout(), MAX_TIMEOUT),
+            timeout=min(cluster.query_timeout(), MAX_TIMEOUT),
         ) as replies:
             async for reply in replies:
                 if isinstance(reply, QueryAnswer):
@@ -195,7 +195,10 @@ class Agreement:
             return
         result.silent.remove(answer.node)
         _, digest, *counts = ANSWER.unpack_from(answer.payload)
-        if digest in {result.digest, self._digest()}:  # news may have overtaken the query
+        if digest in {
+            result.digest,
+            self._cluster.view_digest(),
+        }:  # news may have overtaken the query
             result.agree.append(answer.node)
         else:
             words = (status.name.lower() for status in COUNTED)

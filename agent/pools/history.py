@@ -50,20 +50,20 @@ class History:
 
     def of(self, name: str) -> list[Change]:
         """Return the changes of one member, newest first."""
-        return self._cluster.node.journal.of(name)[::-1]
+        return self._cluster.changes_of(name)[::-1]
 
     def last(self, name: str) -> Change | None:
         """Return a listed member's last change, even if the ring has lost it."""
-        return self._cluster.node.journal.latest.get(name)
+        return self._cluster.last_changes().get(name)
 
     def troubled_accusers(self) -> dict[str, int]:
         """Return the members that keep accusing healthy ones, with their counts, worst first."""
-        return self._cluster.node.journal.accusers.troubled(time.monotonic())
+        return self._cluster.troubled_accusers()
 
     def flapping(self) -> dict[str, Episode]:
         """Return the members that keep failing and returning, without those that have left."""
         self.count_flaps()
-        state, gone = self._cluster.node.journal.state, {State.LEFT, State.NONE}
+        state, gone = self._cluster.state_of, {State.LEFT, State.NONE}
         found = self._flaps.flapping(time.monotonic())
         return {name: episode for name, episode in found.items() if state(name) not in gone}
 

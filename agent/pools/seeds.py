@@ -70,9 +70,10 @@ class Seeds:
     def isolated(self) -> bool:
         """Whether we are alone despite missing seeds, snapshot members or failed members."""
         cluster = self._cluster
-        counts = cluster.node.members.counts
-        return counts[MemberStatus.ALIVE] <= 1 and (
-            cluster.joiner.misses_seeds or cluster.rejoining or counts[MemberStatus.FAILED] > 0
+        return cluster.count(MemberStatus.ALIVE) <= 1 and (
+            cluster.joiner.misses_seeds
+            or cluster.rejoining
+            or cluster.count(MemberStatus.FAILED) > 0
         )
 
     def keep(self) -> None:

@@ -52,7 +52,7 @@ async def testify(cluster: Cluster, query: QueryReceived) -> bytes | None:
     name = query.payload[_QUESTION.size :].decode("utf-8", "surrogateescape")
     changes = [change for change in cluster.changes() if change.at >= start]
     own = [change for change in changes if change.member == name]
-    case = cluster.node.journal.cases.get(name)
+    case = cluster.case_of(name)
     probes = [case and case.probe, *(change.probe for change in reversed(own))]
     tcp = next((probe.tcp for probe in probes if probe), None)
     unreached = {change.member for change in changes if change.way is Way.PROBE} - {name}

@@ -64,7 +64,7 @@ class Watches:
     ) -> None:
         self._ask = ask
         self._missed = MissedEvents(folder)
-        self._pool = user_events and PoolEvents(user_events, self._count, self._missed)
+        self._pool = PoolEvents(user_events, self._count, self._missed) if user_events else None
         self._starting = user_events is not None
         self._names = Names()
         self._dialer = Dialer(self._names)

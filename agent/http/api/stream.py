@@ -187,7 +187,7 @@ class _Stream:
             return None
         return render_member(member) | {
             "State": last.after if last else member.status.name.lower(),
-            "Path": cluster.node.journal.paths.get(name),
+            "Path": cluster.path_to(name),
             "Change": self._history.render(last, shows) if last else None,
             "RTT": round_trip(cluster, name),
         }

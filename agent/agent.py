@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
-from agent.acl.resolver import Resolver
+from agent.acl.resolver import TokenResolver
 from agent.events.merged_events import BACKLOG
 from agent.events.recent import EventBuffer
 from agent.events.user_events import NEW_LEADER, UserEvents
@@ -177,7 +177,7 @@ class Agent:
             tls=lambda: self.tls,
         )
         self.cache = Cache(lambda: self.config.acl_ttl)
-        self.acl = Resolver(lambda: self.config, lambda: self.serving_store, self.forwarder)
+        self.acl = TokenResolver(lambda: self.config, lambda: self.serving_store, self.forwarder)
         catalog = ForwardedCatalog(self.forwarder, lambda: self.config)
         self.sync = Syncer(
             self.local,

@@ -23,7 +23,7 @@ from gossip.api.subscriptions import Subscription
 from gossip.arguments import checked_names, checked_payload, checked_tags, checked_text
 from gossip.config import Config
 from gossip.driver.driver import Driver
-from gossip.driver.history import History
+from gossip.driver.history import JoinHistory
 from gossip.driver.keyring_file import KeyringFile
 from gossip.driver.notices import NoticeLog
 from gossip.driver.own_address import OwnAddress
@@ -94,7 +94,7 @@ class Cluster(PoolInsight):
         self._own_address = OwnAddress(self._machine, config.bind, self._driver.wake)
         self._snapshot_path = None if snapshot is None else Path(snapshot)
         self._snapshot: SnapshotWriter | None = None
-        self._history = History()
+        self._history = JoinHistory()
         self._keyring_file = (
             KeyringFile(Path(keyring_file), self._clock, self._driver.wake)
             if keyring_file

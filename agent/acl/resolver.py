@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from agent.forward.forwarder import Forwarder
     from agent.store.store import Store
 
-__all__ = ["NEEDS_TLS", "RESOLVE_PATH", "Grant", "Resolver"]
+__all__ = ["NEEDS_TLS", "RESOLVE_PATH", "Grant", "TokenResolver"]
 
 log = logging.getLogger(__name__)
 K = TypeVar("K")
@@ -69,7 +69,7 @@ class _Cached:
     expires_at: float
 
 
-class Resolver:
+class TokenResolver:
     """Resolves tokens for one agent.
 
     Args:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from agent.check_runners.periodic import Result
 from agent.logs.lines import Value
 from agent.model.entries import Status
-from agent.net.dial import DialError, Tls
+from agent.net.dial import ClientTls, DialError
 from agent.process.captured import cut
 from gossip.errors import GossipError
 
@@ -66,7 +66,7 @@ class GrpcClient:
         address, _, service = check.target.partition("/")
         host, _, port = address.rpartition(":")
         host = host.strip("[]") or "localhost"
-        tls = Tls(verify=not check.skip_verify, name=check.tls_server_name, http2=True)
+        tls = ClientTls(verify=not check.skip_verify, name=check.tls_server_name, http2=True)
         tls_name = check.tls_server_name if check.grpc_tls else ""
         try:
             async with asyncio.timeout(within):

@@ -14,7 +14,7 @@ from urllib.parse import urljoin, urlsplit
 from agent.check_runners.periodic import Result
 from agent.durations import format_duration
 from agent.model.entries import Status
-from agent.net.dial import DialError, Tls
+from agent.net.dial import ClientTls, DialError
 from agent.net.http_client import AnswerError, Request, send
 from agent.process.captured import Tail
 from agent.secrets.in_urls import hide, shown_url, url_secrets
@@ -91,7 +91,7 @@ def _request(check: CheckDefinition) -> Request:
         check.method,
         [(name, value) for name, values in given.values() for value in values],
         check.body.encode(),
-        Tls(verify=not check.skip_verify, name=check.tls_server_name),
+        ClientTls(verify=not check.skip_verify, name=check.tls_server_name),
     )
 
 
@@ -116,7 +116,7 @@ def _redirect(request: Request, response: Response) -> Request | None:
         return Request(url, method, request.headers, body, request.tls)
     if body:
         return None
-    return Request(url, method, tuple(_HEADERS.items()), b"", Tls(verify=request.tls.verify))
+    return Request(url, method, tuple(_HEADERS.items()), b"", ClientTls(verify=request.tls.verify))
 
 
 def _status_of(code: int) -> Status:

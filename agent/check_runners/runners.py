@@ -17,7 +17,7 @@ from agent.check_runners.ttl import TtlClock
 from agent.logs.lines import Value
 from agent.model.definitions import NOT_RUN
 from agent.model.entries import Status
-from agent.net.dial import Dialer, Tls
+from agent.net.dial import ClientTls, Dialer
 from agent.net.names import Names
 from gossip.system.tasks import Tasks
 
@@ -122,7 +122,7 @@ class Runners:
         if check.kind == "script":
             return run_script(check.args, within, self.stats)
         if check.kind == "tcp":
-            tls = Tls(verify=not check.skip_verify, name=check.tls_server_name)
+            tls = ClientTls(verify=not check.skip_verify, name=check.tls_server_name)
             return connect(check.tcp, within, self._dialer, tls if check.tcp_tls else None)
         if check.kind == "grpc":
             return self._grpc.ask(check, within)

@@ -11,12 +11,14 @@ from agent.model.entries import Status
 from agent.net.dial import DialError
 
 if TYPE_CHECKING:
-    from agent.net.dial import Dialer, Tls
+    from agent.net.dial import ClientTls, Dialer
 
 __all__ = ["connect"]
 
 
-async def connect(target: str, within: float, dialer: Dialer, tls: Tls | None = None) -> Result:
+async def connect(
+    target: str, within: float, dialer: Dialer, tls: ClientTls | None = None
+) -> Result:
     """Connect once to ``host:port``. An IPv6 address needs brackets.
 
     `within` is the timeout in seconds for the lookup and all connection attempts together.

@@ -33,7 +33,7 @@ from agent.forward.messages import (
     decode_answer,
     encode_request,
 )
-from agent.forward.pending import Holder, Pending, SupersededError
+from agent.forward.pending import Holder, PendingRequests, SupersededError
 from agent.forward.post import Poster, PostError, RefusedError, UnreachedError
 from agent.forward.trust import may_send_token, sealing_key, without_token
 from agent.logs.lines import Value
@@ -144,7 +144,7 @@ class Forwarder:
     ) -> None:
         self.servers = servers
         self.stats: Counter[str] = Counter()
-        self.pending = Pending(servers, self._is_ourselves)
+        self.pending = PendingRequests(servers, self._is_ourselves)
         self._own_name = own_name
         self._files = files
         self._is_server = is_server

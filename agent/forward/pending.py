@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from agent.pools.servers import Server, Servers
 
-__all__ = ["Holder", "Pending", "SupersededError"]
+__all__ = ["Holder", "PendingRequests", "SupersededError"]
 
 
 class SupersededError(Exception):
@@ -37,7 +37,7 @@ class Holder(NamedTuple):
     only_leader: bool
 
 
-class Pending:
+class PendingRequests:
     """The repeatable requests of one forwarder. `is_ourselves` recognizes this agent."""
 
     def __init__(self, servers: Servers, is_ourselves: Callable[[Server], bool]) -> None:

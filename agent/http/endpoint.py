@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from agent.acl.rights import Rights
     from agent.agent import Agent
     from agent.http.access import Access
-    from agent.http.filters.fields import Record
+    from agent.http.filters.fields import Fields
     from agent.monitoring.monitor import Monitor
 
 __all__ = ["NOTHING", "Call", "Forwards", "Methods", "Paced", "Reply", "Route", "Rows"]
@@ -256,7 +256,7 @@ class Route:
     error_headers: Mapping[str, str] = field(default_factory=dict)
     has_tokens: bool = False
     datacenter: Callable[[bytes], str] | None = None
-    filters: Record | None = None
+    filters: Fields | None = None
     secret: bool = False
     check: Callable[[Call], None] | None = None
     writes: bool = field(init=False)

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.leadership.record import Record
+from agent.leadership.record import ElectionRecord
 from agent.model.tags import Claim, follows, may_lead, rank_of
 from agent.pools.servers import tag_port
 from gossip.events import MemberStatus
@@ -57,7 +57,7 @@ class Election:
         name: str,
         node_id: str,
         datacenter: str,
-        record: Record,
+        record: ElectionRecord,
         *,
         in_memory: bool = False,
     ) -> None:
@@ -71,7 +71,7 @@ class Election:
 
     def judge(
         self, find: Callable[[str], Member | None], members: Iterable[Member], now: float
-    ) -> Record:
+    ) -> ElectionRecord:
         """Return the record that should apply now, which may be the current one.
 
         `find` looks up one of the pool's `members` by name. `now` is monotonic, in seconds.
@@ -83,7 +83,7 @@ class Election:
             self.turn_at = None
             self._seen = first.name
             claimed = None if self._in_memory else Claim.of(first.tags)
-            return Record(claimed[0] if claimed else self.record.claim, first.name)
+            return ElectionRecord(claimed[0] if claimed else self.record.claim, first.name)
         if self.record.leads:
             return self.record
         leader = find(self.record.leader)
@@ -99,7 +99,7 @@ class Election:
         if turns and now < self.turn_at:
             return self.record
         self.turn_at = None
-        return Record(self.record.claim.succeeded())
+        return ElectionRecord(self.record.claim.succeeded())
 
     def give_up(self, name: str) -> bool:
         """Treat a leader never seen in the pool as gone. Return False for any other name."""

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from agent.leadership.election import Election
 from agent.leadership.reconcile import Reconciler
-from agent.leadership.record import Record, load_record, save_record
+from agent.leadership.record import ElectionRecord, load_record, save_record
 from agent.local.anti_entropy.catalogs import LeadersCatalog, StoredCatalog
 from agent.logs.lines import Value
 from agent.model.tags import LEAD_TAG, Claim, may_lead
@@ -84,7 +84,7 @@ class Leader:
             config.node_name,
             node_id,
             config.datacenter,
-            known or Record(Claim.first(time.time(), in_memory=in_memory)),
+            known or ElectionRecord(Claim.first(time.time(), in_memory=in_memory)),
             in_memory=in_memory,
         )
         self._name = config.node_name
@@ -175,7 +175,7 @@ class Leader:
                 return
             if successor := self._election.successor(self._cluster.members()):
                 log.info("handing over the lead next=%s", Value(successor))
-                record = Record(self.claim, successor)
+                record = ElectionRecord(self.claim, successor)
                 await self._follow(record)
                 await self._confirm(record)
 
@@ -245,7 +245,7 @@ class Leader:
             return False
         return True
 
-    async def _lead(self, cluster: Cluster, record: Record) -> None:
+    async def _lead(self, cluster: Cluster, record: ElectionRecord) -> None:
         old, self._election.record = self._election.record, record
         self._election.certain = record
         log.warning(
@@ -258,7 +258,7 @@ class Leader:
         self._reconcile(cluster)
         await self._announce()
 
-    async def _follow(self, record: Record) -> None:
+    async def _follow(self, record: ElectionRecord) -> None:
         old, self._election.record = self._election.record, record
         self.store.suspend(_reason(record))
         if self._reconciling is not None:
@@ -281,7 +281,7 @@ class Leader:
             log.info("another server leads leader=%s", Value(record.leader))
         await self._announce()
 
-    async def _contact(self, cluster: Cluster, record: Record) -> None:
+    async def _contact(self, cluster: Cluster, record: ElectionRecord) -> None:
         """Query the new leader until it acknowledges, then save the record."""
         while self._election.record == record:
             try:
@@ -295,13 +295,13 @@ class Leader:
                 log.warning("cannot contact the leader error=%s", Value(error))
                 await asyncio.sleep(CONTACT_INTERVAL)
 
-    async def _confirm(self, record: Record) -> None:
+    async def _confirm(self, record: ElectionRecord) -> None:
         """Mark the record as confirmed and save it for the next start."""
         self._election.certain = record
         if not await self._save(record):
             self._tasks.spawn(self._save_later(record))
 
-    async def _save_later(self, record: Record) -> None:
+    async def _save_later(self, record: ElectionRecord) -> None:
         """Repeat a failed save, or a restart would resume a lead that this server has given up."""
         while True:
             await asyncio.sleep(SAVE_INTERVAL)
@@ -321,7 +321,7 @@ class Leader:
         except GossipError as error:  # the pool is closed
             log.warning("cannot announce the leadership change error=%s", Value(error))
 
-    async def _save(self, record: Record) -> bool:
+    async def _save(self, record: ElectionRecord) -> bool:
         if self._file is None:
             return True
         try:
@@ -339,5 +339,5 @@ class Leader:
         return True
 
 
-def _reason(record: Record) -> str:
+def _reason(record: ElectionRecord) -> str:
     return f"this server does not lead its datacenter, {record.leader} does"

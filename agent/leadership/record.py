@@ -16,11 +16,11 @@ from gossip.system.files import write_private
 if TYPE_CHECKING:
     from pathlib import Path
 
-__all__ = ["Record", "load_record", "save_record"]
+__all__ = ["ElectionRecord", "load_record", "save_record"]
 
 
 @dataclass(slots=True, frozen=True)
-class Record:
+class ElectionRecord:
     """The election state that a candidate keeps across restarts.
 
     Attributes:
@@ -38,7 +38,7 @@ class Record:
         return not self.leader
 
 
-def load_record(path: Path) -> Record | None:
+def load_record(path: Path) -> ElectionRecord | None:
     """Read the record, or return None if the file is missing. Blocks.
 
     Raises:
@@ -60,14 +60,14 @@ def load_record(path: Path) -> Record | None:
             f"{path} is damaged: {error!r}. Remove it and start again: if another server of this"
             " datacenter is in bootstrap mode, that one will lead"
         ) from error
-    return Record(Claim(since, term), leader)
+    return ElectionRecord(Claim(since, term), leader)
 
 
 def _is_number(value: object, largest: int) -> bool:
     return type(value) is int and 0 <= value <= largest
 
 
-def save_record(path: Path, record: Record) -> None:
+def save_record(path: Path, record: ElectionRecord) -> None:
     """Replace the file atomically and sync it to disk. Blocks, and may raise `OSError`."""
     data = {
         "since": record.claim.since,

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from gossip.system.waiters import Waiters
 
-__all__ = ["Change", "Changes", "Kind"]
+__all__ = ["Kind", "LocalChange", "LocalChanges"]
 
 MAX_PENDING = 32768
 """Limit on pending changes, enough to replace every service and check.
@@ -29,7 +29,7 @@ class Kind(enum.Enum):
 
 
 @dataclass(slots=True, frozen=True)
-class Change:
+class LocalChange:
     """A changed service or check.
 
     Later changes have a higher `version`. `urgent` is False if only a check's output changed.
@@ -41,7 +41,7 @@ class Change:
     urgent: bool
 
 
-class Changes:
+class LocalChanges:
     """The pending changes of one agent.
 
     Attributes:
@@ -52,7 +52,7 @@ class Changes:
     def __init__(self) -> None:
         self.version = 0
         self.dropped = 0
-        self._pending: dict[tuple[Kind, str], Change] = {}
+        self._pending: dict[tuple[Kind, str], LocalChange] = {}
         self._waiters: Waiters[None] = Waiters()
 
     def __len__(self) -> int:
@@ -64,17 +64,17 @@ class Changes:
         key = (kind, item_id)
         earlier = self._pending.pop(key, None)
         urgent = urgent or (earlier is not None and earlier.urgent)
-        self._pending[key] = Change(kind, item_id, self.version, urgent)
+        self._pending[key] = LocalChange(kind, item_id, self.version, urgent)
         if len(self._pending) > MAX_PENDING:
             del self._pending[next(iter(self._pending))]
             self.dropped += 1
         self._waiters.wake(None)
 
-    def pending(self) -> list[Change]:
+    def pending(self) -> list[LocalChange]:
         """Return the pending changes, oldest first."""
         return list(self._pending.values())
 
-    def settle(self, change: Change) -> None:
+    def settle(self, change: LocalChange) -> None:
         """Remove a written change, unless a later one has replaced it."""
         if self._pending.get((change.kind, change.id)) == change:
             del self._pending[change.kind, change.id]

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from agent.check_runners.alias import ALIAS, Aliased, judge
 from agent.check_runners.ttl import TtlClock
 from agent.local.changes import Kind
-from agent.local.files import State
+from agent.local.files import SavedStatus
 from agent.logs.lines import Value
 from agent.model.entries import CheckEntry, Status, folded
 from agent.process.captured import cut
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from agent.check_runners.periodic import Result
     from agent.check_runners.runners import Runner, Runners
-    from agent.local.changes import Changes
+    from agent.local.changes import LocalChanges
     from agent.model.definitions import CheckDefinition
     from agent.model.entries import ServiceEntry
 
@@ -76,7 +76,7 @@ class Check:
 class Checks:
     """The checks of one agent, by ID. Updates are recorded in `changes`."""
 
-    def __init__(self, node: str, changes: Changes, runners: Runners) -> None:
+    def __init__(self, node: str, changes: LocalChanges, runners: Runners) -> None:
         self._node = node
         self._changes = changes
         self._runners = runners
@@ -103,7 +103,7 @@ class Checks:
         definition: CheckDefinition,
         service: ServiceEntry | None,
         source: Source,
-        state: State | None = None,
+        state: SavedStatus | None = None,
     ) -> CheckEntry:
         """Add or replace a check, and return its entry.
 
@@ -112,12 +112,12 @@ class Checks:
         """
         old = self._by_id.get(definition.id)
         if old is not None:
-            state = State(old.entry.status, old.entry.output)
+            state = SavedStatus(old.entry.status, old.entry.output)
             self._forget(old)
         if obstacle := self._runners.obstacle(definition):
             log.warning("check cannot run id=%s reason=%s", Value(definition.id), Value(obstacle))
-            state = State(Status.CRITICAL, obstacle)
-        state = state or State(definition.status, "")
+            state = SavedStatus(Status.CRITICAL, obstacle)
+        state = state or SavedStatus(definition.status, "")
         entry = CheckEntry(
             node=self._node,
             check_id=definition.id,
@@ -159,7 +159,7 @@ class Checks:
                 check.entry, service_name=service.service, service_tags=service.tags
             )
 
-    def update_ttl(self, check_id: str, status: Status, output: str) -> tuple[State, float]:
+    def update_ttl(self, check_id: str, status: Status, output: str) -> tuple[SavedStatus, float]:
         """Update a TTL check and restart its timer. Return its state and its TTL in seconds.
 
         Raises:
@@ -171,7 +171,7 @@ class Checks:
         check.note = cut(output)
         self._set(check, status, check.note)
         check.runner.restart()
-        return State(status, check.note), check.definition.ttl
+        return SavedStatus(status, check.note), check.definition.ttl
 
     def follow_aliases(self, services: Collection[str]) -> None:
         """Recompute the alias checks of this node. `services` holds all local service IDs."""

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from agent.model.definitions import CheckDefinition, ServiceDefinition
     from agent.model.entries import Status
 
-__all__ = ["Folder", "LocalFiles", "State", "Stored", "check_data", "service_data"]
+__all__ = ["Folder", "LocalFiles", "SavedStatus", "Stored", "check_data", "service_data"]
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -74,7 +74,7 @@ class Folder(Enum):
 
 
 @dataclass(slots=True, frozen=True)
-class State:
+class SavedStatus:
     """The last update of a TTL check. `left` is what remains of its TTL at a restart, in seconds."""
 
     status: Status
@@ -93,7 +93,7 @@ class Stored:
 
     services: dict[str, ServiceDefinition] = field(default_factory=dict)
     checks: dict[str, CheckDefinition] = field(default_factory=dict)
-    states: dict[str, State] = field(default_factory=dict)
+    states: dict[str, SavedStatus] = field(default_factory=dict)
     expired: list[str] = field(default_factory=list)
 
 
@@ -134,7 +134,7 @@ class LocalFiles:
         stored = Stored()
         self._read_all(Folder.SERVICES, _read_service, stored.services)
         self._read_all(Folder.CHECKS, _read_check, stored.checks)
-        states: dict[str, tuple[State, int]] = {}
+        states: dict[str, tuple[SavedStatus, int]] = {}
         self._read_all(Folder.STATES, _read_state, states)
         now = self._now()
         stored.states = {
@@ -202,7 +202,7 @@ class LocalFiles:
             self._unwritten.pop(key, None)
         self._wake_writer()
 
-    def save_state(self, check_id: str, state: State, seconds: float) -> None:
+    def save_state(self, check_id: str, state: SavedStatus, seconds: float) -> None:
         """Queue a write of a TTL check's state, which expires after `seconds`."""
         data = {
             "CheckID": check_id,
@@ -358,9 +358,9 @@ def _read_check(body: Body) -> tuple[str, CheckDefinition]:
     return definition.id, definition
 
 
-def _read_state(body: Body) -> tuple[str, tuple[State, int]]:
+def _read_state(body: Body) -> tuple[str, tuple[SavedStatus, int]]:
     status = status_of(body.text("Status"), "invalid check status")
-    return body.text("CheckID"), (State(status, body.text("Output")), body.number("Expires"))
+    return body.text("CheckID"), (SavedStatus(status, body.text("Output")), body.number("Expires"))
 
 
 def _body_of(file: Path) -> Body:

@@ -17,9 +17,9 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from agent.check_runners.runners import Runners
-from agent.local.changes import Changes, Kind
+from agent.local.changes import Kind, LocalChanges
 from agent.local.checks import Checks, Source
-from agent.local.files import Folder, LocalFiles, State, check_data, service_data
+from agent.local.files import Folder, LocalFiles, SavedStatus, check_data, service_data
 from agent.logs.lines import Value
 from agent.model.consul_fields import log_warnings
 from agent.model.definitions import (
@@ -80,7 +80,7 @@ class LocalState:
 
     def __init__(self, config: AgentConfig, data_dir: Path | None) -> None:
         self.services: dict[str, LocalService] = {}
-        self.changes = Changes()
+        self.changes = LocalChanges()
         self.reaped = self.refused = 0
         self._config = config
         self._runners = Runners()
@@ -113,7 +113,7 @@ class LocalState:
                 gone[Folder.CHECKS, check_id] = None
             else:
                 # As in Consul, the status given at registration says nothing about the present.
-                state = stored.states.get(check_id, State(Status.CRITICAL, ""))
+                state = stored.states.get(check_id, SavedStatus(Status.CRITICAL, ""))
                 self._add_check(check, Source.CLIENT, state)
         orphaned = [key for key in stored.states if not self.checks.get(key)]
         gone |= {(Folder.STATES, key): None for key in (*orphaned, *stored.expired)}
@@ -171,7 +171,9 @@ class LocalState:
                 gone[Folder.SERVICES, service_id] = None
         return gone
 
-    def _follow_checks(self, config: AgentConfig, states: Mapping[str, State]) -> dict[Key, None]:
+    def _follow_checks(
+        self, config: AgentConfig, states: Mapping[str, SavedStatus]
+    ) -> dict[Key, None]:
         """Add, update and remove the configured checks. Return the files to delete."""
         of_services = {one.service.id: one.checks for one in config.services}  # the last one wins
         wanted = {check.id: check for checks in of_services.values() for check in checks}
@@ -360,14 +362,16 @@ class LocalState:
             self._note(entry.id)
 
     def _add_check(
-        self, definition: CheckDefinition, source: Source, state: State | None = None
+        self, definition: CheckDefinition, source: Source, state: SavedStatus | None = None
     ) -> None:
         log_warnings(definition.warnings + definition.ignored, "check", definition.id)
         service = self.services.get(definition.service_id)
         entry = self.checks.add(definition, service.entry if service else None, source, state)
         is_new_ttl = source is Source.CLIENT and state is None and definition.kind == "ttl"
         if is_new_ttl and entry.status is not Status.CRITICAL:
-            self._files.save_state(definition.id, State(entry.status, entry.output), definition.ttl)
+            self._files.save_state(
+                definition.id, SavedStatus(entry.status, entry.output), definition.ttl
+            )
 
     def _remove_service(self, service_id: str) -> dict[Key, None]:
         """Remove a service and its checks. Return the files to delete."""

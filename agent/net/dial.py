@@ -13,7 +13,7 @@ from gossip.errors import GossipError
 if TYPE_CHECKING:
     from agent.net.names import Names
 
-__all__ = ["DialError", "Dialer", "Tls"]
+__all__ = ["ClientTls", "DialError", "Dialer"]
 
 BUFFER = 64 * 1024
 """The stream reader's limit in bytes. It buffers up to about twice as much."""
@@ -24,7 +24,7 @@ class DialError(GossipError):
 
 
 @dataclass(frozen=True, slots=True)
-class Tls:
+class ClientTls:
     """How to verify a server.
 
     Attributes:
@@ -46,7 +46,7 @@ class Dialer:
         self._contexts: dict[tuple[bool, bool], ssl.SSLContext] = {}
 
     async def connect(
-        self, host: str, port: int, tls: Tls | None = None
+        self, host: str, port: int, tls: ClientTls | None = None
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Connect to the first reachable address of a host, with TLS if `tls` is given.
 
@@ -76,7 +76,7 @@ class Dialer:
         target = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         raise DialError(f"dial tcp {target}: {why_unreachable(failure)}")
 
-    async def _context(self, tls: Tls) -> ssl.SSLContext:
+    async def _context(self, tls: ClientTls) -> ssl.SSLContext:
         """Return the TLS context. Loading the system's CAs is slow, so it runs in a thread."""
         key = tls.verify, tls.http2
         if key not in self._contexts:

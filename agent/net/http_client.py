@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote, urlsplit
 
-from agent.net.dial import Tls
+from agent.net.dial import ClientTls
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ class Request:
     method: str = "GET"
     headers: Sequence[tuple[str, str]] = field(default=(), repr=False)
     body: bytes = field(default=b"", repr=False)
-    tls: Tls = field(default_factory=Tls)
+    tls: ClientTls = field(default_factory=ClientTls)
 
 
 @dataclass(slots=True)

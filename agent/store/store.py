@@ -24,7 +24,7 @@ from agent.store.embedded import EmbeddedEngine
 from agent.store.engine import Committed, Engine, NoLeaderError, Pending
 from agent.store.mirror import Mirror
 from agent.store.regroup import Regroup
-from agent.store.timers import Timers
+from agent.store.timers import ExpiryTimers
 from agent.store.watch import ANY_WRITE, Topic
 from agent.store.writes import EndSessions, PutToken, RenewSession, Write
 from gossip.system.tasks import Tasks
@@ -63,7 +63,7 @@ class Store:
         self.engine: Engine = (
             EmbeddedEngine(storage) if storage is None or isinstance(storage, Path) else storage
         )
-        self.timers = Timers(lambda expiry: self._enqueue(expiry, self.engine.term))
+        self.timers = ExpiryTimers(lambda expiry: self._enqueue(expiry, self.engine.term))
         self.mirror = Mirror(self.timers.observe)
         self.catalog = self.mirror.catalog
         self.keys = self.mirror.keys

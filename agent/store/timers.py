@@ -21,7 +21,7 @@ from gossip.system.tasks import Tasks
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-__all__ = ["Timers"]
+__all__ = ["ExpiryTimers"]
 
 log = logging.getLogger(__name__)
 
@@ -33,7 +33,7 @@ RETRY_INTERVAL = 1.0
 Expiry: TypeAlias = EndSessions | EndLockDelay
 
 
-class Timers:
+class ExpiryTimers:
     """Follows the committed changes, and submits each expiry with `write` when it is due."""
 
     def __init__(self, write: Callable[[Expiry], Awaitable[object]]) -> None:

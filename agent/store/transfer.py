@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.store.catalog_file import INDEX_GAP, CatalogFile, last_index, replacing
-from agent.store.etcd.client import Client, span
+from agent.store.etcd.client import EtcdClient, span
 from agent.store.etcd.records import Head
 from agent.store.etcd.snapshot import read_head, read_snapshot, replace_head
 from agent.store.etcd.transaction import MAX_BYTES, Transaction
@@ -62,8 +62,8 @@ async def mark_restored(settings: EtcdSettings) -> int:
 
 
 @asynccontextmanager
-async def _connected(settings: EtcdSettings) -> AsyncIterator[Client]:
-    client = Client(settings)
+async def _connected(settings: EtcdSettings) -> AsyncIterator[EtcdClient]:
+    client = EtcdClient(settings)
     try:
         await read_head(client, within=0)  # a wrong address fails at once
         yield client
@@ -128,7 +128,9 @@ def _write_file(path: Path, loaded: Loaded) -> None:
         raise GossipError(f"{path} cannot be written: {error}") from None
 
 
-async def _write_etcd(client: Client, loaded: Loaded, progress: Callable[[int, int], None]) -> None:
+async def _write_etcd(
+    client: EtcdClient, loaded: Loaded, progress: Callable[[int, int], None]
+) -> None:
     """Write in many transactions. Until the last, the head keeps servers from loading a part."""
     found = await read_snapshot(client)
     head = found.head

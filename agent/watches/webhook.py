@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from agent.durations import format_duration
 from agent.logs.lines import Value
-from agent.net.dial import DialError, Tls
+from agent.net.dial import ClientTls, DialError
 from agent.net.http_client import AnswerError, Request, send
 from agent.process.captured import Tail
 from agent.secrets.in_urls import url_secrets
@@ -58,7 +58,7 @@ async def _send(dialer: Dialer, handler: HttpHandler, news: News) -> tuple[int, 
         handler.method,
         [*(line for line in headers if line[0].lower() not in own), *handler.headers],
         news.data,
-        Tls(verify=not handler.skip_verify),
+        ClientTls(verify=not handler.skip_verify),
     )
     async with send(dialer, request) as response:
         output = Tail(url_secrets(handler.url))

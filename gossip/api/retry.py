@@ -26,7 +26,7 @@ from gossip.wire.address import join_host_port, parse_seed
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
-    from gossip.driver.history import History
+    from gossip.driver.history import JoinHistory
     from gossip.serf.node import Node
     from gossip.swim.exchange import Exchange
     from gossip.system.machine import Machine
@@ -82,7 +82,7 @@ class Joiner:
         self._warn_at = 0.0
         self._tasks = Tasks(logger)
 
-    def start(self, node: Node, history: History, machine: Machine) -> None:
+    def start(self, node: Node, history: JoinHistory, machine: Machine) -> None:
         """Begin to serve a node."""
         self._node, self._history, self._clock = node, history, machine.clock
         self._new_dice = machine.dice

@@ -23,14 +23,14 @@ if TYPE_CHECKING:
     from gossip.serf.node import Node
     from gossip.serf.snapshot import Snapshot
 
-__all__ = ["History"]
+__all__ = ["JoinHistory"]
 
 _HEADER = re.compile(rb"#image: ([0-9]{1,9}) (new|member)(?: ([0-9]{1,19}))?\n")
 _ALIVE = re.compile(rb"^(?:alive|#failed): (.+) [^ \n]+$", re.MULTILINE)
 _OUR_END = re.compile(rb"\n#crc32: [0-9a-f]{8}\n(#opened\n)?\Z")
 
 
-class History:
+class JoinHistory:
     """Whether a node has been in a pool. Call `resume` once, then `look` after its inputs.
 
     Attributes:

@@ -18,7 +18,7 @@ import logging
 import os
 from typing import TYPE_CHECKING
 
-from gossip.driver.history import History
+from gossip.driver.history import JoinHistory
 from gossip.errors import ConfigError
 from gossip.serf.snapshot import OPENED, Snapshot
 from gossip.swim.meter import Meter
@@ -177,7 +177,7 @@ class SnapshotWriter:
         self,
         file: SnapshotFile,
         snapshot: Snapshot,
-        history: History,
+        history: JoinHistory,
         stats: Counter[str],
         worker: Worker,
     ) -> None:
@@ -213,7 +213,7 @@ class SnapshotWriter:
         Raises:
             ConfigError: the file cannot be used, or another node uses it.
         """
-        file, history = SnapshotFile(path), History()
+        file, history = SnapshotFile(path), JoinHistory()
 
         def read() -> Snapshot:
             data = file.open()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from gossip.driver.history import History
+from gossip.driver.history import JoinHistory
 from gossip.driver.snapshot_file import FLUSH_INTERVAL, RETRY_INTERVAL
 from gossip.serf.snapshot import Snapshot
 
@@ -30,7 +30,7 @@ class Disk:
         self.data = b""
         self.full = False
         self.sound = True
-        self.history = History()
+        self.history = JoinHistory()
         self._snapshot: Snapshot | None = None
         self._whole = True
         self._image_size = 0
@@ -39,7 +39,7 @@ class Disk:
     def open(self) -> Snapshot:
         """Load the snapshot left by the previous process."""
         self._snapshot = Snapshot.replay(self.data)
-        self.history = History()
+        self.history = JoinHistory()
         self.history.read(self.data, self._snapshot)
         self._whole = True
         self._booked = False

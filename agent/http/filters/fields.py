@@ -16,11 +16,11 @@ __all__ = [
     "NODE",
     "ROW",
     "SERVICE",
+    "Fields",
     "Kind",
     "Leaf",
     "ListOf",
     "MapOf",
-    "Record",
 ]
 
 
@@ -33,7 +33,7 @@ class Leaf(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class Fields:
     """An object with named fields."""
 
     fields: Mapping[str, Kind]
@@ -53,13 +53,13 @@ class MapOf:
     value: Kind
 
 
-Kind: TypeAlias = Leaf | Record | ListOf | MapOf
+Kind: TypeAlias = Leaf | Fields | ListOf | MapOf
 
 _TEXTS = ListOf(Leaf.TEXT)
 _BY_NAME = MapOf(Leaf.TEXT)
-_WEIGHTS = Record({"Passing": Leaf.NUMBER, "Warning": Leaf.NUMBER})
-_TAGGED = MapOf(Record({"Address": Leaf.TEXT, "Port": Leaf.NUMBER}))
-_PROXY = Record(
+_WEIGHTS = Fields({"Passing": Leaf.NUMBER, "Warning": Leaf.NUMBER})
+_TAGGED = MapOf(Fields({"Address": Leaf.TEXT, "Port": Leaf.NUMBER}))
+_PROXY = Fields(
     {
         "DestinationServiceName": Leaf.TEXT,
         "DestinationServiceID": Leaf.TEXT,
@@ -67,9 +67,9 @@ _PROXY = Record(
         "LocalServicePort": Leaf.NUMBER,
     }
 )
-_CONNECT = Record({"Native": Leaf.TRUTH})
+_CONNECT = Fields({"Native": Leaf.TRUTH})
 
-NODE = Record(
+NODE = Fields(
     {
         "ID": Leaf.TEXT,
         "Node": Leaf.TEXT,
@@ -79,7 +79,7 @@ NODE = Record(
         "Meta": _BY_NAME,
     }
 )
-SERVICE = Record(
+SERVICE = Fields(
     {
         "Kind": Leaf.TEXT,
         "ID": Leaf.TEXT,
@@ -95,7 +95,7 @@ SERVICE = Record(
         "Connect": _CONNECT,
     }
 )
-CHECK = Record(
+CHECK = Fields(
     {
         "Node": Leaf.TEXT,
         "CheckID": Leaf.TEXT,
@@ -109,8 +109,8 @@ CHECK = Record(
         "Type": Leaf.TEXT,
     }
 )
-INSTANCE = Record({"Node": NODE, "Service": SERVICE, "Checks": ListOf(CHECK)})
-ROW = Record(
+INSTANCE = Fields({"Node": NODE, "Service": SERVICE, "Checks": ListOf(CHECK)})
+ROW = Fields(
     {
         "ID": Leaf.TEXT,
         "Node": Leaf.TEXT,
@@ -122,7 +122,7 @@ ROW = Record(
         "ServiceName": Leaf.TEXT,
     }
 )
-MEMBER = Record(
+MEMBER = Fields(
     {
         "Name": Leaf.TEXT,
         "Addr": Leaf.TEXT,

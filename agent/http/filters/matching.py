@@ -9,7 +9,7 @@ from time import thread_time
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 from typing import Any as Item
 
-from agent.http.filters.fields import Kind, Leaf, ListOf, MapOf, Record
+from agent.http.filters.fields import Fields, Kind, Leaf, ListOf, MapOf
 from agent.http.filters.syntax import All, Any, Expression, FilterError, Match, Not, Operator, parse
 from agent.http.query import parse_truth
 from gossip.patterns import Budget, PatternError, compile_pattern, searches
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from gossip.patterns import Pattern
 
-__all__ = ["Filter", "Matches", "TimeUpError"]
+__all__ = ["ItemFilter", "Matches", "TimeUpError"]
 
 T = TypeVar("T")
 Matches: TypeAlias = Callable[[Item], bool]
@@ -35,10 +35,10 @@ _NUMBERS = 1 << 63
 
 
 class TimeUpError(Exception):
-    """Matching has used up the time that `Filter.within` gave it."""
+    """Matching has used up the time that `ItemFilter.within` gave it."""
 
 
-class Filter:
+class ItemFilter:
     """A predicate on items with the fields of `record`. Call `compile` before using it.
 
     Raises:
@@ -46,7 +46,7 @@ class Filter:
             the patterns exceed their common budget.
     """
 
-    def __init__(self, text: str, record: Record) -> None:
+    def __init__(self, text: str, record: Fields) -> None:
         self._budget = Budget()
         self._terms = 0
         self._patterns: dict[str, Pattern | None] = {}
@@ -97,7 +97,7 @@ class Filter:
 
         return search
 
-    def _expression(self, expression: Expression, record: Record) -> Matches:
+    def _expression(self, expression: Expression, record: Fields) -> Matches:
         match expression:
             case Match():
                 self._terms += 1
@@ -135,14 +135,14 @@ def _follow(kind: Kind, path: tuple[str, ...], wanted: Match, searcher: _Searche
         return _compare(kind, wanted, searcher)
     name = path[0]
     match kind:
-        case Record(fields) if name in fields:
+        case Fields(fields) if name in fields:
             matches = _follow(fields[name], path[1:], wanted, searcher)
             return lambda item: matches(item.get(name) if item else None)
         case MapOf(value):
             matches = _follow(value, path[1:], wanted, searcher)
             # A missing key fails every comparison that is not negated.
             return lambda item: matches(item[name]) if item and name in item else wanted.negated
-        case ListOf(Record() as record):
+        case ListOf(Fields() as record):
             matches = _follow(record, path, wanted, searcher)
             return lambda items: any(map(matches, items or ()))
     raise FilterError(f'Selector "{_name(wanted)}" is not valid')

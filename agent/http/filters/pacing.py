@@ -17,14 +17,14 @@ from time import thread_time
 from typing import TYPE_CHECKING, TypeVar
 
 from agent.http.error_responses import HttpError
-from agent.http.filters.matching import Filter, TimeUpError
+from agent.http.filters.matching import ItemFilter, TimeUpError
 from agent.http.filters.syntax import FilterError
 from agent.overload import BusyError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from agent.http.filters.fields import Record
+    from agent.http.filters.fields import Fields
 
 __all__ = ["Pacer"]
 
@@ -48,7 +48,7 @@ class Pacer:
         self._compiling = asyncio.Lock()
         self._waiting = 0
 
-    async def compile(self, text: str, record: Record) -> Filter:
+    async def compile(self, text: str, record: Fields) -> ItemFilter:
         """Compile a filter. Costly ones take turns, and get at most half of the loop's time.
 
         Raises:
@@ -56,7 +56,7 @@ class Pacer:
             BusyError: too many costly filters wait.
         """
         try:
-            made = Filter(text, record)
+            made = ItemFilter(text, record)
             if not made.is_costly:
                 made.compile()
                 return made
@@ -71,7 +71,7 @@ class Pacer:
             raise HttpError(400, str(error)) from None
         return made
 
-    async def apply(self, matches: Filter, work: Callable[[], T], *, long: bool = False) -> T:
+    async def apply(self, matches: ItemFilter, work: Callable[[], T], *, long: bool = False) -> T:
         """Run `work`, which calls `matches` on immutable items. It may be run several times.
 
         `long` says that the list is too long for the loop.

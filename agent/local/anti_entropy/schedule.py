@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from agent.local.anti_entropy.catalogs import CatalogOfNode
-    from agent.local.changes import Change
+    from agent.local.changes import LocalChange
     from agent.local.state import LocalState
     from agent.model.entries import CatalogWrite, CheckEntry, NodeEntry
 
@@ -255,7 +255,7 @@ class Syncer:
             await self._write(Registration(node=self._node()), "node", "")
             self._node_synced = True
         checks = {change.id: change for change in due if change.kind is Kind.CHECK}
-        by_service: dict[str, list[Change]] = {}
+        by_service: dict[str, list[LocalChange]] = {}
         for change in checks.values():
             if (check := self._local.checks.get(change.id)) is not None:
                 by_service.setdefault(check.entry.service_id, []).append(change)
@@ -268,7 +268,7 @@ class Syncer:
             await self._sync_check(change)
         self._synced_version = version
 
-    def _due(self) -> list[Change]:
+    def _due(self) -> list[LocalChange]:
         """Return the changes to write now, and schedule the deferred ones."""
         now, due, deferred = self._clock(), [], {}
         for change in self._changes.pending():
@@ -285,7 +285,9 @@ class Syncer:
         self._deferred = deferred
         return due
 
-    async def _sync_service(self, change: Change, checks: Iterable[Change]) -> list[Change]:
+    async def _sync_service(
+        self, change: LocalChange, checks: Iterable[LocalChange]
+    ) -> list[LocalChange]:
         """Write a service with as many of its checks as fit, and return those checks."""
         service = self._local.services.get(change.id)
         if service is None:
@@ -294,7 +296,7 @@ class Syncer:
             await self._write(gone, "service", change.id)
             self._changes.settle(change)
             return []
-        together: list[Change] = []
+        together: list[LocalChange] = []
         entries: list[CheckEntry] = []
         room = MAX_TOGETHER
         for one in checks:
@@ -313,7 +315,7 @@ class Syncer:
             self._changes.settle(one)
         return together
 
-    async def _sync_check(self, change: Change) -> None:
+    async def _sync_check(self, change: LocalChange) -> None:
         check = self._local.checks.get(change.id)
         if check is None:
             node = self._node()

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from agent.clock import now
 from agent.logs.lines import Value
 from agent.store.engine import NoLeaderError
-from agent.store.etcd.client import OUTAGE, Client, EtcdError
+from agent.store.etcd.client import OUTAGE, EtcdClient, EtcdError
 from agent.store.etcd.snapshot import read_head
 from agent.store.regroup import Regroup
 from gossip.system.waiters import Waiters
@@ -39,7 +39,7 @@ class Barrier:
         is_down: the last one failed. Requests then fail at once instead of waiting.
     """
 
-    def __init__(self, client: Client, replica: Replica, follower: Follower) -> None:
+    def __init__(self, client: EtcdClient, replica: Replica, follower: Follower) -> None:
         self.passed_at = 0.0
         self.is_down = False
         self._client = client

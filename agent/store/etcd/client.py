@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 __all__ = [
     "LARGE",
     "OUTAGE",
-    "Client",
     "DeniedError",
+    "EtcdClient",
     "EtcdError",
     "ForbiddenError",
     "Json",
@@ -101,7 +101,7 @@ def span(prefix: bytes) -> Json:
     return {"key": encode(prefix), "range_end": encode(prefix_end(prefix))}
 
 
-class Client:
+class EtcdClient:
     """Talks to one member at a time, and moves to the next when that one fails.
 
     Attributes:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from agent.clock import now
 from agent.logs.lines import Value
-from agent.store.etcd.client import Client, EtcdError, Json, RefusedError, encode, span
+from agent.store.etcd.client import EtcdClient, EtcdError, Json, RefusedError, encode, span
 from agent.store.etcd.records import MARKERS
 from agent.store.etcd.snapshot import Item
 from agent.store.etcd.transaction import put
@@ -47,7 +47,7 @@ class Peer(NamedTuple):
 class Election:
     """One server's lease and candidacy."""
 
-    def __init__(self, client: Client, follower: Follower, barrier: Barrier) -> None:
+    def __init__(self, client: EtcdClient, follower: Follower, barrier: Barrier) -> None:
         self._client = client
         self._follower = follower
         self._barrier = barrier

@@ -20,7 +20,7 @@ from agent.overload import BusyError
 from agent.store.engine import NoLeaderError, Outcome, Pending, UncertainError
 from agent.store.etcd.barrier import Barrier
 from agent.store.etcd.batch import Batch
-from agent.store.etcd.client import LARGE, OUTAGE, Client, DeniedError, EtcdError, RefusedError
+from agent.store.etcd.client import LARGE, OUTAGE, DeniedError, EtcdClient, EtcdError, RefusedError
 from agent.store.etcd.election import Election
 from agent.store.etcd.follower import Follower
 from agent.store.etcd.records import HEAD, MARKERS
@@ -63,7 +63,7 @@ class EtcdEngine:
     """
 
     def __init__(self, settings: EtcdSettings, *, compacts: bool = True, refusal: str = "") -> None:
-        self.client = Client(settings)
+        self.client = EtcdClient(settings)
         self._compacts = compacts
         self._refusal = refusal
         self._writer = os.urandom(4).hex()

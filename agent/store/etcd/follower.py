@@ -20,7 +20,7 @@ from itertools import groupby
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
-from agent.store.etcd.client import Client, DeniedError, EtcdError, RefusedError
+from agent.store.etcd.client import DeniedError, EtcdClient, EtcdError, RefusedError
 from agent.store.etcd.records import HEAD, MARKERS, Head
 from agent.store.etcd.snapshot import Item, read_snapshot, replace_head
 from gossip.system.waiters import Waiters
@@ -54,7 +54,7 @@ class Follower:
         reloads: snapshots loaded after the first.
     """
 
-    def __init__(self, client: Client, replica: Replica, refusal: str = "") -> None:
+    def __init__(self, client: EtcdClient, replica: Replica, refusal: str = "") -> None:
         self.markers: dict[bytes, Item] = {}
         self.changes: Waiters[bytes] = Waiters()
         self.revision = 0

@@ -8,7 +8,15 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from agent.model.entries import KeyEntry
-from agent.store.etcd.client import OUTAGE, Client, DeniedError, EtcdError, Json, encode, prefix_end
+from agent.store.etcd.client import (
+    OUTAGE,
+    DeniedError,
+    EtcdClient,
+    EtcdError,
+    Json,
+    encode,
+    prefix_end,
+)
 from agent.store.etcd.records import HEAD, MARKERS, NOTES, Head, Record, decode_records
 from agent.store.etcd.transaction import Transaction
 
@@ -58,7 +66,7 @@ class Snapshot:
         return records
 
 
-async def read_snapshot(client: Client) -> Snapshot:
+async def read_snapshot(client: EtcdClient) -> Snapshot:
     """Read page by page. Raises `EtcdError`."""
     snapshot, keys = Snapshot(), client.root + b"k/"
     # The small records of the catalog say nothing about the size of the keys that follow them.
@@ -67,7 +75,7 @@ async def read_snapshot(client: Client) -> Snapshot:
     return snapshot
 
 
-async def _read_range(client: Client, snapshot: Snapshot, start: bytes, end: bytes) -> None:
+async def _read_range(client: EtcdClient, snapshot: Snapshot, start: bytes, end: bytes) -> None:
     request: Json = {"key": encode(start), "range_end": encode(end), "limit": SMALL_PAGE}
     while True:
         try:
@@ -103,7 +111,7 @@ def head_in(response: Json) -> Head | None:
     return Head.decode(a2b_base64(found["kvs"][0].get("value", ""))) if found.get("kvs") else None
 
 
-async def read_head(client: Client, within: float = OUTAGE) -> Head | None:
+async def read_head(client: EtcdClient, within: float = OUTAGE) -> Head | None:
     """Read the head from a quorum of the members."""
     return head_in(
         await client.call("kv/range", {"key": encode(client.root + HEAD)}, within=within)
@@ -111,7 +119,7 @@ async def read_head(client: Client, within: float = OUTAGE) -> Head | None:
 
 
 async def replace_head(
-    client: Client, old: Head | None, new: Head, transaction: Transaction | None = None
+    client: EtcdClient, old: Head | None, new: Head, transaction: Transaction | None = None
 ) -> bool:
     """Write a head, optionally with records. Return False if another writer was first."""
     request = (transaction or Transaction(client.root)).request(old, new)

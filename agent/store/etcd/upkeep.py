@@ -9,7 +9,7 @@ from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.logs.lines import Value
-from agent.store.etcd.client import Client, EtcdError, ForbiddenError, encode
+from agent.store.etcd.client import EtcdClient, EtcdError, ForbiddenError, encode
 from agent.store.etcd.records import HEAD
 
 if TYPE_CHECKING:
@@ -46,7 +46,9 @@ class MemberHealth(NamedTuple):
     size: int = 0
 
 
-async def compact(client: Client, revision: Callable[[], int], leads: Callable[[], int]) -> None:
+async def compact(
+    client: EtcdClient, revision: Callable[[], int], leads: Callable[[], int]
+) -> None:
     """Discard old history while this server leads. By default etcd keeps it until it is full."""
     revisions: deque[int] = deque(maxlen=KEPT_INTERVALS)
     done, reported = 0, ""
@@ -65,7 +67,7 @@ async def compact(client: Client, revision: Callable[[], int], leads: Callable[[
         await asyncio.sleep(COMPACT_INTERVAL)
 
 
-async def _compact(client: Client, revision: int) -> str:
+async def _compact(client: EtcdClient, revision: int) -> str:
     """Return why the history before a revision stays; empty if it is gone."""
     member = client.members[0]
     try:
@@ -78,7 +80,7 @@ async def _compact(client: Client, revision: int) -> str:
     return ""
 
 
-async def inspect_members(client: Client) -> tuple[list[MemberHealth], int]:
+async def inspect_members(client: EtcdClient) -> tuple[list[MemberHealth], int]:
     """Return the configured members, and how many more may fail; negative without a quorum."""
     members = await asyncio.gather(*(_inspect(client, one) for one in sorted(client.members)))
     healthy, size = {one.id: one.address for one in members if not one.problem}, len(members)
@@ -91,7 +93,7 @@ async def inspect_members(client: Client) -> tuple[list[MemberHealth], int]:
     return members, len(healthy) - (size // 2 + 1)
 
 
-async def log_version(client: Client) -> None:
+async def log_version(client: EtcdClient) -> None:
     """Log etcd's version, and warn about known bugs and missing authentication."""
     member, settings = await _inspect(client, client.members[0]), client.settings
     version = member.version or "unknown"
@@ -111,7 +113,7 @@ async def log_version(client: Client) -> None:
         )
 
 
-async def _inspect(client: Client, member: str) -> MemberHealth:
+async def _inspect(client: EtcdClient, member: str) -> MemberHealth:
     try:
         try:
             status = await client.ask(member, "maintenance/status", {}, STATUS_TIMEOUT)

@@ -11,7 +11,7 @@ import pytest
 
 from agent.check_runners.tcp import connect
 from agent.model.entries import Status
-from agent.net.dial import Dialer, Tls
+from agent.net.dial import ClientTls, Dialer
 from agent.net.names import Names
 from tests.support.tls import Certificates
 
@@ -89,8 +89,8 @@ async def test_a_tls_check_requires_a_handshake(tmp_path: Path) -> None:
         server = await asyncio.start_server(accept, "127.0.0.1", 0, ssl=speaks)
         async with server:
             target = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
-            trusting = await connect(target, 30, dialer, Tls(verify=False))
-            strict = await connect(target, 30, dialer, Tls(name="web.example"))
+            trusting = await connect(target, 30, dialer, ClientTls(verify=False))
+            strict = await connect(target, 30, dialer, ClientTls(name="web.example"))
         assert (trusting.status is Status.PASSING) is (speaks is not None), trusting.output
         assert strict.status is Status.CRITICAL
         assert strict.output.startswith(f"dial tcp {target}: ")

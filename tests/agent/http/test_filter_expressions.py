@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.http.filters.fields import CHECK, INSTANCE, SERVICE, Record
-from agent.http.filters.matching import Filter
+from agent.http.filters.fields import CHECK, INSTANCE, SERVICE, Fields
+from agent.http.filters.matching import ItemFilter
 from agent.http.filters.syntax import MAX_DEPTH, MAX_LENGTH, MAX_TERMS, FilterError, parse
 
 ONE = {
@@ -83,8 +83,8 @@ def test_an_expression_selects_what_it_selects_in_consul(expression: str, left: 
     assert [service["ID"] for service in (ONE, TWO) if matches(service)] == left
 
 
-def compile_filter(text: str, record: Record) -> Filter:
-    made = Filter(text, record)
+def compile_filter(text: str, record: Fields) -> ItemFilter:
+    made = ItemFilter(text, record)
     made.compile()
     return made
 

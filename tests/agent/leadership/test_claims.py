@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.leadership.record import Record, load_record, save_record
+from agent.leadership.record import ElectionRecord, load_record, save_record
 from agent.model.tags import LEAD_TAG, LONGEST_TAG, MAX_SINCE, MAX_TERM, Claim
 from gossip.errors import ConfigError
 
@@ -64,7 +64,7 @@ def test_the_term_is_capped_at_its_maximum() -> None:
 def test_a_record_is_read_as_it_was_written(tmp_path: Path) -> None:
     path = tmp_path / "new" / "leadership.json"
     assert load_record(path) is None
-    for record in (Record(Claim(5, 1)), Record(Claim(5, 2), "zoë \udcff")):
+    for record in (ElectionRecord(Claim(5, 1)), ElectionRecord(Claim(5, 2), "zoë \udcff")):
         save_record(path, record)
         assert load_record(path) == record
     assert path.stat().st_mode & 0o777 == 0o600

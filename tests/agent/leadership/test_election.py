@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agent.leadership.election import TURN, Election
-from agent.leadership.record import Record
+from agent.leadership.record import ElectionRecord
 from agent.model.tags import LEAD_TAG, Claim
 from gossip.events import Member, MemberStatus
 
@@ -35,7 +35,7 @@ def member(
 class Server:
     """A candidate and its view of the pool."""
 
-    def __init__(self, name: str, record: Record, *, in_memory: bool = False) -> None:
+    def __init__(self, name: str, record: ElectionRecord, *, in_memory: bool = False) -> None:
         self.name = name
         self.election = Election(name, f"id-{name}", "dc1", record, in_memory=in_memory)
 
@@ -44,7 +44,7 @@ class Server:
         record = self.election.record
         return member(self.name, record.claim, leads=record.leads)
 
-    def sees(self, *members: Member, now: float = 0.0) -> Record:
+    def sees(self, *members: Member, now: float = 0.0) -> ElectionRecord:
         table = {one.name: one for one in members}
         self.election.record = self.election.judge(table.get, members, now)
         return self.election.record
@@ -52,8 +52,8 @@ class Server:
 
 def follower(leader: str = "old", claim: Claim = OLD) -> Server:
     """A server that follows another one, and has seen it."""
-    one = Server("new", Record(NEW))
-    assert one.sees(member(leader, claim)) == Record(claim, leader)
+    one = Server("new", ElectionRecord(NEW))
+    assert one.sees(member(leader, claim)) == ElectionRecord(claim, leader)
     one.election.certain = one.election.record  # it answered
     return one
 
@@ -61,12 +61,14 @@ def follower(leader: str = "old", claim: Claim = OLD) -> Server:
 @pytest.mark.parametrize(
     "records",
     [
-        [Record(OLD), Record(NEW), Record(Claim(3000, 7))],
-        [Record(OLD), Record(OLD), Record(OLD)],
-        [Record(OLD), Record(OLD.succeeded()), Record(NEW)],
+        [ElectionRecord(OLD), ElectionRecord(NEW), ElectionRecord(Claim(3000, 7))],
+        [ElectionRecord(OLD), ElectionRecord(OLD), ElectionRecord(OLD)],
+        [ElectionRecord(OLD), ElectionRecord(OLD.succeeded()), ElectionRecord(NEW)],
     ],
 )
-def test_servers_agree_on_a_leader_in_any_order_of_evaluation(records: list[Record]) -> None:
+def test_servers_agree_on_a_leader_in_any_order_of_evaluation(
+    records: list[ElectionRecord],
+) -> None:
     names = ["a", "b", "c"]
     results = set()
     for order in permutations(range(3)):
@@ -82,8 +84,8 @@ def test_servers_agree_on_a_leader_in_any_order_of_evaluation(records: list[Reco
 
 
 def test_the_longest_serving_leader_keeps_its_term() -> None:
-    assert Server("old", Record(OLD)).sees(member("new", NEW)) == Record(OLD)
-    assert Server("new", Record(NEW)).sees(member("old", OLD)) == Record(OLD, "old")
+    assert Server("old", ElectionRecord(OLD)).sees(member("new", NEW)) == ElectionRecord(OLD)
+    assert Server("new", ElectionRecord(NEW)).sees(member("old", OLD)) == ElectionRecord(OLD, "old")
 
 
 @pytest.mark.parametrize(
@@ -99,48 +101,51 @@ def test_the_longest_serving_leader_keeps_its_term() -> None:
     ],
 )
 def test_members_that_do_not_lead_this_datacenter_are_ignored(other: Member) -> None:
-    assert Server("new", Record(NEW)).sees(other) == Record(NEW)
+    assert Server("new", ElectionRecord(NEW)).sees(other) == ElectionRecord(NEW)
 
 
 @pytest.mark.parametrize("gapi", ["1", ""])
 def test_a_bootstrap_server_without_a_claim_wins(gapi: str) -> None:
-    one = Server("old", Record(Claim(0, 9)))
-    assert one.sees(member("x", None, gapi=gapi)) == Record(Claim(0, 9), "x")
-    assert one.sees(member("x", None, gapi=gapi, status=LEFT)) == Record(Claim(0, 10))
+    one = Server("old", ElectionRecord(Claim(0, 9)))
+    assert one.sees(member("x", None, gapi=gapi)) == ElectionRecord(Claim(0, 9), "x")
+    assert one.sees(member("x", None, gapi=gapi, status=LEFT)) == ElectionRecord(Claim(0, 10))
 
 
 def test_a_server_with_its_catalog_in_memory_continues_no_line() -> None:
     own = Claim.first(1e9, in_memory=True)
-    dev, old = Server("dev", Record(own), in_memory=True), Server("old", Record(OLD))
-    assert old.sees(dev.member) == Record(OLD)
-    assert dev.sees(old.member) == Record(own, "old")
+    dev, old = (
+        Server("dev", ElectionRecord(own), in_memory=True),
+        Server("old", ElectionRecord(OLD)),
+    )
+    assert old.sees(dev.member) == ElectionRecord(OLD)
+    assert dev.sees(old.member) == ElectionRecord(own, "old")
     assert old.election.successor([dev.member]) == ""
-    assert dev.sees(member("old", OLD, status=LEFT)) == Record(own.succeeded())
-    assert old.sees(dev.member) == Record(OLD)
+    assert dev.sees(member("old", OLD, status=LEFT)) == ElectionRecord(own.succeeded())
+    assert old.sees(dev.member) == ElectionRecord(OLD)
 
 
 @pytest.mark.parametrize("status", [FAILED, MemberStatus.LEAVING])
 def test_a_leader_that_may_come_back_is_not_replaced(status: MemberStatus) -> None:
     one = follower()
     for now in (0.0, 1e6):
-        assert one.sees(member("old", OLD, status=status), now=now) == Record(OLD, "old")
-    assert one.sees(member("old", OLD)) == Record(OLD, "old")
+        assert one.sees(member("old", OLD, status=status), now=now) == ElectionRecord(OLD, "old")
+    assert one.sees(member("old", OLD)) == ElectionRecord(OLD, "old")
 
 
 def test_a_waiting_follower_ignores_a_leader_in_development_mode() -> None:
     dev = member("dev", Claim.first(1e9, in_memory=True))
     failed = member("old", OLD, status=FAILED)
     one = follower()
-    assert one.sees(failed, dev) == Record(OLD, "old")
+    assert one.sees(failed, dev) == ElectionRecord(OLD, "old")
     assert one.sees(member("old", OLD, status=LEFT), dev).leads
-    other_dev = Server("x", Record(Claim.first(2e9, in_memory=True)), in_memory=True)
+    other_dev = Server("x", ElectionRecord(Claim.first(2e9, in_memory=True)), in_memory=True)
     assert other_dev.sees(dev).leader == "dev"
 
 
-@pytest.mark.parametrize("before", [Record(NEW), Record(NEW, "other")])
-def test_a_leader_that_never_answered_and_failed_changes_nothing(before: Record) -> None:
+@pytest.mark.parametrize("before", [ElectionRecord(NEW), ElectionRecord(NEW, "other")])
+def test_a_leader_that_never_answered_and_failed_changes_nothing(before: ElectionRecord) -> None:
     one = Server("new", before)
-    assert one.sees(member("old", OLD)) == Record(OLD, "old")
+    assert one.sees(member("old", OLD)) == ElectionRecord(OLD, "old")
     assert one.sees(member("old", OLD, status=FAILED)) == before
     assert one.sees(member("old", OLD, status=FAILED)) == before
 
@@ -156,23 +161,23 @@ def test_a_leader_that_never_answered_and_failed_changes_nothing(before: Record)
 )
 def test_a_departed_leader_is_succeeded_with_the_next_term(gone: list[Member]) -> None:
     one = follower()
-    assert one.sees(*gone) == Record(Claim(OLD.since, OLD.term + 1))
+    assert one.sees(*gone) == ElectionRecord(Claim(OLD.since, OLD.term + 1))
     # A returning leader follows: it has the same line and a lower term.
     assert one.sees(member("old", OLD)).leads
-    assert Server("old", Record(OLD)).sees(one.member).leader == "new"
+    assert Server("old", ElectionRecord(OLD)).sees(one.member).leader == "new"
 
 
 def test_after_a_restart_an_unknown_leader_is_waited_for_until_it_is_given_up() -> None:
-    one = Server("new", Record(OLD, "old"))
-    assert one.sees() == Record(OLD, "old")
+    one = Server("new", ElectionRecord(OLD, "old"))
+    assert one.sees() == ElectionRecord(OLD, "old")
     assert not one.election.give_up("other")
     assert one.election.give_up("old")
-    assert one.sees() == Record(OLD.succeeded())
+    assert one.sees() == ElectionRecord(OLD.succeeded())
     assert not one.election.give_up("old")
 
 
 def test_followers_take_over_in_rank_order() -> None:
-    first, second = Server("a", Record(OLD, "old")), Server("b", Record(OLD, "old"))
+    first, second = Server("a", ElectionRecord(OLD, "old")), Server("b", ElectionRecord(OLD, "old"))
     gone = member("old", OLD, status=LEFT)
     assert not second.sees(gone, first.member, now=5.0).leads
     assert second.election.turn_at == 5.0 + TURN
@@ -180,14 +185,14 @@ def test_followers_take_over_in_rank_order() -> None:
     assert second.sees(gone, first.member, now=5.1).leader == "a"
     assert not second.election.turn_at
 
-    second = Server("b", Record(OLD, "old"))
+    second = Server("b", ElectionRecord(OLD, "old"))
     waiting = member("a", OLD, leads=False)
     assert not second.sees(gone, waiting, now=5.0).leads
     assert second.sees(gone, waiting, now=5.0 + TURN).leads
 
 
 def test_mutual_followers_do_not_deadlock() -> None:
-    servers = [Server("a", Record(OLD, "b")), Server("b", Record(OLD, "a"))]
+    servers = [Server("a", ElectionRecord(OLD, "b")), Server("b", ElectionRecord(OLD, "a"))]
     for now in (0.0, TURN, 2 * TURN, 3 * TURN):
         for at in (1, 0):
             servers[at].sees(servers[1 - at].member, now=now)
@@ -195,7 +200,7 @@ def test_mutual_followers_do_not_deadlock() -> None:
 
 
 def test_the_successor_is_a_live_follower() -> None:
-    one = Server("old", Record(OLD))
+    one = Server("old", ElectionRecord(OLD))
     others: list[Any] = [
         member("c", OLD, leads=False),
         member("b", OLD, leads=False),

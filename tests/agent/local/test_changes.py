@@ -6,14 +6,14 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from agent.local import changes as module
-from agent.local.changes import Changes, Kind
+from agent.local.changes import Kind, LocalChanges
 
 if TYPE_CHECKING:
     import pytest
 
 
 def test_a_change_stays_until_it_is_settled() -> None:
-    changes = Changes()
+    changes = LocalChanges()
     changes.note(Kind.SERVICE, "web")
     changes.note(Kind.CHECK, "web", urgent=False)
     service, check = changes.pending()
@@ -24,7 +24,7 @@ def test_a_change_stays_until_it_is_settled() -> None:
 
 
 def test_a_change_during_a_write_stays_pending() -> None:
-    changes = Changes()
+    changes = LocalChanges()
     changes.note(Kind.SERVICE, "web")
     (told,) = changes.pending()
     changes.note(Kind.SERVICE, "web")
@@ -34,7 +34,7 @@ def test_a_change_during_a_write_stays_pending() -> None:
 
 
 def test_an_urgent_change_stays_urgent_after_an_output_change() -> None:
-    changes = Changes()
+    changes = LocalChanges()
     changes.note(Kind.CHECK, "a")
     changes.note(Kind.CHECK, "a", urgent=False)
     (change,) = changes.pending()
@@ -45,7 +45,7 @@ def test_the_oldest_changes_go_first_when_there_are_too_many(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(module, "MAX_PENDING", 2)
-    changes = Changes()
+    changes = LocalChanges()
     for name in "abc":
         changes.note(Kind.SERVICE, name)
     assert [change.id for change in changes.pending()] == ["b", "c"]
@@ -53,7 +53,7 @@ def test_the_oldest_changes_go_first_when_there_are_too_many(
 
 
 async def test_wait_returns_only_for_a_later_version() -> None:
-    changes = Changes()
+    changes = LocalChanges()
     changes.note(Kind.SERVICE, "a")
     assert await changes.wait(0) == 1
     waiting = asyncio.ensure_future(changes.wait(1))

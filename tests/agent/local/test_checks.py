@@ -10,9 +10,9 @@ import pytest
 from agent.check_runners.periodic import Result
 from agent.check_runners.runners import Runners
 from agent.decode import Body
-from agent.local.changes import Changes
+from agent.local.changes import LocalChanges
 from agent.local.checks import Check, Checks, Source
-from agent.local.files import State
+from agent.local.files import SavedStatus
 from agent.model.definitions import check_definition
 from agent.model.entries import ServiceEntry, Status
 from gossip.errors import GossipError
@@ -25,11 +25,11 @@ class Rig:
     """Checks of a node called one."""
 
     def __init__(self) -> None:
-        self.changes = Changes()
+        self.changes = LocalChanges()
         self.runners = Runners()
         self.checks = Checks("one", self.changes, self.runners)
 
-    def add(self, state: State | None = None, **values: Any) -> Check:
+    def add(self, state: SavedStatus | None = None, **values: Any) -> Check:
         definition = check_definition(Body({"Name": "x", "TTL": "10s"} | values))
         service = WEB if definition.service_id else None
         self.checks.add(definition, service, Source.CLIENT, state)
@@ -129,7 +129,7 @@ def test_a_redefined_check_keeps_its_status_and_output() -> None:
 def test_a_restored_status_lasts_until_the_ttl_expires() -> None:
     async def work() -> None:
         rig = Rig()
-        rig.add(State(Status.WARNING, "before"))
+        rig.add(SavedStatus(Status.WARNING, "before"))
         assert rig.says() == ("warning", "before")
         await asyncio.sleep(10.1)
         assert rig.says()[1] == "TTL expired (last output before timeout follows): before"

@@ -14,7 +14,7 @@ import pytest
 
 from agent.decode import Body
 from agent.local import files as local_files
-from agent.local.files import Folder, LocalFiles, State, check_data, service_data
+from agent.local.files import Folder, LocalFiles, SavedStatus, check_data, service_data
 from agent.model.definitions import check_definition, service_definition
 from agent.model.entries import Status
 from gossip.errors import GossipError
@@ -80,7 +80,7 @@ async def test_a_removal_is_on_the_disk_when_it_returns(
 
 
 async def test_a_ttl_state_is_restored_until_it_expires(tmp_path: Path) -> None:
-    state = State(Status.WARNING, "hm")
+    state = SavedStatus(Status.WARNING, "hm")
     files = LocalFiles(tmp_path, lambda: NOW)
     files.save_state("mem", state, 10)
     await files.close()
@@ -91,9 +91,9 @@ async def test_a_ttl_state_is_restored_until_it_expires(tmp_path: Path) -> None:
 async def test_the_last_saved_state_wins(tmp_path: Path) -> None:
     files = LocalFiles(tmp_path, lambda: NOW)
     for number in range(500):
-        files.save_state("mem", State(Status.PASSING, str(number)), 10)
+        files.save_state("mem", SavedStatus(Status.PASSING, str(number)), 10)
     await files.save({(Folder.STATES, "other"): None})
-    files.save_state("mem", State(Status.PASSING, "last"), 10)
+    files.save_state("mem", SavedStatus(Status.PASSING, "last"), 10)
     await files.close()
     stored = await LocalFiles(tmp_path, lambda: NOW).load()
     assert stored.states["mem"].output == "last"
@@ -106,7 +106,7 @@ async def test_a_registration_does_not_wait_for_the_states_of_all_checks(
     monkeypatch.setattr(local_files, "write_private", lambda path, data: order.append(path.name))
     files = LocalFiles(tmp_path, lambda: NOW)
     for number in range(1000):
-        files.save_state(str(number), State(Status.PASSING, ""), 10)
+        files.save_state(str(number), SavedStatus(Status.PASSING, ""), 10)
     await files.save(ALL)
     await files.close()
     name = path_of(tmp_path, "services", "web").name
@@ -198,7 +198,7 @@ async def test_a_stalled_disk_does_not_block_shutdown(
     files = LocalFiles(tmp_path)
     saving = asyncio.ensure_future(files.save(ALL))
     await asyncio.sleep(0)
-    files.save_state("mem", State(Status.PASSING, ""), 10)
+    files.save_state("mem", SavedStatus(Status.PASSING, ""), 10)
     await files.close()
     assert "registrations not written before the stop" in caplog.text
     assert not saving.done()
@@ -209,7 +209,7 @@ async def test_a_stalled_disk_does_not_block_shutdown(
 async def test_nothing_is_kept_without_a_folder() -> None:
     files = LocalFiles(None)
     await files.save(ALL)
-    files.save_state("mem", State(Status.PASSING, ""), 10)
+    files.save_state("mem", SavedStatus(Status.PASSING, ""), 10)
     await files.close()
     assert (await files.load()).services == {}
 

@@ -11,7 +11,7 @@ import pytest
 from agent.decode import Body
 from agent.local import state as module
 from agent.local.changes import Kind
-from agent.local.files import Folder, State
+from agent.local.files import Folder, SavedStatus
 from agent.local.maintenance import UnknownServiceError, maintain_node, maintain_service
 from agent.local.state import LocalState
 from agent.model.definitions import check_definition, service_definition
@@ -230,7 +230,7 @@ async def test_expired_ttl_states_are_removed_at_startup(
     async with started(folder=tmp_path) as state:
         await state.register_check(check())
         for name in ("mem", "gone"):
-            state._files.save_state(name, State(Status.PASSING, ""), -60)
+            state._files.save_state(name, SavedStatus(Status.PASSING, ""), -60)
     assert len(list(folder.iterdir())) == 2
     async with started(folder=tmp_path) as state:
         assert says(state, "mem") == ("critical", "")
@@ -426,7 +426,7 @@ async def test_the_status_given_at_registration_is_not_restored(tmp_path: Path) 
         await state.register_check(probed)
         for name in ("fresh", "expired"):
             await state.register_check(check(name, TTL="1h", Status="passing"))
-        state._files.save_state("expired", State(Status.PASSING, ""), -60)
+        state._files.save_state("expired", SavedStatus(Status.PASSING, ""), -60)
     async with started(folder=tmp_path) as state:
         found = [says(state, name)[0] for name in ("port", "fresh", "expired")]
         assert found == ["critical", "passing", "critical"]
@@ -435,7 +435,7 @@ async def test_the_status_given_at_registration_is_not_restored(tmp_path: Path) 
 async def test_a_restart_does_not_extend_a_ttl(tmp_path: Path) -> None:
     async with started(folder=tmp_path) as state:
         await state.register_check(check(TTL="1h"))
-        state._files.save_state("mem", State(Status.PASSING, ""), 2)
+        state._files.save_state("mem", SavedStatus(Status.PASSING, ""), 2)
     async with started(folder=tmp_path) as state:
         await eventually(lambda: says(state, "mem") == ("critical", "TTL expired"))
 

@@ -8,7 +8,7 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from agent.config.etcd import EtcdSettings, parse_members
-from agent.store.etcd.client import Client, EtcdError, span
+from agent.store.etcd.client import EtcdClient, EtcdError, span
 from gossip.errors import ConfigError
 from simulations.local.ports import Ports
 from simulations.local.scratch import ScratchFolder
@@ -127,7 +127,7 @@ async def test_a_member_without_the_gateway_is_skipped_or_stops_the_start(tmp_pa
         await member.process.start()
 
         async def answers_404():
-            client = Client(EtcdSettings(other.url()))
+            client = EtcdClient(EtcdSettings(other.url()))
             with pytest.raises(EtcdError) as caught:
                 await client.call("kv/range", {}, within=0)
             await client.close()

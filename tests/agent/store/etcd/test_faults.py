@@ -11,7 +11,7 @@ from agent.config.etcd import EtcdSettings
 from agent.model.entries import NodeEntry, Registration, SessionEntry
 from agent.store import transfer
 from agent.store.engine import NoLeaderError, UncertainError
-from agent.store.etcd.client import Client, EtcdError, encode, span
+from agent.store.etcd.client import EtcdClient, EtcdError, encode, span
 from agent.store.watch import Topic
 from agent.store.writes import ConflictError, CreateSession, KeyOperation
 from gossip.errors import ConfigError
@@ -119,7 +119,7 @@ async def test_a_renewal_at_a_follower_restarts_the_timer_of_the_leader(a, b):
 async def test_a_faulty_watch_misses_nothing_and_wakes_only_what_changed(
     etcd, a, monkeypatch, fault, reloads
 ):
-    watch, faults, written = Client.watch, [fault], asyncio.Event()
+    watch, faults, written = EtcdClient.watch, [fault], asyncio.Event()
 
     async def faulty(client, member, revision, **options):
         kind = faults.pop() if faults and client is not a.engine.client else ""
@@ -137,7 +137,7 @@ async def test_a_faulty_watch_misses_nothing_and_wakes_only_what_changed(
 
     for key in ("same", "gone"):
         await a.write(put(key))
-    monkeypatch.setattr(Client, "watch", faulty)
+    monkeypatch.setattr(EtcdClient, "watch", faulty)
     async with opened(etcd.url()) as b:
         same, gone = (
             asyncio.create_task(b.index_of(Topic("prefix", key), exceeding=3, wait=60))
@@ -192,7 +192,7 @@ async def test_a_watch_cut_inside_a_line_resumes(etcd, a, cut_after):
 
 
 async def test_a_watch_that_is_slow_to_report_deletions_resumes_without_them(etcd, a, monkeypatch):
-    watch = Client.watch
+    watch = EtcdClient.watch
 
     async def slow(client, member, revision, **options):
         async with aclosing(watch(client, member, revision, **options)) as stream:
@@ -203,7 +203,7 @@ async def test_a_watch_that_is_slow_to_report_deletions_resumes_without_them(etc
 
     for key in ("jobs/1", "jobs/2", "other"):
         await a.write(put(key))
-    monkeypatch.setattr(Client, "watch", slow)
+    monkeypatch.setattr(EtcdClient, "watch", slow)
     async with opened(etcd.url()) as b:
         await a.write(KeyOperation("delete-tree", "jobs/"))
         await b.confirm()

@@ -19,7 +19,7 @@ from agent.model.entries import (
 )
 from agent.store import transfer
 from agent.store.etcd import snapshot
-from agent.store.etcd.client import Client, span
+from agent.store.etcd.client import EtcdClient, span
 from agent.store.rules.draft import Draft
 from agent.store.sqlite import Loaded
 from agent.store.writes import CreateSession, EndSessions, KeyOperation, Txn
@@ -32,7 +32,7 @@ LARGE = bytes(512 * 1024)
 
 
 async def fill(etcd, entries):
-    client = Client(EtcdSettings(etcd.url()))
+    client = EtcdClient(EtcdSettings(etcd.url()))
     await transfer._write_etcd(client, Loaded(2, entries), lambda *_: None)
     await client.close()
 
@@ -61,14 +61,14 @@ async def test_large_values_are_loaded_in_small_pages(etcd, monkeypatch):
     monkeypatch.setattr(snapshot, "PAGE_BYTES", 100_000, raising=False)
     nodes = [NodeEntry(node=f"n{n}", address="x") for n in range(200)]
     await fill(etcd, [*nodes, *(key_entry(f"k{n}", bytes(10_000)) for n in range(100))])
-    call, sizes = Client.call, []
+    call, sizes = EtcdClient.call, []
 
     async def measured(*arguments, **options):
         answer = await call(*arguments, **options)
         sizes.append(len(str(answer)))
         return answer
 
-    monkeypatch.setattr(Client, "call", measured)
+    monkeypatch.setattr(EtcdClient, "call", measured)
     async with opened(etcd.url()) as store:
         assert (len(store.catalog.nodes()), len(store.keys)) == (200, 100)
     assert max(sizes) < 200_000

@@ -1,4 +1,8 @@
-"""A Consul-compatible agent around a gossip member."""
+"""A Consul-compatible agent around a gossip member.
+
+It uses the library through `Cluster`, and does not know the simulations. docs/architecture.md
+lists its folders by floor.
+"""
 
 import os
 import sys

@@ -1,4 +1,7 @@
-"""The commands of ``gossip``, one module each, imported only when the command is used."""
+"""The commands of ``gossip``, one module each, imported only when the command is used.
+
+Except for ``agent``, which starts the daemon, they know a running agent only by its interfaces.
+"""
 
 __all__ = ["COMMANDS"]
 

@@ -1,5 +1,7 @@
 """Forwards requests that another agent must answer, through the server port.
 
+It does not know the routes, or what a request means.
+
     client --1--> server of its datacenter --2--> server of another datacenter --3--> its leader
 
 A client knows only its own datacenter. Requests for another one go through a server, which knows

@@ -1,1 +1,4 @@
-"""The services and checks of this agent, and their synchronization with the catalog."""
+"""The services and checks of this agent, and their synchronization with the catalog.
+
+It does not know the interfaces, nor who leads.
+"""

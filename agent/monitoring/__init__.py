@@ -1,1 +1,4 @@
-"""What operators see: changes with their reasons, agreement, metrics and the status page."""
+"""What operators see: the overview, explanations, metrics and the files of the page.
+
+It only reads the agent, and does not know the interfaces that serve it.
+"""

@@ -1,1 +1,4 @@
-"""Sockets that the agent listens on, and its connections to other programs."""
+"""Sockets that the agent listens on, and its connections to other programs.
+
+It knows nothing else of the agent.
+"""

@@ -1,1 +1,4 @@
-"""The LAN and WAN gossip pools, and the events, keys and coordinates that they carry."""
+"""The LAN and WAN gossip pools, with their history, seeds, servers and coordinates.
+
+It knows neither forwarding nor the agent that holds the pools.
+"""

@@ -1,1 +1,4 @@
-"""The agent as a process: start, signals, data directory, limits and child processes."""
+"""What the system gives a process: child programs, standard output and the file limit.
+
+It knows neither the configuration nor the agent.
+"""

@@ -1,1 +1,4 @@
-"""The agent's Serf RPC interface, compatible with the genuine ``serf`` command."""
+"""The agent's Serf RPC interface, compatible with the genuine ``serf`` command.
+
+It does not know the HTTP interface.
+"""

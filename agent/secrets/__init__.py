@@ -1,1 +1,4 @@
-"""Finds the secrets in headers, URLs, flags and definitions, to keep them out of all output."""
+"""Finds the secrets in headers, URLs and flags, to keep them out of all output.
+
+It knows neither the configuration nor the definitions that hold them.
+"""

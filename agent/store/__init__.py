@@ -1,10 +1,12 @@
 """The state of a datacenter: the catalog, keys, sessions and ACL tokens.
 
+It knows nothing of gossip, forwarding or HTTP.
+
     write --queue--> engine: rules, then durable storage --changes--> mirror --> readers, timers
 
 A write is validated and durable before it is acknowledged or visible. Reads use the mirror.
 
-    entries, writes, changes          what is stored, what is requested, what a write did
+    writes, changes                   what is requested, and what a write did
     rules/                            turns a write into changes; has no clock
     sqlite, rows, tables              the database that the rules work on
     engine                            the interface of `embedded` (one server) and `etcd/` (several)

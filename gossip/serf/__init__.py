@@ -1,1 +1,4 @@
-"""What Serf adds to the membership: tags, Lamport clocks, intents, user events, queries."""
+"""What Serf adds to the membership: tags, Lamport clocks, intents, user events, queries.
+
+It does no I/O, and does not know what drives it.
+"""

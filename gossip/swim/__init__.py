@@ -1,1 +1,4 @@
-"""The membership state machine: what memberlist does, without I/O."""
+"""The membership state machine: what memberlist does, without I/O.
+
+It does not know Serf, which it reaches only through a delegate.
+"""

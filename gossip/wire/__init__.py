@@ -1,1 +1,4 @@
-"""Bytes to messages and back: no state, no clock."""
+"""Bytes to messages and back: no state, no clock.
+
+It does not know members, or what a message causes.
+"""

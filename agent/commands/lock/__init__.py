@@ -1,5 +1,7 @@
 """``gossip lock``: run a program while holding a mutex or a semaphore slot.
 
+It knows the agent only by its HTTP API.
+
 The main thread acquires the lock and supervises the child. It sends no requests while the child
 runs, so a hanging agent cannot delay termination. Two daemon threads renew the session and monitor
 the lock.

@@ -1,4 +1,7 @@
-"""``gossip top``: the state of the pool, live in a terminal."""
+"""``gossip top``: the state of the pool, live in a terminal.
+
+It knows the agent only by its HTTP API.
+"""
 
 from __future__ import annotations
 

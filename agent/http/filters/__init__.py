@@ -1,1 +1,4 @@
-"""Consul's ``?filter=`` expressions: parsing, validation and matching."""
+"""Consul's ``?filter=`` expressions: parsing, validation and matching.
+
+It does not know the routes, or where the items come from.
+"""

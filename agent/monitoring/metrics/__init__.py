@@ -1,1 +1,4 @@
-"""Metrics under Consul's names and ours. `reporter` is loaded by the first scrape."""
+"""Metrics under Consul's names and ours. `reporter` is loaded by the first scrape.
+
+It only reads, and does not know HTTP.
+"""

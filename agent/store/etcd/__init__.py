@@ -1,5 +1,7 @@
 """The engine of several servers: they share one etcd, and each mirrors all of it in memory.
 
+It does not know gossip or the interfaces.
+
     writes --`batch`: rules, on a copy--> one transaction that compares the head --> etcd
     mirror <--------- `replica` <-------- `follower`: watch, reload, barrier <--------'
 
@@ -7,7 +9,7 @@ Every transaction replaces one record, the head, and succeeds only if the head i
 its writes were checked against. So all writes have one order, any server may write, and a transaction
 whose response was lost can be sent again safely.
 
-    address, client       where etcd is; requests, failover and login
+    client                requests, failover and login
     records               what is stored under which key
     election              who leads; needed for serfHealth and timers, not for writes
     upkeep                compaction, versions and the health of the members

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 import subprocess
 import sys
 import tomllib
@@ -18,25 +19,32 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 FLOORS = {
-    "gossip.arguments": 0,
-    "gossip.errors": 0,
-    "gossip.config": 0,
-    "gossip.patterns": 0,
-    "gossip.settings": 0,
-    "gossip.wire": 0,
-    "gossip.swim": 1,
-    "gossip.events": 2,
-    "gossip.serf": 2,
-    "gossip": 3,
-    "simulations": 3,
-    "agent": 4,
-    "agent.__main__": 5,
-    "agent.cli": 5,
-    "agent.daemon.run": 5,
-    "agent.commands": 5,
-    "agent.http": 5,
-    "agent.rpc": 5,
+    "gossip": [
+        "errors arguments patterns settings wire config",
+        "swim",
+        "events stories consul_events serf",
+        "telemetry recording system driver api",
+        "aio sync",
+    ],
+    "simulations": ["world local fuzz replay"],
+    "agent": [
+        "version clock overload durations decode flags logs net",
+        "secrets process",
+        "model config",
+        "tls store events pools forward",
+        "acl check_runners watches local leadership",
+        "agent",
+        "monitoring rpc http",
+        "daemon commands cli __main__",
+    ],
 }
+"""The folders and loose files of each package, from the ground up. Each may import earlier ones."""
+ORDER = [
+    f"{package}.{entry}" for package, floors in FLOORS.items() for entry in " ".join(floors).split()
+]
+PURE = set(ORDER[: ORDER.index("gossip.serf") + 1])
+SIMULATE = set[str]()
+"""The only modules of the agent that may import the simulations."""
 IMPURE = {
     "asyncio", "asyncio_dgram", "concurrent", "multiprocessing", "os", "random", "secrets",
     "selectors", "signal", "socket", "ssl", "subprocess", "threading", "time", "uvloop",
@@ -106,14 +114,9 @@ IMPORTS = [
 ]
 
 
-def floor_of(module: str) -> int | None:
-    """Return the floor of the longest matching prefix, or None for a third-party module."""
-    if module.partition(".")[0] not in {"gossip", "agent", "simulations"}:
-        return None
-    prefix = module
-    while prefix not in FLOORS:
-        prefix = prefix.rpartition(".")[0]
-    return FLOORS[prefix]
+def entry_of(module: str) -> str:
+    """Return the folder or loose file of a package that holds a module."""
+    return ".".join(module.split(".")[:2])
 
 
 def target_of(imported: str) -> str:
@@ -126,19 +129,22 @@ def breaches(imports: list[Import]) -> list[str]:
     wrong = []
     for item in imports:
         importer, root = item.importer, item.imported.partition(".")[0]
-        own, other = floor_of(importer), floor_of(target_of(item.imported))
-        assert own is not None
-        if other is not None and other > own:
-            wrong.append(f"{importer} (floor {own}) imports {item.imported} (floor {other})")
-        if own < 3 and root in IMPURE and not item.for_types_only:
+        own, other = entry_of(importer), entry_of(target_of(item.imported))
+        if own in ORDER and other in ORDER and ORDER.index(other) > ORDER.index(own):
+            wrong.append(f"{importer} imports {item.imported}, which stands above it")
+        if own in ORDER and other == root == importer.partition(".")[0]:
+            wrong.append(f"{importer} imports {item.imported} from the top of its own package")
+        if own in PURE and root in IMPURE and not item.for_types_only:
             wrong.append(f"{importer} is pure and imports {item.imported}")
+        if root == "simulations" and importer.startswith("agent") and importer not in SIMULATE:
+            wrong.append(f"{importer} imports {item.imported}, but runs no simulation")
         if not importer.startswith("gossip"):
             continue
         if importer not in ONLY_IN.get(root, {importer}):
             wrong.append(f"{importer} imports {root}, which belongs in {sorted(ONLY_IN[root])}")
         if root in LAZY and item.at_module_level and not item.for_types_only:
             wrong.append(f"{importer} imports {root} before it is needed")
-        if root in {"simulations", "tests"}:
+        if root == "tests":
             wrong.append(f"{importer} imports {item.imported}, which is not part of the protocol")
     return wrong
 
@@ -256,7 +262,31 @@ def test_no_module_breaks_a_rule() -> None:
 
 
 def test_the_rules_name_only_existing_modules() -> None:
-    assert set(FLOORS).union(*ONLY_IN.values()) <= set(MODULES)
+    assert SIMULATE.union(*ONLY_IN.values()) <= set(MODULES)
+
+
+def test_every_folder_and_loose_file_has_a_floor() -> None:
+    assert {entry_of(module) for module in MODULES} - set(FLOORS) == set(ORDER)
+
+
+def test_the_map_shows_the_same_order() -> None:
+    page = (ROOT / "docs" / "architecture.md").read_text()
+    rows = re.findall(r"^\| \d \| (.+?) \|", page, re.MULTILINE)
+    floors = [floor for floors in FLOORS.values() for floor in reversed(floors)]
+
+    assert [" ".join(re.findall(r"`(\w+)(?:/|\.py)`", row)) for row in rows] == floors
+
+
+def test_every_folder_says_what_it_holds_and_what_it_must_not_know() -> None:
+    for module, path in MODULES.items():
+        if path.name == "__init__.py" and "." in module:
+            text = ast.get_docstring(ast.parse(path.read_text())) or ""
+            assert len(re.findall(r"\.(\s|$)", text)) >= 2, module
+
+
+def test_the_agent_does_not_reach_into_the_core() -> None:
+    for module, path in MODULES.items():
+        assert not (module.startswith("agent") and "cluster.node." in path.read_text()), module
 
 
 def test_there_are_no_import_cycles() -> None:
@@ -264,7 +294,7 @@ def test_there_are_no_import_cycles() -> None:
 
 
 def test_the_pure_modules_are_checked() -> None:
-    pure = [module for module in MODULES if (floor_of(module) or 0) < 3]
+    pure = [module for module in MODULES if entry_of(module) in PURE]
 
     assert len(pure) > 30
     assert {"gossip.swim.membership", "gossip.serf.node", "gossip.wire.codec"} <= set(pure)
@@ -273,7 +303,7 @@ def test_the_pure_modules_are_checked() -> None:
 def test_r10_pure_modules_call_no_impure_builtins() -> None:
     """Builtins need no import, but `id` and `hash` vary between runs and `open` does I/O."""
     for module, path in MODULES.items():
-        if (floor_of(module) or 0) < 3:
+        if entry_of(module) in PURE:
             calls = {
                 node.func.id
                 for node in ast.walk(ast.parse(path.read_text()))
@@ -301,23 +331,26 @@ def test_r10_pure_modules_call_no_impure_builtins() -> None:
         ("gossip.serf.node", "from os import urandom", "is pure and imports os.urandom"),
         ("gossip.wire.packet", "def f():\n    import random", "is pure and imports random"),
         ("gossip.config", "from asyncio import sleep", "is pure and imports asyncio.sleep"),
-        ("gossip.swim.probe", "from gossip.serf.node import Node", "(floor 1) imports gossip.serf"),
-        ("gossip.wire.codec", "import gossip.swim.probe", "(floor 0) imports gossip.swim.probe"),
-        ("gossip.serf.node", "from gossip.aio import Cluster", "(floor 2) imports gossip.aio"),
+        ("gossip.swim.probe", "from gossip.serf.node import Node", "which stands above it"),
+        ("gossip.wire.codec", "import gossip.swim.probe", "which stands above it"),
+        ("gossip.serf.node", "from gossip.aio import Cluster", "which stands above it"),
         (
             "gossip.aio",
             "from agent.config.schema import AgentConfig",
-            "(floor 3) imports agent.config",
+            "which stands above it",
         ),
-        ("gossip.aio", "from simulations.world.world import World", "not part of the protocol"),
-        ("agent.forward.post", "def f():\n    import agent.http", "(floor 4) imports agent.http"),
+        ("gossip.aio", "from simulations.world.world import World", "which stands above it"),
+        ("agent.forward.post", "def f():\n    import agent.http", "which stands above it"),
+        ("agent.config.rules", "from agent.store.store import Store", "which stands above it"),
+        ("agent.agent", "import simulations.world", "runs no simulation"),
+        ("gossip.api.keys", "from gossip import Cluster", "from the top of its own package"),
         ("gossip.wire.serf", "import msgpack", "which belongs in ['gossip.recording"),
         ("gossip.patterns", "import re2", "imports re2 before it is needed"),
         ("gossip.wire.keyring", "from cryptography import x", "before it is needed"),
         (
             "gossip.swim.probe",
             "if TYPE_CHECKING:\n    from gossip.serf.node import Node",
-            "(floor 1) imports gossip.serf.node.Node",
+            "which stands above it",
         ),
     ],
 )

@@ -1,38 +1,10 @@
 """A pytest plugin with the ``gossip_cluster`` fixture: a pool with injectable faults.
 
 Installing the package enables the plugin. By default, each member is a real `gossip.Cluster` on a
-virtual-time event loop, and the same seed gives the same run::
+virtual-time event loop, and the same seed gives the same run. With ``kind="processes"`` the members
+are agents on loopback, and time is real.
 
-    import pytest
-
-    @pytest.mark.gossip_cluster(nodes=5, seed=3, config={"suspicion_mult": 3})
-    async def test_the_others_notice(gossip_cluster):
-        await gossip_cluster.partition(["node1", "node2"])
-        await asyncio.sleep(60)  # no time at all
-        assert (await gossip_cluster.members("node3"))["node1"] == "failed"
-        await gossip_cluster.heal()
-        await gossip_cluster.settled(within=120)
-
-Your own service runs unchanged on the same network. Start it ``on`` a machine to subject it to
-pauses, partitions and packet loss::
-
-    async def test_my_service(gossip_cluster):
-        with gossip_cluster.on("web"):
-            service = Service(Config.lan("web"))
-            await service.start(join=[gossip_cluster.address("node1")])
-        await gossip_cluster.fire("node2", "deploy", b"v2")
-        await gossip_cluster.until(lambda: service.version == "v2", within=5)
-
-With ``kind="processes"`` the members are agents on loopback, and time is real.
-
-`simulations.fixture.base.GossipCluster` documents the fixture's methods, and
-`simulations.fixture.base.Options` the marker's arguments. ``--gossip-seed N`` overrides every
-test's seed. A failure report shows the seed, the members' views and the last packets or log lines.
-
-The plugin runs coroutine tests that use the fixture on its own loop. Async fixtures of other
-plugins therefore run on a different loop; use ``gossip_cluster.run(coroutine)`` in a plain fixture
-or test instead. Virtual time does not apply to threads, processes, real sockets or
-``time.monotonic``, and real sockets cannot reach simulated addresses. Executor jobs run immediately.
+``docs/fixture.md`` has an example, the marker's arguments, the actions and the limits.
 """
 
 from __future__ import annotations
@@ -74,7 +46,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture
 def gossip_cluster(request: pytest.FixtureRequest) -> Iterator[GossipCluster]:
-    """A joined pool under test; the module `simulations.pytest_plugin` says how it is used."""
+    """A joined pool under test; ``docs/fixture.md`` lists its actions."""
     # Imported lazily, because most pytest runs do not use the fixture.
     import asyncio  # noqa: PLC0415
 

@@ -30,6 +30,7 @@ class HowTo:
         shows: a pattern for the output of a command, keyed by the start of the command.
         after: commands that check the result.
         peers: the genuine programs that it needs.
+        follows: the commands run until interrupted. Line N writes to the file ``followed-N``.
     """
 
     page: str
@@ -39,6 +40,7 @@ class HowTo:
     shows: dict[str, str] = field(default_factory=dict)
     after: str = ""
     peers: tuple[str, ...] = ()
+    follows: bool = False
 
 
 ONE = "gossip agent -node=one -bind=10.0.0.1 -data-dir=/var/lib/gossip\n"
@@ -55,8 +57,65 @@ LEADER = (
     + "before_long 30 shows one 'gossip catalog nodes'\n"
 )
 
+PAIR = """gossip agent -node=node1 -bind=10.0.0.1 -data-dir=/var/lib/gossip
+# on 10.0.0.2
+gossip agent -node=node2 -bind=10.0.0.2 -data-dir=/var/lib/gossip -join=10.0.0.1
+"""
+
+SIZES = """
+fire() { head -c $2 /dev/zero | curl -X PUT --data-binary @- http://127.0.0.1:8500/v1/event/fire/$1; }
+fire deploy 404; fire deploy?serf 476
+if fire deploy 405 || fire deploy?serf 477; then exit 1; fi
+echo
+"""
+
 HOW_TOS = [
-    HowTo("README", "Install and run", 1, before=LEADER, shows={"curl http": '"Service": ?"web"'}),
+    HowTo("README", "Install and run", 1, before=ONE, shows={"curl http": '"Payload":"djI="'}),
+    HowTo(
+        "README",
+        "Install and run",
+        2,
+        before=PAIR,
+        shows={"gossip top": "2 alive", "gossip explain": "node2 is ALIVE"},
+    ),
+    HowTo(
+        "events",
+        "Fire and list",
+        before=ONE,
+        shows={"curl 'http": '"Payload": "djI="', "gossip events": "(?s)deploy +v2.*deploy +v3"},
+        after=SIZES,
+    ),
+    HowTo(
+        "events",
+        "Filters",
+        before=ONE.replace("one", "web-1") + "gossip services register -name=db -tag=primary\n",
+        shows={"gossip events": r"(?s)\A(?!.*backup).*restart.*vacuum"},
+    ),
+    HowTo(
+        "events",
+        "Follow",
+        before=ONE,
+        follows=True,
+        # A stream has only the events after its start, which it marks with a comment.
+        after="before_long 30 test -s followed-1\ngossip event deploy v2\n"
+        "cat followed-0\ncat followed-1\n",
+        shows={"cat followed-0": "deploy +v2", "cat followed-1": 'data: .*"Payload":"djI="'},
+    ),
+    HowTo(
+        "events",
+        "Blocking queries",
+        before=ONE + "gossip event deploy v2\n",
+        shows={'curl "http': "djI="},
+        after='test -n "$index"\n',
+    ),
+    HowTo("events", "Handlers", shows={"cat deployed": "deploy v2"}),
+    HowTo(
+        "monitoring",
+        "Members",
+        before=PAIR,
+        shows={"gossip members -agreement": "2 of 2", "curl http": '"Status":1'},
+    ),
+    HowTo("monitoring", "Be notified", shows={"cat failures": "(?s)two is FAILED.*Next: "}),
     HowTo(
         "servers",
         "Start servers on etcd",
@@ -237,6 +296,9 @@ async def test_a_how_to_does_what_it_says(how_to: HowTo, tmp_path: Path) -> None
     folders = [str(Path(require(peer)).parent) for peer in how_to.peers]
     file = tmp_path / "script"
     commands = blocks("sh", section(how_to.page, how_to.section))[how_to.number]
+    if how_to.follows:
+        lines = enumerate(commands.splitlines())
+        commands = "".join(f"{{ {line}\n}} >followed-{number} &\n" for number, line in lines)
     commands = how_to.before + commands + how_to.after
     file.write_text(script(commands, how_to.shows))
     process = Process(

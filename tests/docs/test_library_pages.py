@@ -1,0 +1,67 @@
+"""The pages on the library and the fixture are complete, and their examples run."""
+
+import dataclasses
+import re
+import subprocess
+import sys
+
+import gossip
+from simulations.fixture.base import Options
+from simulations.fixture.virtual import VirtualCluster
+from simulations.local.ports import Ports
+from simulations.local.process import Process
+from simulations.local.wait import eventually
+from tests.support.pages import blocks, page, section
+
+
+def test_the_library_page_has_every_exported_name():
+    code = " ".join(re.findall(r"`([^`\n]+)`", page("library")))
+
+    assert set(gossip.__all__) - set(re.findall(r"\w+", code)) == set()
+
+
+def test_the_fixture_page_has_every_action_and_option():
+    public = {name for name in dir(VirtualCluster) if not name.startswith("_")}
+    options = {field.name for field in dataclasses.fields(Options)}
+    for_the_plugin = {"start", "close", "report"}
+
+    assert (public | options) - for_the_plugin - set(
+        re.findall(r"`(\w+)", page("fixture"))
+    ) == set()
+
+
+def test_the_example_of_the_fixture_page_passes(tmp_path):
+    (example,) = blocks("python", page("fixture"))
+    (tmp_path / "test_service.py").write_text(example)
+
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:asyncio"],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+        cwd=tmp_path,
+    )
+
+    assert done.stdout.splitlines()[-1].startswith("1 passed"), done.stdout
+
+
+async def test_the_workers_of_the_example_join_each_other(tmp_path):
+    (example,) = blocks("python", section("library", "Several workers"))
+    worker = """
+import time
+cluster = start_member()
+while len(cluster.members()) < 3:
+    time.sleep(0.05)
+print("three members", flush=True)
+time.sleep(600)
+"""
+    with Ports() as ports:
+        command = [sys.executable, "-c", example.replace("17950", str(ports.take())) + worker]
+        workers = [Process(name, command, log=tmp_path / name) for name in "abc"]
+        async with workers[0], workers[1], workers[2]:
+            await eventually(
+                lambda: all("three members" in (tmp_path / name).read_text() for name in "abc"),
+                within=40,
+                what=lambda: "".join(worker.tail() for worker in workers),
+            )

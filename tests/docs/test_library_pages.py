@@ -1,8 +1,7 @@
-"""The pages on the library and the fixture are complete, and their examples run."""
+"""The pages on the library and the fixture are complete, and the example of several workers runs."""
 
 import dataclasses
 import re
-import subprocess
 import sys
 
 import gossip
@@ -28,22 +27,6 @@ def test_the_fixture_page_has_every_action_and_option():
     assert (public | options) - for_the_plugin - set(
         re.findall(r"`(\w+)", page("fixture"))
     ) == set()
-
-
-def test_the_example_of_the_fixture_page_passes(tmp_path):
-    (example,) = blocks("python", page("fixture"))
-    (tmp_path / "test_service.py").write_text(example)
-
-    done = subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:asyncio"],
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-        cwd=tmp_path,
-    )
-
-    assert done.stdout.splitlines()[-1].startswith("1 passed"), done.stdout
 
 
 async def test_the_workers_of_the_example_join_each_other(tmp_path):

@@ -91,10 +91,9 @@ def test_programs_without_asyncio_work_as_the_documentation_says() -> None:
     ]
 
 
-def test_the_fixture_example_passes_in_another_project(
-    tmp_path: Path,
-) -> None:
-    (example,) = blocks("python", section("README", "Test your own service"))
+@pytest.mark.parametrize("name", ["README", "fixture"])
+def test_the_fixture_example_passes_in_another_project(name: str, tmp_path: Path) -> None:
+    (example,) = blocks("python", section(name, "Test your own service"))
     (tmp_path / "test_service.py").write_text(example)
 
     done = subprocess.run(

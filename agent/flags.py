@@ -79,6 +79,16 @@ class Flag:
         self.aliases = aliases
         self.hidden = hidden
 
+    @property
+    def usage(self) -> str:
+        """The flag with the placeholder of its value."""
+        return f"-{self.name}=<{self.value}>" if self.value else f"-{self.name}"
+
+    @property
+    def help(self) -> str:
+        """The whole help text."""
+        return self.text + (" Can be given several times." if self.many else "")
+
     def convert(self, text: str) -> str | int | bool:
         """Convert the text to this flag's type, or raise `UsageError`."""
         shown = "(hidden)" if self.secret else f'"{text}"'
@@ -234,9 +244,4 @@ def wrap(text: str, indent: str) -> str:
 def describe_flags(flags: Iterable[Flag]) -> str:
     """The option part of a help text, sorted by name."""
     shown = sorted((flag for flag in flags if not flag.hidden), key=lambda flag: flag.name)
-    parts = []
-    for flag in shown:
-        head = f"  -{flag.name}=<{flag.value}>" if flag.value else f"  -{flag.name}"
-        text = flag.text + (" Can be given several times." if flag.many else "")
-        parts.append(f"{head}\n{wrap(text, '     ')}\n")
-    return "\n".join(parts)
+    return "\n".join(f"  {flag.usage}\n{wrap(flag.help, '     ')}\n" for flag in shown)

@@ -144,6 +144,7 @@ COMMAND = Command(
         ("gossip catalog services -tags", "List the services with their tags."),
         ("gossip catalog nodes -service=web", "List the nodes that run web."),
         ("gossip catalog nodes -format json", "The nodes as /v1/catalog/nodes lists them."),
+        ("gossip catalog datacenters", "List the datacenters."),
     ),
     run=run,
     words=tuple(_ONLY),

@@ -175,6 +175,7 @@ COMMAND = Command(
         ("gossip kv get -recurse app/", "Show all keys under a prefix."),
         ("gossip kv export app/ >app.json", "Save them."),
         ("gossip kv import @app.json", "Restore them."),
+        ("gossip kv delete -recurse app/", "Delete them."),
     ),
     run=run,
     secret_args=True,

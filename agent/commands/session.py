@@ -83,6 +83,7 @@ COMMAND = Command(
     flags=(Flag("node", "With list, only sessions of this node.", value="name"), *DATACENTER_FLAGS),
     examples=(
         ("gossip session list", "List all sessions."),
+        ("gossip session info 10d06856-b1fd-8ca9-1a3c-21aef8bdcb7c", "Show one session."),
         ("gossip session destroy 10d06856-b1fd-8ca9-1a3c-21aef8bdcb7c", "Free a session's locks."),
     ),
     run=run,

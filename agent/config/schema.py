@@ -375,7 +375,7 @@ class AgentConfig:
     )
     strict_http_methods: bool | None = setting(
         None,
-        "`true` rejects the state-changing GETs of Consul's first API. `false` accepts them from"
+        "`true` rejects the state-changing GETs of early Consul versions. `false` accepts them from"
         " every client that may write. If unset, the client and the Host header must be loopback.",
         reloadable=True,
     )

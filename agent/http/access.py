@@ -7,7 +7,7 @@ look at tokens themselves.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -42,11 +42,13 @@ class Access:
         needs: returns the permissions without which the request is refused.
         shows: tells whether an item stays in the list that the route returns.
         explains: a refusal names the missing permission, as Consul's does on this route.
+        text: the rule in a few words, for the table of routes in the documentation.
     """
 
     needs: Callable[[Call, Rights], Awaitable[Iterable[Need]]] | None = None
     shows: Callable[[Rights, Any], bool] | None = None
     explains: bool = False
+    text: str = field(kw_only=True)
 
 
 def own_node(call: Call) -> str:
@@ -61,31 +63,34 @@ def in_path(call: Call) -> str:
 
 def reads(resource: str, name: Callable[[Call], str] = lambda _: "") -> Access:
     """Require the permission to read one resource."""
-    return _requiring(lambda call: Need(resource, Policy.READ, name(call)))
+    return _requiring(lambda call: Need(resource, Policy.READ, name(call)), f"{resource}:read")
 
 
 def writes(resource: str, name: Callable[[Call], str] = lambda _: "") -> Access:
     """Require the permission to write one resource."""
-    return _requiring(lambda call: Need(resource, Policy.WRITE, name(call)))
+    return _requiring(lambda call: Need(resource, Policy.WRITE, name(call)), f"{resource}:write")
 
 
-def _requiring(need: Callable[[Call], Need]) -> Access:
+def _requiring(need: Callable[[Call], Need], text: str) -> Access:
     async def needs(call: Call, _rights: Rights) -> list[Need]:
         return [need(call)]
 
-    return Access(needs)
+    return Access(needs, text=text)
 
 
-OPEN = Access()
+OPEN = Access(text="")
 """The token is not checked."""
-MANAGEMENT = _requiring(lambda _: MANAGE)
-READABLE = Access(shows=may_read)
+MANAGEMENT = _requiring(lambda _: MANAGE, "management token")
+READABLE = Access(shows=may_read, text="read per item")
 """A list of the store's entries, without those that the token may not read."""
 
 
 def lists(resource: str, name: Callable[[Any], str]) -> Access:
     """Leave out the items that the token may not read."""
-    return Access(shows=lambda rights, item: rights.reads(resource, name(item)))
+    return Access(
+        shows=lambda rights, item: rights.reads(resource, name(item)),
+        text=f"{resource}:read per item",
+    )
 
 
 async def run_authorized(route: Route, call: Call) -> Reply:

@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     from agent.forward.cache import Fetch
     from agent.http.endpoint import Route
 
-__all__ = ["answer_cached", "is_cached"]
+__all__ = ["CACHED_PATHS", "answer_cached", "is_cached"]
 
-_PATHS = frozenset(
+CACHED_PATHS = frozenset(
     {
         "/v1/catalog/connect/",
         "/v1/catalog/datacenters",
@@ -40,7 +40,7 @@ _NOT_IN_KEY = frozenset({"", "cached", "index", "wait", "token"})
 
 def is_cached(route: Route, call: Call) -> bool:
     """Whether a request is for the cache. Older agents forward ``?cached``, which is ignored."""
-    wants = call.has("cached") and route.path in _PATHS
+    wants = call.has("cached") and route.path in CACHED_PATHS
     return wants and not call.hops and call.agent.config.http_config.use_cache
 
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from agent.http.error_responses import HttpError
 from agent.version import PRODUCT
 
-__all__ = ["REMOTE_EXEC", "Feature", "feature_at"]
+__all__ = ["FEATURES", "REMOTE_EXEC", "Feature", "feature_at"]
 
 
 class Feature(NamedTuple):
@@ -30,7 +30,7 @@ REMOTE_EXEC = Feature(
     "remote execution (consul exec)",
     "define a watch of the type query on the agents, and run it with `gossip query`",
 )
-_FEATURES = (
+FEATURES = (
     Feature("snapshots", "back up and restore with `gossip store copy`", "/v1/snapshot"),
     Feature(
         "prepared queries",
@@ -102,7 +102,7 @@ _FEATURES = (
 
 def feature_at(path: str) -> Feature | None:
     """Return the missing feature that a path belongs to, or None if Consul lacks the path too."""
-    for feature in _FEATURES:
+    for feature in FEATURES:
         for known in feature.paths.split():
             if path == known or (known.endswith("/") and f"{path}/".startswith(known)):
                 return feature

@@ -7,7 +7,6 @@ import re
 from agent.config.consul_keys import CONSUL_FLAGS, REFUSED, WITHOUT_EFFECT
 from agent.config.files import read_document
 from agent.config.parse import AGENT_FLAGS
-from agent.config.reference import updated
 from agent.config.serf_files import SAME, TRANSLATED
 from agent.config.serf_files import WITHOUT_EFFECT as SERF_WITHOUT_EFFECT
 from agent.config.spellings import SETTINGS
@@ -32,10 +31,6 @@ def rows(title: str) -> list[list[str]]:
 
 def quoted(cell: str) -> list[str]:
     return re.findall(r"`([^`]+)`", cell)
-
-
-def test_the_settings_tables_are_up_to_date() -> None:
-    assert updated(PAGE) == PAGE, "run: python -m agent.config.reference docs/configuration.md"
 
 
 def test_every_file_key_is_documented() -> None:

@@ -37,7 +37,7 @@ _NEVER = "0001-01-01T00:00:00Z"
 
 
 def routes() -> tuple[Route, ...]:
-    """Return the routes, in the order of the API document."""
+    """Return the routes."""
     common: dict[str, Any] = {"forwards": Forwards.ACL, "bare_errors": True}
     anybody: dict[str, Any] = common | {"access": OPEN, "has_tokens": True}
     manager: dict[str, Any] = anybody | {"access": MANAGEMENT}

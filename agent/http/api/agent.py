@@ -39,7 +39,7 @@ NODE_FOUND = "X-Node-Found"
 
 
 def routes() -> tuple[Route, ...]:
-    """Return the routes, in the order of the API document."""
+    """Return the routes."""
     return (
         Route(
             "/v1/agent/members",
@@ -59,9 +59,10 @@ def routes() -> tuple[Route, ...]:
 
 
 async def members(call: Call) -> Reply:
-    """List the members of the LAN or WAN pool. Outside the WAN pool, its list is empty.
+    """List the members, or with ``?wan=1`` those of the WAN pool (none if we are outside it).
 
-    Unlike in Consul, the answer has an index and supports blocking queries.
+    ``Status`` is 1 alive, 2 leaving, 3 left or 4 failed. Unlike in Consul, the answer has an index
+    and supports blocking queries.
     """
     query = blocking(call.parameters, default=MEMBERS_WAIT)
     segment = call.get("segment")
@@ -111,7 +112,7 @@ async def describe(call: Call) -> Reply:
 
 
 async def join(call: Call) -> Reply:
-    """Join the pool of the node at the address."""
+    """Join the pool of the node at the address. A failure is 500, with a line per address."""
     await call.agent.join(call.rest, wan=bool(call.get("wan")))
     return Reply()
 
@@ -119,7 +120,8 @@ async def join(call: Call) -> Reply:
 async def force_leave(call: Call) -> Reply:
     """Mark a failed node as left. ``?prune`` removes it from the member list.
 
-    As in Consul's first API, an unknown node is not an error, except with ``strict_http_methods``.
+    The header ``X-Node-Found`` tells whether any member knows the name. An unknown name is 200, or
+    500 with ``strict_http_methods``.
     """
     found = await call.agent.force_leave(call.rest, prune=call.has("prune"), wan=call.has("wan"))
     if not found and call.agent.config.strict_http_methods:
@@ -154,7 +156,7 @@ async def _watch(
 async def reload(call: Call) -> Reply:
     """Reload the configuration. If it is invalid, answer 500 with all errors.
 
-    Unlike in Consul, the answer lists the changed keys that need a restart.
+    Unlike in Consul, the header ``X-Restart-Needed`` lists changed settings that need a restart.
     """
     restart = await call.agent.reload()
     return Reply(headers={RESTART_NEEDED: ", ".join(restart)} if restart else {})

@@ -101,7 +101,7 @@ async def check_servers(agent: Agent) -> dict[str, Any]:
 
 
 async def progress(call: Call) -> Reply:
-    """Report how recent this server's store is, for `health` on another server."""
+    """Report how recent this server's store is, for the health report of another server."""
     return Reply(_progress(call.agent))
 
 

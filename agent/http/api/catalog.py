@@ -41,7 +41,7 @@ MAX_BODY = 512 * 1024
 
 
 def routes() -> tuple[Route, ...]:
-    """Return the routes, in the order of the API document."""
+    """Return the routes."""
     write: dict[str, Any] = {
         "forwards": Forwards.LEADER,
         "max_body": MAX_BODY,
@@ -51,9 +51,19 @@ def routes() -> tuple[Route, ...]:
     service, name = check_read("Missing service name"), check_read("Missing node name")
     gateway = check_read("Missing gateway name")
     return (
-        Route("/v1/catalog/register", Methods.REGISTER, register, Access(_to_register), **write),
         Route(
-            "/v1/catalog/deregister", Methods.REGISTER, deregister, Access(_to_deregister), **write
+            "/v1/catalog/register",
+            Methods.REGISTER,
+            register,
+            Access(_to_register, text="write per item"),
+            **write,
+        ),
+        Route(
+            "/v1/catalog/deregister",
+            Methods.REGISTER,
+            deregister,
+            Access(_to_deregister, text="service:write or node:write"),
+            **write,
         ),
         Route(
             "/v1/catalog/datacenters",

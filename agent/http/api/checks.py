@@ -38,7 +38,7 @@ rejected, which would let the check expire."""
 
 
 def routes() -> tuple[Route, ...]:
-    """Return the routes, in the order of the API document."""
+    """Return the routes."""
     prefix = "/v1/agent/check/"
     return (
         Route("/v1/agent/checks", Methods.READ, checks, LIST_CHECKS, filters=CHECK),

@@ -25,7 +25,7 @@ MAX_BODY = 4096
 
 
 def routes() -> tuple[Route, ...]:
-    """Return the routes, in the order of the API document."""
+    """Return the routes."""
     options: dict[str, Any] = {
         "blocks": True,
         "forwards": Forwards.LEADER_IF_ANY,
@@ -52,7 +52,7 @@ def routes() -> tuple[Route, ...]:
             "/v1/coordinate/update",
             Methods.UPDATE,
             update,
-            Access(_to_update),
+            Access(_to_update, text="node:write"),
             forwards=Forwards.LEADER,
             max_body=MAX_BODY,
             datacenter=lambda body: Body.parse(body).text("Datacenter"),

@@ -23,7 +23,7 @@ __all__ = ["render_event", "routes"]
 
 
 def routes() -> tuple[Route, ...]:
-    """Return the routes, in the order of the API document."""
+    """Return the routes."""
     return (
         Route(
             "/v1/event/fire/",
@@ -41,7 +41,10 @@ def routes() -> tuple[Route, ...]:
 
 
 async def fire(call: Call) -> Reply:
-    """Fire an event in our datacenter. A Consul event is returned without its Lamport time.
+    """Fire an event with the body as its payload, and return it.
+
+    ``?node=``, ``?service=`` and ``?tag=`` select its receivers. A Consul event is returned without
+    its Lamport time.
 
     ``?serf`` fires a plain Serf event and ``?serf=false`` a Consul event. ``?coalesce`` applies to
     Serf events only.
@@ -96,8 +99,8 @@ def _truth(call: Call, name: str, *, default: bool) -> bool:
 async def recent(call: Call) -> Reply:
     """List the events called ``?name=``, all of them by default, oldest first.
 
-    ``?since=`` takes the position of an earlier answer. The answer then counts the later events
-    that have left the list.
+    ``?since=`` takes the ``X-Gossip-Event-Position`` header of an earlier answer.
+    ``X-Gossip-Events-Missed`` then counts the later events that have left the list.
     """
     query = blocking(call.parameters)
     events, index = await call.agent.events.query(

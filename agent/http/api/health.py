@@ -33,7 +33,7 @@ __all__ = ["routes"]
 
 
 def routes() -> tuple[Route, ...]:
-    """Return the routes, in the order of the API document."""
+    """Return the routes."""
     read: dict[str, Any] = {"blocks": True, "forwards": Forwards.LEADER}
     service = check_read("Missing service name")
     of_instances = {"check": _check_instances, "filters": INSTANCE, **read}

@@ -40,11 +40,25 @@ def routes() -> tuple[Route, ...]:
     """Return one route for each method."""
     common: dict[str, Any] = {"forwards": Forwards.LEADER, "check": _check, "bare_errors": True}
     return (
-        Route(PATH, Methods.GET, read, Access(_to_read, may_read), blocks=True, **common),
+        Route(
+            PATH,
+            Methods.GET,
+            read,
+            Access(_to_read, may_read, text="key:read"),
+            blocks=True,
+            **common,
+        ),
         Route(
             PATH, Methods.UPDATE, put, writes("key", in_path), body=_value, batches=True, **common
         ),
-        Route(PATH, Methods.DELETE, delete, Access(_to_delete), batches=True, **common),
+        Route(
+            PATH,
+            Methods.DELETE,
+            delete,
+            Access(_to_delete, text="key:write"),
+            batches=True,
+            **common,
+        ),
     )
 
 
@@ -60,7 +74,7 @@ async def _to_delete(call: Call, _rights: Rights) -> list[Need]:
 
 
 async def read(call: Call) -> Reply:
-    """Return a key, its bytes (``?raw``), a subtree (``?recurse``) or key names (``?keys``)."""
+    """Return a KV entry, its bytes (``?raw``), a subtree (``?recurse``) or names (``?keys``)."""
     if _is_prefix(call):
         return await _read_prefix(call)
     headers = await index_headers(call, Topic("key", call.rest))
@@ -115,7 +129,7 @@ async def put(call: Call) -> Reply:
 
 
 async def delete(call: Call) -> Reply:
-    """Delete a key or a prefix. The answer is false if ``?cas`` fails."""
+    """Delete a KV entry, or a prefix (``?recurse``). The answer is false if ``?cas`` fails."""
     verb = _verb(call, _DELETE_VERBS, "delete")
     return await _write(call, KeyOperation(verb, call.rest, index=_unsigned(call, "cas")))
 

@@ -77,9 +77,9 @@ def _shows_check(rights: Rights, check: CheckEntry) -> bool:
     return rights.grants(to_write(check)._replace(level=Policy.READ))
 
 
-REGISTER_SERVICE = Access(_register_service, explains=True)
-REGISTER_CHECK = Access(_register_check, explains=True)
-CHANGE_SERVICE = Access(_change_service, explains=True)
-CHANGE_CHECK = Access(_change_check, explains=True)
-READ_SERVICE = Access(_read_service)
-LIST_CHECKS = Access(shows=_shows_check)
+REGISTER_SERVICE = Access(_register_service, explains=True, text="service:write")
+REGISTER_CHECK = Access(_register_check, explains=True, text="service:write or node:write")
+CHANGE_SERVICE = Access(_change_service, explains=True, text="service:write")
+CHANGE_CHECK = Access(_change_check, explains=True, text="service:write or node:write")
+READ_SERVICE = Access(_read_service, text="service:read")
+LIST_CHECKS = Access(shows=_shows_check, text="read per item")

@@ -38,7 +38,10 @@ def routes() -> tuple[Route, ...]:
 
 
 async def by_id(call: Call) -> Reply:
-    """Report the health of one service, with its checks and those of the node."""
+    """Report the health of one service, with its checks and those of the node.
+
+    The status is 200 for passing, 429 for warning, and 503 for critical or maintenance.
+    """
     if not call.rest:
         raise HttpError(500, "Bad request: Missing serviceID")
     state = call.agent.local

@@ -27,7 +27,7 @@ def routes() -> tuple[Route, ...]:
 
 
 async def service(call: Call) -> Reply:
-    """Show a service once its hash differs from ``?hash=``."""
+    """Show a service of this agent. With ``?hash=``, wait until its hash differs."""
     query = blocking(call.parameters)
     state, known = call.agent.local, call.get("hash")
     deadline = asyncio.get_running_loop().time() + query.wait

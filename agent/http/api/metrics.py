@@ -17,7 +17,7 @@ def routes() -> tuple[Route, ...]:
 
 
 async def metrics(call: Call) -> Reply:
-    """Report both pools. As in Consul 1.8, only ``?format=prometheus`` selects the text."""
+    """Report the metrics as JSON, or with ``?format=prometheus`` in Prometheus's text format."""
     measured = call.agent.metrics
     if measured.reporter is None:
         from agent.monitoring.metrics.reporter import Reporter  # noqa: PLC0415 - only if scraped

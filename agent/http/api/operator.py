@@ -38,7 +38,7 @@ def routes() -> tuple[Route, ...]:
             KEYRING_PATH,
             Methods.KEYRING,
             keyring,
-            Access(_to_operate),
+            Access(_to_operate, text="keyring:read for GET, else keyring:write"),
             forwards=Forwards.HANDLER,
             secret=True,
         ),
@@ -50,7 +50,7 @@ async def _to_operate(call: Call, _rights: Rights) -> list[Need]:
 
 
 async def keyring(call: Call) -> Reply:
-    """List the keys, or have every member install, use or remove one."""
+    """List the gossip keys, or have all members install (POST), use (PUT) or remove one."""
     operation = _OPERATIONS[call.method]
     text = ""
     if operation != "list":

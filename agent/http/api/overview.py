@@ -49,7 +49,7 @@ async def overview(call: Call) -> Reply:
 
 
 async def agreement(call: Call) -> Reply:
-    """Tell whether the members see the same."""
+    """Tell whether the members consider the same members alive."""
     comparison = await call.agent.agreements[pool_of(call).name].compare()
     return Reply(comparison.render(visible_members(call)))
 

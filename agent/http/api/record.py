@@ -16,7 +16,7 @@ def routes() -> tuple[Route, ...]:
 
 
 async def record(call: Call) -> Reply:
-    """Return a pool's record; see `gossip.Cluster.record`."""
+    """Return a pool's flight record, as ``gossip record save`` stores it."""
     wan, payloads, anonymous = (
         call.has(name) and call.get(name) not in {"0", "false"}
         for name in ("wan", "payloads", "anonymous")

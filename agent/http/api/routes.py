@@ -36,6 +36,7 @@ __all__ = ["ROUTES"]
 
 
 async def _root(_call: Call) -> Reply:
+    """Answer with the text ``Consul Agent``."""
     return Reply(text="Consul Agent")
 
 

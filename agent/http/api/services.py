@@ -26,7 +26,7 @@ __all__ = ["routes"]
 
 
 def routes() -> tuple[Route, ...]:
-    """Return the routes, in the order of the API document."""
+    """Return the routes."""
     return (
         Route(
             "/v1/agent/services",

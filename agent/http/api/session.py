@@ -33,9 +33,9 @@ SECONDS_BELOW = 1000
 
 
 def routes() -> tuple[Route, ...]:
-    """Return the routes, in the order of the API document."""
+    """Return the routes."""
     write: dict[str, Any] = {"forwards": Forwards.LEADER, "bare_errors": True}
-    change: dict[str, Any] = write | {"access": Access(_to_change)}
+    change: dict[str, Any] = write | {"access": Access(_to_change, text="session:write")}
     read: dict[str, Any] = write | {
         "access": READABLE,
         "blocks": True,
@@ -47,7 +47,7 @@ def routes() -> tuple[Route, ...]:
             "/v1/session/create",
             Methods.UPDATE,
             create,
-            Access(_to_create),
+            Access(_to_create, text="session:write"),
             body=_forwarded_body,
             **write,
         ),

@@ -12,7 +12,7 @@ __all__ = ["routes"]
 
 
 def routes() -> tuple[Route, ...]:
-    """Return the routes, in the order of the API document."""
+    """Return the routes."""
     read: dict[str, Any] = {"forwards": Forwards.DATACENTER, "check": _check}
     return (
         Route("/v1/status/leader", Methods.READ, leader, OPEN, **read),

@@ -65,11 +65,11 @@ async def _needs(call: Call, _rights: Rights) -> list[Need]:
     return [Need("agent", Policy.READ, own_node(call))] if "overview" in call.get("of") else []
 
 
-_ACCESS = Access(_needs)
+_ACCESS = Access(_needs, text="[per part](#tokens)")
 
 
 async def stream(call: Call, of: str = "") -> Reply:
-    """Stream the parts in ``?of=``, resuming after ``Last-Event-ID`` or ``?id=``."""
+    """Stream what the path or ``?of=`` names, resuming after ``Last-Event-ID`` or ``?id=``."""
     parts = set((of or call.get("of") or "members,events").split(","))
     if not parts <= PARTS.keys():
         raise HttpError(400, f"Invalid of: the parts are {', '.join(PARTS)}")

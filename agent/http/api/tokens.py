@@ -46,7 +46,10 @@ def routes() -> tuple[Route, ...]:
 
 
 async def change(call: Call) -> Reply:
-    """Replace a token. An empty value removes it."""
+    """Replace the ``default``, ``agent`` or ``agent_master`` token until a reload or restart.
+
+    The body is ``{"Token": "…"}``. An empty value removes the token.
+    """
     setting = KINDS.get(call.rest)
     if setting is None:
         raise HttpError(404, f'Token "{call.rest[:60]}" is unknown')

@@ -39,7 +39,7 @@ def routes() -> tuple[Route, ...]:
             "/v1/txn",
             Methods.UPDATE,
             run,
-            Access(_to_run, may_read),
+            Access(_to_run, may_read, text="per operation"),
             forwards=Forwards.LEADER,
             body=_body,
             check=_check,

@@ -35,7 +35,8 @@ def routes() -> tuple[Route, ...]:
 
 
 async def serve(call: Call) -> Reply:
-    """Send one file. The requested name is only a key, and never reaches the file system."""
+    """Send one file of the page."""
+    # The requested name is only looked up in a table, and never reaches the file system.
     files = await asyncio.to_thread(_files)
     if (name := call.rest or "index.html") not in files:
         raise HttpError(404, "No such file: the page is at /ui/")

@@ -1,0 +1,52 @@
+"""Generate the documentation's reference of commands from their definitions."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from agent.cli import COMMANDS
+from agent.commands.support.base import FORMAT, HTTP_FLAGS, command_of
+from agent.manual import Generated, escaped, table
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from agent.commands.support.base import Command
+    from agent.flags import Flag
+
+__all__ = ["REFERENCE"]
+
+
+def _sections() -> Iterator[str]:
+    yield "\n"
+    yield table(
+        ("command", "what it does"),
+        ((f"[`{name}`](#gossip-{name})", summary) for name, summary in COMMANDS.items()),
+    )
+    yield "\n## Common flags\n\n"
+    yield _flags(HTTP_FLAGS)
+    for name in COMMANDS:
+        yield from _section(command_of(name))
+
+
+def _section(command: Command) -> Iterator[str]:
+    usage = f"gossip {command.name} {command.usage}".rstrip()
+    yield f"\n## gossip {command.name}\n\n`{usage}`\n\n{escaped(command.text)}\n\n"
+    has_common = set(HTTP_FLAGS) <= set(command.flags)
+    common = HTTP_FLAGS if has_common else (FORMAT,)
+    if own := [flag for flag in command.flags if flag not in common and not flag.hidden]:
+        yield f"{_flags(own)}\n"
+    if has_common:
+        yield "It takes the [common flags](#common-flags).\n\n"
+    yield table(("example", "effect"), ((f"`{line}`", what) for line, what in command.examples))
+
+
+def _flags(flags: Iterable[Flag]) -> str:
+    shown = sorted((flag for flag in flags if not flag.hidden), key=lambda flag: flag.name)
+    return table(("flag", "meaning"), ((f"`{flag.usage}`", flag.help) for flag in shown))
+
+
+REFERENCE = Generated("python -m agent.commands.support.reference docs/commands.md", _sections)
+
+if __name__ == "__main__":
+    REFERENCE.main()

@@ -1,0 +1,64 @@
+"""The references of settings, routes and commands are those that the code generates."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from typing import TYPE_CHECKING
+
+import pytest
+
+from agent.cli import COMMANDS
+from agent.commands.support.base import command_of
+from agent.commands.support.reference import REFERENCE as COMMAND_REFERENCE
+from agent.config.reference import REFERENCE as SETTINGS_REFERENCE
+from agent.http.api.routes import ROUTES
+from agent.http.reference import OURS
+from agent.http.reference import REFERENCE as ROUTE_REFERENCE
+from agent.manual import table
+from tests.support.pages import ROOT, section
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from agent.manual import Generated
+
+
+@pytest.mark.parametrize(
+    "reference",
+    [SETTINGS_REFERENCE, ROUTE_REFERENCE, COMMAND_REFERENCE],
+    ids=lambda reference: reference.command.split()[-1],
+)
+def test_the_page_is_what_its_command_generates(reference: Generated, tmp_path: Path) -> None:
+    _python, *arguments, name = reference.command.split()
+    current = (ROOT / name).read_text("utf-8")
+    copy = tmp_path / "page.md"
+    copy.write_text(current.replace(" -->\n", " -->\noutdated\n", 1), "utf-8")
+
+    subprocess.run([sys.executable, *arguments, copy], check=True, timeout=60, cwd=ROOT)
+
+    assert copy.read_text("utf-8") == current, f"run: {reference.command}"
+
+
+def test_every_route_is_listed() -> None:
+    paths, text = {route.path for route in ROUTES}, section("http-api", "Routes")
+
+    assert [one for one in paths if f"| `{one}`" not in text and f"| `{one}<" not in text] == []
+    assert paths >= OURS
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_every_subcommand_and_flag_is_listed(name: str) -> None:
+    command, text = command_of(name), section("commands", f"gossip {name}")
+    flags = text + section("commands", "Common flags")
+
+    assert [word for word in command.words if word not in text] == []
+    assert [
+        one.name for one in command.flags if not one.hidden and f"`-{one.name}" not in flags
+    ] == []
+
+
+def test_text_in_a_table_does_not_become_markup() -> None:
+    row = table(["head"], [["a|b <name> *.hcl `<c|d>`"]]).splitlines()[-1]
+
+    assert row == r"| a\|b \<name> \*.hcl `<c\|d>` |"

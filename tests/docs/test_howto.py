@@ -164,9 +164,9 @@ gossip agent -node=two -bind=10.0.0.2 -data-dir=/var/lib/gossip -config-dir=clie
         peers=("serf",),
     ),
     HowTo("services", "Watches", 1, shows={"gossip query disk": "Filesystem"}),
-    HowTo("agent", "Restarts", before=ONE, shows={"gossip members": "three .*alive"}),
+    HowTo("deployment", "Restarts", before=ONE, shows={"gossip members": "three .*alive"}),
     HowTo(
-        "agent",
+        "serf-and-consul",
         "Queries",
         before=ONE
         + """
@@ -186,12 +186,12 @@ before_long 60 at_least 2 127.0.0.1:8500
         shows={"gossip query": "(?s)web-3.*42", "gossip reachability": "all live nodes"},
     ),
     HowTo(
-        "agent",
+        "deployment",
         "Reload the configuration",
         shows={"gossip members -detailed": "tier=cache"},
     ),
     HowTo(
-        "agent",
+        "deployment",
         "IPv6",
         shows={"gossip members": r"(?s)one +\[::1\]:8301 +alive.*two +\[::1\]:8311 +alive"},
     ),

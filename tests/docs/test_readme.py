@@ -138,7 +138,7 @@ def test_the_library_example_is_about_ten_lines_of_work() -> None:
 async def test_every_request_of_the_documentation_succeeds() -> None:
     async with LocalCluster(2) as cluster:
         first, second = cluster.agents
-        for command in commands("curl", section("agent", "HTTP")):
+        for command in commands("curl", section("http-api", "Examples")):
             method, body = "GET", b""
             arguments = iter(command[1:])
             for argument in arguments:

@@ -28,7 +28,7 @@ FLOORS = {
     ],
     "simulations": ["world local fuzz replay"],
     "agent": [
-        "version clock overload durations decode flags logs net",
+        "version clock overload durations decode flags manual logs net",
         "secrets process",
         "model config",
         "tls store events pools forward",

@@ -63,9 +63,9 @@ def envelopes(monkeypatch: pytest.MonkeyPatch, no_sync: None) -> list[bytes]:
     seen: list[bytes] = []
     send = Poster.post
 
-    async def watched(self: Poster, address: Any, data: bytes, *tls: Any) -> bytes:
+    async def watched(self: Poster, address: Any, data: bytes, *tls: Any, **how: Any) -> bytes:
         seen.append(data)
-        answer = await send(self, address, data, *tls)
+        answer = await send(self, address, data, *tls, **how)
         seen.append(answer)
         return answer
 

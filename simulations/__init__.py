@@ -1,4 +1,7 @@
-"""Clusters for experiments: local processes and virtual time."""
+"""Clusters for experiments, on local processes and in virtual time.
+
+``gossip`` and ``agent`` must not know this package, and it must not know the tests.
+"""
 
 from pkgutil import extend_path
 

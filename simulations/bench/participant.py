@@ -9,8 +9,8 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 from simulations.bench.news import Kind, News, NewsFeed, json_news, log_news
-from simulations.cluster.agent import HOST, LocalAgent
 from simulations.cluster.cluster import DEFAULT_COMMAND
+from simulations.local.agent import HOST, LocalAgent
 from simulations.local.http_requests import HttpError
 from simulations.local.process import Process
 from simulations.local.wait import eventually

@@ -8,8 +8,8 @@ import os
 from typing import TYPE_CHECKING
 
 from simulations.bench.load import Client, LoadError, Timing, connected, encode, load
-from simulations.cluster.agent import LocalAgent
 from simulations.cluster.cluster import DEFAULT_COMMAND
+from simulations.local.agent import LocalAgent
 from simulations.local.usage import cpu_seconds
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from simulations.bench.figure import Samples
-    from simulations.cluster.agent import LocalAgent
+    from simulations.local.agent import LocalAgent
     from simulations.peers.etcd import EtcdCluster
 
 __all__ = ["Trio", "consul_trio", "our_trio"]

@@ -1,7 +1,10 @@
-"""Clusters of local agent processes: ``async with LocalCluster(3) as cluster``."""
+"""Clusters of local agent processes, such as ``LocalCluster(3)``, and experiments on them.
 
-from simulations.cluster.agent import LocalAgent
+It must not know the fixture, the benchmarks or the command line.
+"""
+
 from simulations.cluster.cluster import LocalCluster
 from simulations.cluster.datacenters import LocalDatacenters
+from simulations.local.agent import LocalAgent
 
 __all__ = ["LocalAgent", "LocalCluster", "LocalDatacenters"]

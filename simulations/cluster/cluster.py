@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
-from simulations.cluster.agent import HOST, LocalAgent
+from simulations.local.agent import HOST, LocalAgent
 from simulations.local.ports import Ports
 from simulations.local.python import python_module
 from simulations.local.wait import eventually

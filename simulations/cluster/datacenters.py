@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from pathlib import Path
     from types import TracebackType
 
-    from simulations.cluster.agent import LocalAgent
+    from simulations.local.agent import LocalAgent
 
 __all__ = ["LocalDatacenters"]
 

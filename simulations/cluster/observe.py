@@ -15,11 +15,11 @@ from statistics import median
 from typing import TYPE_CHECKING, Any
 
 from gossip.serf.coordinates import Coordinate, distance
-from simulations.cluster.agent import ALIVE
+from simulations.local.agent import ALIVE
 
 if TYPE_CHECKING:
-    from simulations.cluster.agent import LocalAgent
     from simulations.cluster.record import Record
+    from simulations.local.agent import LocalAgent
 
 __all__ = ["Observer", "one_way_time"]
 

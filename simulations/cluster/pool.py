@@ -13,9 +13,9 @@ from gossip.wire.address import join_host_port
 from simulations.campaign.faults import FIRST_KEY
 from simulations.campaign.plan import PlanError
 from simulations.campaign.seeds import SEEDS
-from simulations.cluster.agent import LocalAgent
 from simulations.cluster.cluster import DEFAULT_COMMAND
 from simulations.cluster.machines import mount_memory
+from simulations.local.agent import LocalAgent
 from simulations.local.usage import cpu_seconds
 
 if TYPE_CHECKING:

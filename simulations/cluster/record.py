@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from statistics import median
 from typing import TYPE_CHECKING, Any
 
-from simulations.cluster.agent import ALIVE, FAILED
+from simulations.local.agent import ALIVE, FAILED
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence

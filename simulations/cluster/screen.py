@@ -9,7 +9,7 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any
 
-from simulations.cluster.agent import STATUS
+from simulations.local.agent import STATUS
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence

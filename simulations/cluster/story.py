@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
-from simulations.cluster.agent import ALIVE, FAILED, LEAVING, LEFT
+from simulations.local.agent import ALIVE, FAILED, LEAVING, LEFT
 from simulations.reports.scenario import Lane, Lanes, Timed
 
 if TYPE_CHECKING:

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 from gossip.events import UserEvent
 from simulations.campaign.faults import Faults
-from simulations.cluster.agent import ALIVE
 from simulations.cluster.experiment import JOIN_WITHIN, SETTLE_WITHIN
 from simulations.cluster.record import Record
+from simulations.local.agent import ALIVE
 from simulations.world.network import Weather
 from simulations.world.world import NotReachedError, World
 

@@ -22,11 +22,11 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from simulations.cluster.agent import STATUS
 from simulations.cluster.cluster import LocalCluster, leader_of
 from simulations.cluster.datacenters import LocalDatacenters
 from simulations.cluster.screen import Screen, clock, table_of
 from simulations.commands.terminal import add_command, between
+from simulations.local.agent import STATUS
 from simulations.local.http_requests import HttpError
 from simulations.local.wait import eventually
 
@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Callable, Iterator, Sequence
 
-    from simulations.cluster.agent import LocalAgent
     from simulations.commands.terminal import Subparsers
+    from simulations.local.agent import LocalAgent
     from simulations.peers.etcd import EtcdCluster
 
 __all__ = ["add_to"]

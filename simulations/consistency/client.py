@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Sequence
 
-    from simulations.cluster.agent import LocalAgent
     from simulations.consistency.register import Outcome
+    from simulations.local.agent import LocalAgent
 
 __all__ = ["Client", "Reply", "outcome_of"]
 

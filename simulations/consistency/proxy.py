@@ -6,7 +6,7 @@ import asyncio
 from contextlib import asynccontextmanager, closing, suppress
 from typing import TYPE_CHECKING
 
-from simulations.cluster.agent import HOST
+from simulations.local.agent import HOST
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable

@@ -7,9 +7,9 @@ import re
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING
 
-from simulations.cluster.agent import HOST, LocalAgent
 from simulations.consistency.history import ViolationError
 from simulations.consistency.proxy import Proxy
+from simulations.local.agent import HOST, LocalAgent
 from simulations.local.ports import Ports
 from simulations.local.python import python_module
 from simulations.local.wait import eventually

@@ -1,1 +1,4 @@
-"""A vectorised model of gossip for pools too large to simulate node by node, and its validation."""
+"""A vectorised model of gossip for pools too large to simulate node by node, and its validation.
+
+It must not know real processes or the command line.
+"""

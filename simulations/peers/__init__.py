@@ -1,4 +1,7 @@
-"""Real Serf and Consul processes for interop tests and benchmarks."""
+"""Real Serf, Consul and etcd processes for tests, experiments and benchmarks.
+
+It must not know the clusters that they take part in.
+"""
 
 from simulations.peers.consul import ConsulAgent
 from simulations.peers.find import PeerMissingError, find_peer

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Self
 
-from simulations.cluster.agent import HOST, LocalAgent
+from simulations.local.agent import HOST, LocalAgent
 from simulations.local.wait import eventually
 from simulations.peers.find import find_peer
 

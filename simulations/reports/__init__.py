@@ -1,1 +1,4 @@
-"""Runs scenarios and renders their results as Markdown, HTML, JSON and plots."""
+"""Runs scenarios and renders results as text tables, Markdown, HTML, JSON and plots.
+
+It must not know any particular scenario, experiment or benchmark.
+"""

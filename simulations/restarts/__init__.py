@@ -1,1 +1,4 @@
-"""Kill a node at random moments and restart it from its snapshot while events are fired."""
+"""Kills a node at random moments and restarts it from its snapshot while events are fired.
+
+It must not know the simulator or the agent.
+"""

@@ -1,4 +1,7 @@
-"""The scenarios, one per module."""
+"""The experiments in the simulator, one per module.
+
+They must not know real processes or the command line.
+"""
 
 from simulations.scenarios import (
     adversaries,

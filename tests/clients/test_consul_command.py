@@ -15,7 +15,7 @@ import pytest
 from agent.leadership.claims import LEAD_TAG
 from agent.pools.servers import FORWARD_TAG
 from gossip.wire.keyring import encode_key
-from simulations.cluster.agent import FAILED, LEFT
+from simulations.local.agent import FAILED, LEFT
 from simulations.local.wait import eventually
 from tests.support.clients import KEY
 from tests.support.peers import require
@@ -23,7 +23,7 @@ from tests.support.peers import require
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from simulations.cluster.agent import LocalAgent
+    from simulations.local.agent import LocalAgent
     from tests.support.clients import Pool
 
 pytestmark = [pytest.mark.interop, pytest.mark.asyncio(loop_scope="module")]

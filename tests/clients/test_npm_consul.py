@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import pytest_asyncio
 
-from simulations.cluster.agent import ALIVE, FAILED, LEFT
+from simulations.local.agent import ALIVE, FAILED, LEFT
 from tests.support.clients import MASTER, RULES
 from tests.support.peers import missing
 

@@ -12,7 +12,7 @@ import consul.aio
 import pytest
 from consul.exceptions import ACLDisabled, ACLPermissionDenied, BadRequest, ClientError, NotFound
 
-from simulations.cluster.agent import ALIVE, FAILED, LEFT
+from simulations.local.agent import ALIVE, FAILED, LEFT
 from tests.support.clients import MASTER, RULES
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ import pytest
 
 from agent.leadership.claims import LEAD_TAG
 from agent.pools.servers import FORWARD_TAG
-from simulations.cluster.agent import ALIVE, FAILED, LEFT
+from simulations.local.agent import ALIVE, FAILED, LEFT
 from simulations.local.http_requests import HttpError
 from simulations.local.wait import eventually
 from simulations.peers import find_peer

@@ -12,7 +12,7 @@ import pytest
 
 from gossip.swim.members import Status
 from gossip.wire.address import join_host_port
-from simulations.cluster.agent import LocalAgent
+from simulations.local.agent import LocalAgent
 from simulations.local.wait import eventually
 from tests.support.processes import output_of
 

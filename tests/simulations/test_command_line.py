@@ -147,5 +147,5 @@ def test_the_demo_loads_neither_the_simulator_nor_aiohttp():
 
     loaded = subprocess.run(command, capture_output=True, text=True, check=True).stderr.split()
 
-    assert "simulations.cluster.agent" in loaded
+    assert "simulations.local.agent" in loaded
     assert not {"aiohttp", "simulations.world.world"}.intersection(loaded)

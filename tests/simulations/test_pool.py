@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING
 import pytest
 
 from simulations.campaign.plan import Plan, Step
-from simulations.cluster.agent import LocalAgent
 from simulations.cluster.faults import RealFaults
 from simulations.cluster.network import Network
 from simulations.cluster.observe import Observer
 from simulations.cluster.pool import Host, Pool
 from simulations.cluster.record import Record
+from simulations.local.agent import LocalAgent
 from simulations.local.ports import Ports
 
 if TYPE_CHECKING:

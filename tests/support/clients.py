@@ -8,7 +8,7 @@ import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from simulations.cluster.agent import ALIVE, LocalAgent
+from simulations.local.agent import ALIVE, LocalAgent
 from simulations.local.wait import eventually
 
 if TYPE_CHECKING:

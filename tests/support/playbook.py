@@ -14,10 +14,10 @@ import asyncio
 import json
 from contextlib import AsyncExitStack, asynccontextmanager
 
-from simulations.cluster.agent import LocalAgent
 from simulations.cluster.cluster import DEFAULT_COMMAND, all_see
 from simulations.cluster.machines import Router
 from simulations.cluster.nftables import Among, Rule, replace_rules
+from simulations.local.agent import LocalAgent
 from simulations.local.wait import eventually
 
 __all__ = ["Playbook", "stage"]

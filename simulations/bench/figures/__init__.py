@@ -1,4 +1,7 @@
-"""Every figure that can be measured, in the order of the report."""
+"""Every figure that can be measured, one per module, in the order of the report.
+
+A figure must not know how its samples are reported.
+"""
 
 from simulations.bench.figure import Figure
 from simulations.bench.figures import (

@@ -1,5 +1,7 @@
 """Checkers for the safety invariants S1 to S21 in tests/RULES.md.
 
+They must not know the plan that causes the faults.
+
 For S16 (the HTTP index), they check the registry version from which the index derives. S19 is
 tested with the snapshot files. The world itself reports S20 (no input crashes a node).
 """

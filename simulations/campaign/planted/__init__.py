@@ -1,5 +1,7 @@
 """Planted bugs: known protocol mistakes, reintroduced to test the checkers.
 
+The checkers and campaigns must not know them.
+
 Each bug patches the core for the duration of a test. A checker's silence on the real core means
 something only if the checker catches its planted bug.
 

@@ -10,8 +10,8 @@ from contextlib import asynccontextmanager
 import pytest
 
 from agent.catalog.reconcile import UNKNOWN_TIMEOUT
-from simulations.cluster.agent import FAILED, LEFT
 from simulations.cluster.cluster import LocalCluster
+from simulations.local.agent import FAILED, LEFT
 from simulations.local.python import python_module
 from simulations.local.wait import eventually
 from tests.support.etcd import require_etcd

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from simulations.cluster import LocalAgent, LocalCluster
-from simulations.cluster.agent import FAILED
+from simulations.local.agent import FAILED
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support.clients import SETTINGS, settings

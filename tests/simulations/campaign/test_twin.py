@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 import pytest
 
 from simulations.campaign.plan import Plan, PlanError
-from simulations.cluster.agent import FAILED
 from simulations.cluster.faults import check
 from simulations.cluster.record import figures
 from simulations.cluster.virtual import run_virtual
+from simulations.local.agent import FAILED
 from tests import ROOT
 
 if TYPE_CHECKING:

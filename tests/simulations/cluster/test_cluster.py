@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from simulations.cluster import LocalCluster
-from simulations.cluster.agent import LEFT
+from simulations.local.agent import LEFT
 from simulations.local.http_requests import HttpError, request
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from simulations.cluster import LocalDatacenters
-from simulations.cluster.agent import FAILED, LEFT
+from simulations.local.agent import FAILED, LEFT
 from simulations.local.http_requests import HttpError, request
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually

@@ -8,7 +8,6 @@ import pytest
 
 from simulations.__main__ import main
 from simulations.campaign.plan import Plan
-from simulations.cluster.agent import ALIVE, FAILED
 from simulations.cluster.compare import Comparison
 from simulations.cluster.experiment import ONE_WAY, Interrupted, Row
 from simulations.cluster.live import comparison_lines, live_table, record_lines
@@ -21,6 +20,7 @@ from simulations.cluster.report import (
 )
 from simulations.cluster.story import lanes
 from simulations.commands import cluster as commands
+from simulations.local.agent import ALIVE, FAILED
 from simulations.reports.scenario import Lines
 from simulations.world.world import NotReachedError
 

@@ -11,6 +11,7 @@ from simulations.bench.figure import Quantity, Verdict
 from simulations.bench.library_member import new_loop
 from simulations.bench.report import Report, number
 from simulations.peers import find_peer
+from simulations.reports.tables import markdown_table
 
 if TYPE_CHECKING:
     from argparse import Namespace
@@ -21,7 +22,7 @@ __all__ = ["FORMATS", "run_comparison"]
 
 def _markdown(report: Report) -> str:
     """Format one row per case, in a new table wherever the quantities change."""
-    lines, previous = [], None
+    tables: list[tuple[list[str], list[list[str]]]] = []
     for name, group in report.groups.items():
         cells = [_cell(report, name, quantity) for quantity in group.quantities]
         if not any(cells):
@@ -30,11 +31,10 @@ def _markdown(report: Report) -> str:
             "case",
             *(f"{one.label}, {one.unit}".removesuffix(", /s") for one in group.quantities),
         ]
-        if head != previous:
-            lines += ["", f"| {' | '.join(head)} |", "| --- " * len(head) + "|"]
-            previous = head
-        lines.append(f"| {name} | {' | '.join(cells)} |")
-    return "\n".join(lines[1:])
+        if not tables or head != tables[-1][0]:
+            tables.append((head, []))
+        tables[-1][1].append([name, *cells])
+    return "\n\n".join("\n".join(markdown_table(*table)) for table in tables)
 
 
 def _cell(report: Report, name: str, quantity: Quantity) -> str:

@@ -16,6 +16,7 @@ from simulations.bench.load import connected, encode, load
 from simulations.local.scratch import ScratchFolder
 from simulations.local.usage import cpu_seconds
 from simulations.peers.etcd import EtcdCluster
+from simulations.reports.tables import markdown_table
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -25,14 +26,14 @@ _ETCD = {"put": {"key": "a2V5", "value": "x" * 136}, "range": {"key": "a2V5"}}
 
 async def measure(count: int = 1000) -> list[str]:
     """Send `count` requests per client, and return the rows of a Markdown table."""
-    rows = ["| request | clients | server's CPU, ms |", "| --- " * 3 + "|"]
+    rows: list[tuple[str, ...]] = []
 
     async def add(name: str, port: int, path: str, clients: int, cpu: Callable[[], float]) -> None:
         before = cpu()
         # The clients get their own thread, so that its CPU time is not counted.
         await asyncio.to_thread(asyncio.run, _send(port, path, clients, count))
         spent = (cpu() - before) / (clients * count)
-        rows.append(f"| {name} | {clients} | {1e3 * spent:.3f} |")
+        rows.append((name, str(clients), f"{1e3 * spent:.3f}"))
 
     async def empty(_request: object) -> Response:
         return Response()
@@ -48,7 +49,7 @@ async def measure(count: int = 1000) -> list[str]:
             pids = [member.process.pid for member in etcd.members]
             for path in _ETCD:
                 await add(f"etcd's {path}", port, path, 1, lambda: sum(map(cpu_seconds, pids)))
-    return rows
+    return markdown_table(("request", "clients", "server's CPU, ms"), rows)
 
 
 async def _send(port: int, path: str, clients: int, count: int) -> None:

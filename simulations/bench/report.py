@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from simulations.bench.figures import FIGURES
+from simulations.reports.tables import text_table
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -131,12 +132,7 @@ class Report:
                 row.append(str(self.goal(quantity) or ""))
                 row.append(", ".join(f"{s} {v}" for s, v in verdicts.items()))
             rows.append(row)
-        full = [head, *(row for row in rows if len(row) > 1)]
-        widths = [max(len(row[i]) for row in full) for i in range(len(head))]
-        return "\n".join(
-            "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=False)).rstrip()
-            for row in [head, *rows]
-        )
+        return "\n".join(text_table(head, rows))
 
     def _cell(self, figure: str, key: str, system: str) -> str:
         values = self._samples.get((figure, key, system))

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from simulations.cluster.record import figures
 from simulations.cluster.report import compared, sections, until_right, verdict
-from simulations.cluster.screen import table
+from simulations.reports.tables import text_table
 from simulations.reports.units import number
 
 if TYPE_CHECKING:
@@ -54,11 +54,11 @@ def record_lines(record: Record) -> Iterator[str]:
             (f"{deed.at:.1f}", deed.what, _names(deed.whom), until_right(deed, took))
             for deed, took in record.recoveries()
         ]
-        yield table(("second", "step", "nodes", "until all nodes were right, s"), rows)
+        yield from text_table(("second", "step", "nodes", "until all nodes were right, s"), rows)
     for section in sections({**figures([record]), **record.facts}):
         yield ""
         measured = [(text, number(value)) for text, (value,) in section.rows]
-        yield table((section.title, section.unit), measured)
+        yield from text_table((section.title, section.unit), measured)
     yield ""
     for problem in record.problems:
         yield f"PROBLEM: {problem}"
@@ -78,7 +78,7 @@ def comparison_lines(comparison: Comparison) -> Iterator[str]:
             for (text, values), apart in zip(section.rows, differences, strict=True)
         ]
         head = f"agents, {section.unit}", f"simulated, {section.unit}", "simulated beside agents"
-        yield table((section.title, *head), both)
+        yield from text_table((section.title, *head), both)
     yield ""
     yield verdict(comparison)
     for problem in comparison.problems:

@@ -12,6 +12,7 @@ from simulations.cluster.shares import compared_plots, record_plots
 from simulations.cluster.story import lanes
 from simulations.reports import plots
 from simulations.reports.document import Document
+from simulations.reports.tables import markdown_table
 from simulations.reports.units import number, unit_of
 
 if TYPE_CHECKING:
@@ -166,7 +167,7 @@ def _record_lines(plan: Plan, record: Record, again: str) -> Iterator[str]:
         yield from _steps_table(record)
     for section in sections({**figures([record]), **record.facts}):
         yield ""
-        yield from _table(
+        yield from markdown_table(
             (section.title, section.unit),
             [(text, number(value)) for text, (value,) in section.rows],
         )
@@ -180,7 +181,7 @@ def until_right(deed: Deed, took: float | None) -> str:
 
 
 def _steps_table(record: Record) -> Iterator[str]:
-    yield from _table(
+    yield from markdown_table(
         ("second", "step", "nodes", "until all nodes were right, s"),
         [
             (
@@ -214,7 +215,7 @@ def _comparison_lines(comparison: Comparison, again: str) -> Iterator[str]:
     yield ""
     yield PLOTS
     for section, differences in compared(comparison):
-        yield from _table(
+        yield from markdown_table(
             (
                 section.title,
                 f"agents, {section.unit}",
@@ -267,10 +268,3 @@ def compared(comparison: Comparison) -> Iterator[tuple[Section, list[str]]]:
                 for text, _ in section.rows
             ],
         )
-
-
-def _table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
-    yield f"| {' | '.join(head)} |"
-    yield f"|{' --- |' * len(head)}"
-    for row in rows:
-        yield f"| {' | '.join(row)} |"

@@ -10,6 +10,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from simulations.local.agent import STATUS
+from simulations.reports.tables import text_table
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -58,14 +59,5 @@ def table_of(members: Sequence[dict[str, Any]], tag: str) -> str:
         (m["Name"], f"{m['Addr']}:{m['Port']}", STATUS[m["Status"]], m["Tags"].get(tag, ""))
         for m in members
     ]
-    return table(("Node", "Address", "Status", tag.upper() if tag == "dc" else tag.title()), rows)
-
-
-def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """Aligned columns, two spaces apart."""
-    widths = [max(len(row[i]) for row in [head, *rows]) for i in range(len(head))]
-    lines = [
-        "  ".join(cell.ljust(w) for cell, w in zip(row, widths, strict=True))
-        for row in [head, *rows]
-    ]
-    return "\n".join(line.rstrip() for line in lines)
+    head = ("Node", "Address", "Status", tag.upper() if tag == "dc" else tag.title())
+    return "\n".join(text_table(head, rows))

@@ -35,6 +35,7 @@ from simulations.commands.terminal import (
     say_json,
 )
 from simulations.local.workers import in_processes
+from simulations.reports.tables import text_table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -125,22 +126,30 @@ def on_all_cores(
 
 def table(results: Sequence[Result]) -> Iterable[str]:
     """Yield tables of totals per fault profile and of times per liveness invariant."""
-    yield f"{'trouble':10} {'seeds':>6} {'failed':>6} {'node hours':>11} {'transitions':>12} {'packets':>11}"
-    kinds = sorted({result.profile for result in results})
-    for kind in [*kinds, "all"]:
-        some = [r for r in results if kind in {r.profile, "all"}]
-        yield (
-            f"{kind:10} {len(some):6} {sum(bool(r.violations) for r in some):6} "
-            f"{sum(r.node_seconds for r in some) / 3600:11.1f} "
-            f"{sum(r.transitions for r in some):12,} {sum(r.packets for r in some):11,}"
-        )
+    head = ("trouble", "seeds", "failed", "node hours", "transitions", "packets")
+    kinds = [*sorted({result.profile for result in results}), "all"]
+    yield from text_table(head, [_totals(kind, results) for kind in kinds], numbers=True)
     if kept := sorted({name for result in results for name in result.times}):
         yield ""
-        yield f"{'promise':46} {'runs':>6} {'median s':>9} {'max s':>9}"
-    for name in kept:
-        times = [result.times[name] for result in results if name in result.times]
-        what = f"{name} {PROMISES[name]}"
-        yield f"{what:46} {len(times):6} {median(times):9.1f} {max(times):9.1f}"
+        rows = [_times(name, results) for name in kept]
+        yield from text_table(("promise", "runs", "median s", "max s"), rows, numbers=True)
+
+
+def _totals(kind: str, results: Sequence[Result]) -> Sequence[str]:
+    some = [r for r in results if kind in {r.profile, "all"}]
+    return (
+        kind,
+        str(len(some)),
+        str(sum(bool(r.violations) for r in some)),
+        f"{sum(r.node_seconds for r in some) / 3600:.1f}",
+        f"{sum(r.transitions for r in some):,}",
+        f"{sum(r.packets for r in some):,}",
+    )
+
+
+def _times(name: str, results: Sequence[Result]) -> Sequence[str]:
+    times = [result.times[name] for result in results if name in result.times]
+    return f"{name} {PROMISES[name]}", str(len(times)), f"{median(times):.1f}", f"{max(times):.1f}"
 
 
 def say_failure(result: Result) -> None:

@@ -21,6 +21,7 @@ from simulations.commands.terminal import (
 )
 from simulations.reports.document import Document
 from simulations.reports.plots import available
+from simulations.reports.tables import markdown_table
 from simulations.reports.units import number, unit_of
 
 if TYPE_CHECKING:
@@ -135,12 +136,14 @@ def _table(pool: Pool, figures: dict[str, dict[str, float]]) -> Iterable[str]:
         ):
             if some:
                 yield ""
-                yield f"| {head:46} | {' | '.join(f'{way:>21}' for way in ways)} |"
-                yield f"| {'-' * 46} | {' | '.join('-' * 20 + ':' for _ in ways)} |"
-            for name in some:
-                values = (number(scale * figures[way][name]) for way in ways)
-                text = name.removesuffix(", s")
-                yield f"| {text:46} | {' | '.join(f'{value:>21}' for value in values)} |"
+                rows = [
+                    [
+                        name.removesuffix(", s"),
+                        *(number(scale * figures[way][name]) for way in ways),
+                    ]
+                    for name in some
+                ]
+                yield from markdown_table([head, *ways], rows, numbers=True)
 
 
 def _validate(pool: Pool, options: argparse.Namespace) -> int:
@@ -170,15 +173,26 @@ def _validate(pool: Pool, options: argparse.Namespace) -> int:
 def _agreements(rows: Iterable[Agreement], seeds: int) -> Iterable[str]:
     yield f"seconds, medians over {seeds} seeds of the simulator, deviation in brackets"
     yield ""
-    yield "| experiment     | members | share |  simulated (deviation) |    modelled (deviation) | apart |"
-    yield "| -------------- | ------: | ----: | ---------------------: | ----------------------: | ----: |"
-    for row in rows:
-        apart = f"{row.model / row.exact - 1:+.0%}" + ("" if row.holds else " TOO FAR")
-        yield (
-            f"| {row.what:14} | {row.members:7,} | {row.share:5.0%} | "
-            f"{row.exact:10.5f} ({row.exact_deviation:9.5f}) | "
-            f"{row.model:11.5f} ({row.model_deviation:9.5f}) | {apart:>5} |"
+    head = (
+        "experiment",
+        "members",
+        "share",
+        "simulated (deviation)",
+        "modelled (deviation)",
+        "apart",
+    )
+    cells = [
+        (
+            row.what,
+            f"{row.members:,}",
+            f"{row.share:.0%}",
+            f"{row.exact:.5f} ({row.exact_deviation:.5f})",
+            f"{row.model:.5f} ({row.model_deviation:.5f})",
+            f"{row.model / row.exact - 1:+.0%}" + ("" if row.holds else " TOO FAR"),
         )
+        for row in rows
+    ]
+    yield from markdown_table(head, cells, numbers=True)
 
 
 def _finish(

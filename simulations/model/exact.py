@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from simulations.model.spread import Floats, Pool
     from simulations.world.host import Host
 
-__all__ = ["exact_detection", "exact_probes", "exact_spread"]
+__all__ = ["exact_detection", "exact_spread"]
 
 WARM_UP = 1.5
 """Virtual seconds before measuring, enough for every member to send a probe."""
@@ -77,13 +77,3 @@ def exact_detection(pool: Pool, seed: int, *, limit: float = 300.0) -> Floats:
     while len(world.delivered_at) < pool.members - 1 and world.now < start + limit:
         world.run(0.25)
     return _times(world, start, pool.members - 1)
-
-
-def exact_probes(pool: Pool, seed: int, seconds: float) -> int:
-    """Count the failed probes in a healthy pool over `seconds` of virtual time."""
-    world = _Observed(pool, seed, MemberFailed)
-    world.run(WARM_UP)
-    nodes = [host.node for host in world.hosts.values()]
-    before = sum(node.stats["probes_failed"] for node in nodes)
-    world.run(seconds)
-    return sum(node.stats["probes_failed"] for node in nodes) - before

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from simulations.reports import plots
 from simulations.reports.document import Document
 from simulations.reports.scenario import Findings, Goal, Lanes, Lines, Run, Scenario, Size, Table
+from simulations.reports.tables import markdown_table
 from simulations.reports.units import number, unit_of
 
 if TYPE_CHECKING:
@@ -72,10 +73,6 @@ def fitted(table: Table) -> Table:
     return Table(tuple(head), list(zip(*columns, strict=True)))
 
 
-def _row(cells: Iterable[str | float]) -> str:
-    return f"| {' | '.join(number(cell).replace('|', '/') for cell in cells)} |"
-
-
 def _verdict(goal: Goal) -> str:
     return "met" if goal.met else "**missed**"
 
@@ -91,11 +88,14 @@ def _lines_of(parts: Sequence[Part], size: Size, seed: int, *, with_plots: bool)
     yield ""
     yield f"Again: `python -m simulations scenario {names} --{size.value} --seed {seed}`"
     yield ""
-    yield "| experiment | goal | measured | |"
-    yield "| --- | --- | --- | --- |"
-    for part in parts:
-        for goal in part.goals:
-            yield _row((part.scenario.title, goal.text, goal.measured, _verdict(goal)))
+    yield from markdown_table(
+        ("experiment", "goal", "measured", ""),
+        [
+            (part.scenario.title, goal.text, goal.measured, _verdict(goal))
+            for part in parts
+            for goal in part.goals
+        ],
+    )
     for part in parts:
         yield from _section(part, with_plots=with_plots)
 
@@ -116,10 +116,7 @@ def _section(part: Part, *, with_plots: bool) -> Iterator[str]:
             yield ""
     if part.findings is not None:
         table = fitted(part.findings.table)
-        yield _row(table.head)
-        yield _row("---" for _ in table.head)
-        for row in table.rows:
-            yield _row(row)
+        yield from markdown_table(table.head, [list(map(number, row)) for row in table.rows])
         yield ""
     for conclusion in part.findings.conclusions if part.findings else ():
         yield f"* {conclusion}"

@@ -1,7 +1,7 @@
 """Runs tests in a new network namespace: ``python -m tests.support.own_network KIND FILE``.
 
     empty   nothing but loopback
-    nat     every source port is renumbered, see `simulations.local.nat`
+    nat     every source port is renumbered, see `tests.support.nat`
     link    loopback has link-local addresses too, which need a zone: LINK_LOCAL
     hosts   eth0 and eth1 are up without addresses; `ip` adds them
     router  forwards between machines, see `simulations.cluster.machines`
@@ -22,9 +22,9 @@ from typing import NoReturn
 
 from simulations.cluster.nftables import replace_rules
 from simulations.local.namespace import isolate
-from simulations.local.nat import rewrite_source_ports
 from tests import ROOT
 from tests.support.loopback_only import OWN_NETWORK
+from tests.support.nat import rewrite_source_ports
 from tests.support.peers import missing
 
 __all__ = ["LINK_LOCAL", "ip", "run_in_own_network"]

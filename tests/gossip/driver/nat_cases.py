@@ -17,8 +17,8 @@ from gossip import Cluster, UserEvent
 from gossip.wire.address import parse_ip
 from gossip.wire.messages import Ack, Alive, Ping, decode_message
 from gossip.wire.packet import PacketCodec
-from simulations.local.nat import FIRST_PORT, LAST_PORT
 from tests.support.driver import alive, pool, until, until_alive
+from tests.support.nat import FIRST_PORT, LAST_PORT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -150,22 +150,24 @@ def test_html_report_is_self_contained(tmp_path: Path) -> None:
     plot = Lines("a", "A", "x", "y", [Curve("c", [(0, 1.0)])])
     lines = [
         "# One <two>", "", "**Bold** and `*code*`,", "next.", "", "![A](a.png)", "",
-        "| what | ms |", "| --- | --- |", "| it | 1.5 |", "", "* item",
+        "| what | ms |", "| --- | --- |", "| it | 1.5 |", "", "* item", "",
+        "<script>x</script> [a](b) ![Missing](http://127.0.0.1/b.png)",
     ]  # fmt: skip
 
     Document(lines, [("a.png", plot)], {}).save(tmp_path)
 
-    page = (tmp_path / "report.html").read_text()
+    page = (tmp_path / "report.html").read_text().replace(">\n", ">").replace("\n", " ")
     picture = b64encode((tmp_path / "a.png").read_bytes()).decode()
-    assert f'<img alt="A" src="data:image/png;base64,{picture}">' in page
+    assert f'<img src="data:image/png;base64,{picture}" alt="A">' in page
     assert re.findall(r"(?:src|href|url)\W+(?!data:)\w+", page) == []
     for part in (
         "<title>One &lt;two&gt;</title>",
         "<h1>One &lt;two&gt;</h1>",
         "<p><strong>Bold</strong> and <code>*code*</code>, next.</p>",
         "<tr><th>what</th><th>ms</th></tr>",
-        "<tr><td>it</td><td class=number>1.5</td></tr>",
+        '<tr><td>it</td><td class="number">1.5</td></tr>',
         "<ul><li>item</li></ul>",
+        "<p>&lt;script&gt;x&lt;/script&gt; [a](b) </p>",
     ):
         assert part in page
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import aiohttp
 
-from agent.net.post_target import PostTarget
+from agent.net.posting import TcpPool, new_session, post
 from agent.net.unreachable import why_unreachable
 from agent.tls.settings import server_name
 from gossip.errors import GossipError
@@ -42,7 +42,7 @@ that they are about to close."""
 MAX_REFUSAL = 200
 """Bytes of a server's refusal that are quoted in the error message."""
 MAX_TARGETS = 256
-"""Servers whose parsed URL is cached."""
+"""Servers for which the connections being opened are counted."""
 _HEADERS = {"Content-Type": "application/octet-stream"}
 _ALERT = "_ALERT_"
 """Marks the OpenSSL errors that report an alert from the peer."""
@@ -60,7 +60,7 @@ class RefusedError(PostError):
     """The peer, which may not be authenticated, refused the request without processing it."""
 
 
-class _WatchPool(aiohttp.TCPConnector):
+class _WatchPool(TcpPool):
     """The connections for blocking queries, opened a few at a time.
 
     A connection takes one of the server's ordinary slots until its request arrives. Thousands that
@@ -85,8 +85,7 @@ class Poster:
 
     def __init__(self, source: str = "") -> None:
         self._source, _, self._zone = source.partition("%")
-        self._pools: dict[bool, aiohttp.TCPConnector] = {}  # by whether their requests block
-        self._target = lru_cache(MAX_TARGETS)(self._new_target)
+        self._pools: dict[bool, aiohttp.ClientSession] = {}  # by whether their requests block
         self._closed = False
 
     async def close(self) -> None:
@@ -119,40 +118,46 @@ class Poster:
             name, context = server_name(datacenter, tls.domain), tls.outgoing
             if not _is_dns_name(name):  # the datacenter name comes from gossip
                 raise UnreachedError("tls: no certificate can name a server of this datacenter")
+        request = post(
+            pool,
+            self._url(address, secure=context is not None),
+            data,
+            headers=_HEADERS,
+            ssl=context or True,
+            server_hostname=name,
+            timeout=aiohttp.ClientTimeout(
+                sock_connect=WATCH_CONNECT_TIMEOUT if blocks else CONNECT_TIMEOUT
+            ),
+        )
         try:
-            target = self._target(
-                address, context, name, WATCH_CONNECT_TIMEOUT if blocks else CONNECT_TIMEOUT
-            )
-            async with target.post(pool, _HEADERS, data) as (status, content):
-                if status != 200:
-                    text = (await content.read(MAX_REFUSAL)).decode("utf-8", "replace")
-                    raise RefusedError(f"refused with status {status}: {text}")
-                return await _body(content)
+            async with request as response:
+                if response.status != 200:
+                    text = (await response.content.read(MAX_REFUSAL)).decode("utf-8", "replace")
+                    raise RefusedError(f"refused with status {response.status}: {text}")
+                return await _body(response.content)
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
             raise UnreachedError(_reason(error, tls)) from None
         except (aiohttp.ClientError, OSError) as error:
             kind = UnreachedError if _is_alert(error) else PostError
             raise kind(_reason(error, tls)) from None
 
-    def _new_target(
-        self, address: Address, tls: ssl.SSLContext | None, name: str | None, timeout: float
-    ) -> PostTarget:
+    def _url(self, address: Address, *, secure: bool) -> str:
         ip, port = address
         in_zone = self._zone and ip.startswith(LINK_LOCAL)
         host = join_host_port(f"{ip}%{self._zone}" if in_zone else ip, port)
-        url = f"{'https' if tls else 'http'}://{host}{FORWARD_PATH}"
-        return PostTarget(url, tls=tls, server_name=name, connect_timeout=timeout)
+        return f"{'https' if secure else 'http'}://{host}{FORWARD_PATH}"
 
-    def _open(self, *, blocks: bool) -> aiohttp.TCPConnector:
+    def _open(self, *, blocks: bool) -> aiohttp.ClientSession:
         if self._closed:
             raise GossipError("the agent is stopping")
         if blocks not in self._pools:
-            self._pools[blocks] = (_WatchPool if blocks else aiohttp.TCPConnector)(
+            pool = (_WatchPool if blocks else TcpPool)(
                 limit=0 if blocks else MAX_CONNECTIONS,
                 keepalive_timeout=KEEP_ALIVE,
                 # aiohttp cannot bind to a zone. The system picks the address from the target.
                 local_addr=(self._source, 0) if self._source and not self._zone else None,
             )
+            self._pools[blocks] = new_session(pool)
         return self._pools[blocks]
 
 

@@ -7,12 +7,11 @@ import json
 import ssl
 from binascii import b2a_base64
 from contextlib import AsyncExitStack, contextmanager
-from functools import cache
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 import aiohttp
 
-from agent.net.post_target import PostTarget
+from agent.net.posting import TcpPool, new_session, post
 from agent.net.unreachable import why_unreachable
 from agent.store.etcd.address import EtcdSettings, parse_members
 from gossip.errors import ConfigError, GossipError
@@ -116,8 +115,7 @@ class Client:
         self.root = f"gossip/{settings.datacenter}/".encode()
         self.latency = 0.0
         self._tls = _tls_context(settings) if self.members[0].startswith("https") else None
-        self._pools: dict[str, aiohttp.BaseConnector] = {}
-        self._target = cache(self._new_target)
+        self._pools: dict[str, aiohttp.ClientSession] = {}
         self._token = ""
         self._logging_in = asyncio.Lock()
 
@@ -192,11 +190,11 @@ class Client:
         body = json.dumps({"create_request": request}).encode()
         headers = _headers(await self._login(member))
         # A new connection: a proxy may have dropped a pooled one silently.
-        async with _new_pool(member) as pool, AsyncExitStack() as stack:
+        async with self._new_pool(member) as pool, AsyncExitStack() as stack:
             with _translated(member):
-                opening = self._target(member, "watch").post(pool, headers, body)
+                opening = post(pool, _url(member, "watch"), body, headers=headers)
                 async with asyncio.timeout(SETUP_TIMEOUT):
-                    _, content = await stack.enter_async_context(opening)
+                    content = (await stack.enter_async_context(opening)).content
                 line = bytearray()
                 while piece := await content.readany():
                     *ends, rest = piece.split(b"\n")
@@ -221,21 +219,22 @@ class Client:
 
     async def _post(self, member: str, path: str, body: Json, seconds: float, token: str) -> Json:
         if member not in self._pools:
-            self._pools[member] = _new_pool(member)
+            self._pools[member] = self._new_pool(member)
         data = json.dumps(body).encode()
         with _translated(member):
-            request = self._target(member, path).post(self._pools[member], _headers(token), data)
-            async with asyncio.timeout(seconds), request as (status, content):
+            request = post(self._pools[member], _url(member, path), data, headers=_headers(token))
+            async with asyncio.timeout(seconds), request as response:
                 secrets = token, self.settings.password
-                return _result(member, status, await content.read(), secrets)
+                return _result(member, response.status, await response.content.read(), secrets)
 
-    def _new_target(self, member: str, path: str) -> PostTarget:
-        origin = "http://localhost" if member.startswith("/") else member
-        return PostTarget(f"{origin}/v3/{path}", tls=self._tls)
+    def _new_pool(self, member: str) -> aiohttp.ClientSession:
+        if member.startswith("/"):
+            return new_session(aiohttp.UnixConnector(member))
+        return new_session(TcpPool(ssl=self._tls or True))
 
 
-def _new_pool(member: str) -> aiohttp.BaseConnector:
-    return aiohttp.UnixConnector(member) if member.startswith("/") else aiohttp.TCPConnector()
+def _url(member: str, path: str) -> str:
+    return f"{'http://localhost' if member.startswith('/') else member}/v3/{path}"
 
 
 def _headers(token: str) -> dict[str, str]:

@@ -29,10 +29,12 @@ def markdown_table(
     With `numbers`, all columns but the first are aligned right, also when read as plain text.
     """
     cells = [[cell.replace("|", r"\|") for cell in row] for row in [head, *rows]]
-    cells.insert(1, ["---", *["---:" if numbers else "---"] * (len(head) - 1)])
-    return [
-        f"| {' | '.join(row)} |" for row in (_padded(cells, numbers=True) if numbers else cells)
-    ]
+    rule = ["---"] * len(head)
+    if numbers:
+        cells = _padded(cells, numbers=True)
+        rule = ["-" * len(cell) for cell in cells[0]]
+        rule[1:] = [f"{dashes[1:] or '-'}:" for dashes in rule[1:]]
+    return [f"| {' | '.join(row)} |" for row in [cells[0], rule, *cells[1:]]]
 
 
 def _padded(rows: Sequence[Sequence[str]], *, numbers: bool) -> list[list[str]]:

@@ -1,4 +1,4 @@
-"""The order of the whole suite, its Hypothesis profile, and its guard of the network."""
+"""The order of the whole suite, its Hypothesis profile, its network guard and its skips."""
 
 import os
 
@@ -7,8 +7,12 @@ from hypothesis import HealthCheck, settings
 
 from tests.support.loopback_only import OWN_NETWORK, loopback_guard, loopback_only  # noqa: F401
 
-# This check times the generation of examples, so it fails at random on a busy machine.
-settings.register_profile("busy", settings(), suppress_health_check=[HealthCheck.too_slow])
+REQUIRED = os.environ.get("INTEROP") == "required"
+
+# The deadline and this check measure real time, so they fail at random on a busy machine.
+settings.register_profile(
+    "busy", settings(), deadline=None, suppress_health_check=[HealthCheck.too_slow]
+)
 settings.load_profile("busy")
 
 
@@ -21,3 +25,29 @@ def pytest_runtest_setup(item):
     """Cases change interfaces and routes, so they must not run in the machine's own network."""
     if item.path.name.endswith("_cases.py") and OWN_NETWORK not in os.environ:
         pytest.skip("needs a network namespace: run the test that names this file")
+    if _lacks_root(item):
+        pytest.skip("only root can give files to other users")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item):
+    """Root's tests are the one exception to INTEROP=required, as root cannot be installed."""
+    report = yield
+    return report if _lacks_root(item) else _forbid_skip(report)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report():
+    return _forbid_skip((yield))
+
+
+def _lacks_root(item):
+    return item.get_closest_marker("as_root") is not None and os.geteuid() != 0
+
+
+def _forbid_skip(report):
+    """Turn a skip into a failure if INTEROP=required."""
+    if REQUIRED and report.skipped and not hasattr(report, "wasxfail"):
+        _, _, reason = report.longrepr
+        report.outcome, report.longrepr = "failed", f"INTEROP=required allows no skip. {reason}"
+    return report

@@ -9,7 +9,7 @@ from tests import ROOT
 
 __all__ = ["ALL", "ROOT", "blocks", "commands", "page", "section"]
 
-ALL = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+ALL = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 
 
 def page(name: str) -> str:

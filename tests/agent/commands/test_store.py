@@ -11,8 +11,6 @@ from gossip.errors import ConfigError
 from tests.support.etcd import opened, put
 from tests.support.files import STRANGER
 
-as_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
-
 
 async def copy(source, target):
     return await asyncio.to_thread(main, ["store", "copy", str(source), str(target)])
@@ -29,7 +27,7 @@ async def data(tmp_path):
     return tmp_path / "data"
 
 
-@as_root
+@pytest.mark.as_root
 @pytest.mark.parametrize("target", ["", "new/data"])
 async def test_root_backs_up_and_restores_the_data_of_a_service(data, tmp_path, target):
     backup, home = tmp_path / "backup.db", tmp_path / "home"
@@ -41,7 +39,7 @@ async def test_root_backs_up_and_restores_the_data_of_a_service(data, tmp_path, 
     assert (owners(data), owners(home), backup.stat().st_uid) == ({STRANGER}, {STRANGER}, 0)
 
 
-@as_root
+@pytest.mark.as_root
 async def test_root_distrusts_a_file_that_any_user_could_have_placed(data, tmp_path, capsys):
     os.chown(data / "catalog.db", STRANGER, STRANGER)
     data.chmod(0o1777)
@@ -49,7 +47,7 @@ async def test_root_distrusts_a_file_that_any_user_could_have_placed(data, tmp_p
     assert f"belongs to user {STRANGER}" in capsys.readouterr().err
 
 
-@as_root
+@pytest.mark.as_root
 async def test_a_server_names_the_remedy_for_a_catalog_of_root(data, monkeypatch):
     monkeypatch.setattr(os, "geteuid", lambda: STRANGER)
     monkeypatch.setattr(os, "access", lambda *_, **__: False)

@@ -27,8 +27,9 @@ from gossip import Config
 RAISE = """
 import resource, sys
 resource.setrlimit(resource.RLIMIT_NOFILE, tuple(map(int, sys.argv[1:])))
-from agent.process.file_limit import raise_file_limit
-raise_file_limit()
+from agent.process import file_limit
+file_limit.ENOUGH = 2000  # the real value is above the hard limit of many machines
+file_limit.raise_file_limit()
 print(*resource.getrlimit(resource.RLIMIT_NOFILE))
 """
 
@@ -38,9 +39,9 @@ print(*resource.getrlimit(resource.RLIMIT_NOFILE))
     [
         (256, 1024, 1024),
         (1024, 1024, 1024),
-        (1024, 18_000, 18_000),
-        (1024, 70_000, ENOUGH),
-        (69_000, 70_000, 69_000),
+        (1024, 1800, 1800),
+        (1024, 4096, 2000),
+        (3000, 4096, 3000),
     ],
 )
 def test_the_limit_is_raised_as_far_as_allowed_and_needed(

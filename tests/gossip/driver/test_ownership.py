@@ -220,7 +220,7 @@ def test_the_remedy_for_another_users_secrets_keeps_them_readable(
     assert (exposure_of(file, "file") or "").endswith(f"read it: {remedy.format(file)}")
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs files of root")
+@pytest.mark.as_root
 def test_the_remedy_for_roots_files_keeps_them_usable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import contextlib
+import math
+import re
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -12,7 +13,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from gossip import MemberFailed, MemberLeft, MemberStatus, UserEvent
+from gossip import JoinError, MemberFailed, MemberLeft, MemberStatus, UserEvent
+from gossip.swim import clock
 from gossip.wire.address import join_host_port
 from simulations.local.wait import eventually
 
@@ -170,23 +172,24 @@ async def test_a_killed_member_fails_and_a_restarted_one_is_alive_with_its_new_t
     assert tags["py-2"] == {"role": "reborn"}
 
 
-async def test_genuine_agents_witness_and_accept_an_early_verdict(start_serf, start_ours):
-    # Under load, stalls drop examinations, and a genuine agent's suspicion may end first.
-    ours = await start_ours("py", suspicion_mult=30, restart_grace=2)
-    witness = await start_serf("witness")
+async def test_genuine_agents_witness_and_accept_an_early_verdict(
+    start_serf, start_ours, monkeypatch
+):
+    # With the WAN profile, the witness sends its nack after 3 s, and its suspicion lasts 30 s.
+    monkeypatch.setattr(clock, "STALL_THRESHOLD", math.inf)  # a stall would drop the examination
+    ours = await start_ours("py", probe_interval=0.6, suspicion_mult=100, restart_grace=4)
+    witness = await start_serf("witness", profile="wan")
+    victim = await start_serf("victim")
     await witness.join([ours.local_address])
+    await victim.join([ours.local_address, witness.gossip])
     pool = MixedPool([witness], [ours])
-    for number in range(8):
-        victim = await start_serf(f"victim-{number}")
-        await victim.join([ours.local_address, witness.gossip])
-        await eventually(partial(pool.all_see, victim.name, "alive"), within=30, what="a join")
-        await victim.process.kill()
-        await eventually(partial(pool.all_see, victim.name, "failed"), within=60, what="a failure")
-        if ours.node.stats["declared_dead_early"]:
-            break
+    await eventually(partial(pool.all_see, "victim", "alive"), within=30, what="the join")
 
+    await victim.process.kill()
+
+    await eventually(partial(pool.all_see, "victim", "failed"), within=60, what="the failure")
     assert ours.node.stats["declared_dead_early"] == 1
-    assert f"Marking {victim.name} as failed" not in witness.process.log.read_text()
+    assert "Marking victim as failed" not in witness.process.log.read_text()
     assert await pool.everybody_alive()
 
 
@@ -221,18 +224,26 @@ async def test_force_leave_works_from_either_side_and_a_live_member_refutes_it(
 
 
 async def test_a_name_conflict_does_not_shut_the_genuine_agent_down(
-    start_pool: StartPool, start_ours: StartOurs
+    start_serf: Any, start_ours: StartOurs
 ) -> None:
-    # Without our answers to its vote the agent would conclude that it lost, and exit.
-    pool = await start_pool()
-    intruder = await start_ours("go-1", tags={"role": "intruder"})
+    # Ours is the only voter. Without its answer, the agent would conclude that it lost, and exit.
+    serf, ours = await start_serf("go-1"), await start_ours("py-1")
+    await serf.join([ours.local_address])
+    pool = MixedPool([serf], [ours])
+    await eventually(pool.everybody_alive, within=30, what="the join")
+    intruder = await start_ours("go-1", resolve_name_conflicts=False)
 
-    with contextlib.suppress(Exception):
-        await intruder.join([join_host_port(*pool.ours[0].local_address)])
+    with pytest.raises(JoinError, match="is in use"):  # by then the agent has the intruder's state
+        await intruder.join([join_host_port(*serf.gossip)])
     await intruder.close()
 
-    assert await pool.everybody_alive()
-    assert pool.serfs[0].process.running
+    def result() -> re.Match[str] | None:
+        return re.search(r"\w+ in name conflict resolution.*\]", serf.process.log.read_text())
+
+    vote = await eventually(result, within=30, what="the result of the vote")
+    assert vote[0] == "majority in name conflict resolution [1 / 1]"
+    assert serf.process.running
+    await eventually(pool.everybody_alive, within=30, what="everybody alive after the vote")
 
 
 async def test_a_changed_tag_is_an_update_on_the_other_side(start_pool: StartPool) -> None:

@@ -19,6 +19,13 @@ from simulations.local.namespace import isolate
 FIRST_HOST = "10.0.0.1"
 _ON = re.compile(r"# on (10\.\d+\.\d+\.\d+)\b")
 _ADDRESS = re.compile(r"\b10\.\d+\.\d+\.\d+\b")
+_READ = re.compile(
+    r"(gossip|serf|consul) (members|info|catalog|rtt|events|watch|query|reachability|explain|top"
+    r"|kv (get|export)|keyring -list|(acl|session) (list|info))\b"
+    r"|curl (?!(.* )?(-\w*X ?(?!GET)\w|-\w*[dT]\b|--data|--json|--request))"
+    r"|(cat|grep|tail) "
+)
+"""Commands that change nothing, so that they may be repeated until news has spread."""
 
 PRELUDE = """
 set -eu -o pipefail
@@ -72,6 +79,8 @@ shows() {
   last=$output
   return 1
 }
+# once COMMAND: end the script if the command fails
+once() { "$@" || { echo "$last"; echo "!! failed: $*"; exit 1; }; }
 """
 
 
@@ -80,8 +89,8 @@ def script(commands: str, shows: dict[str, str]) -> str:
 
     Args:
         commands: the lines from the documentation.
-        shows: regular expressions, keyed by the start of a line. That line is retried until its
-            output matches. Every key must match a line.
+        shows: regular expressions, keyed by the start of a line. A read is retried until its
+            output matches; any other command runs once. Every key must match a line.
     """
     addresses = dict.fromkeys([FIRST_HOST, *_ADDRESS.findall(commands)])
     lines = [PRELUDE, *(f"new_host {address}" for address in addresses), f"host={FIRST_HOST}"]
@@ -96,7 +105,8 @@ def script(commands: str, shows: dict[str, str]) -> str:
             lines += _agent(line)
         elif wanted:
             (start,) = wanted
-            lines.append(f"before_long 60 shows {shlex.quote(shows[start])} {shlex.quote(line)}")
+            run = "before_long 60" if _READ.match(line) else "once"
+            lines.append(f"{run} shows {shlex.quote(shows[start])} {shlex.quote(line)}")
         else:
             lines.append(line)
     if unused:
@@ -114,12 +124,16 @@ def _agent(line: str) -> list[str]:
         flag for flag in ("join", "retry-join", "join-wan", "retry-join-wan") if flag in flags
     ]
     wan = ["-wan"] if any(flag.endswith("-wan") for flag in others) else []
-    return [
+    lines = [
         f'{command} >>"$TMPDIR"/log 2>&1 &',
         shlex.join(["before_long", "60", "at_least", "2", address, *wan])
         if others
         else f"before_long 60 curl -g -o /dev/null http://{address}/v1/status/leader 2>/dev/null",
     ]
+    if "store" in flags:  # writes need a leader, and the election takes a moment
+        leader = shlex.quote(f"curl -g http://{address}/v1/status/leader")
+        lines.append(f"before_long 60 shows '\"[^\"]' {leader} >/dev/null")
+    return lines
 
 
 def main() -> None:

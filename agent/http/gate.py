@@ -138,6 +138,7 @@ class Gate:
         counts = self._places.counts()
         return counts | {
             "open": len(self),
+            "blocked": self.blocked,
             "limit": self.limits.total + len(self) - len(self._places),
             "refused": counts["refused"] + self._refused_watches,
             "timed_out": self.timed_out,

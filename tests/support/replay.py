@@ -47,7 +47,10 @@ import time
 import urllib.parse
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
 
 Json: TypeAlias = Any
 Names: TypeAlias = dict[str, str | int]
@@ -61,7 +64,7 @@ KNOWN: Names = {
 TIMEOUT = 90.0
 """Seconds until an answer counts as missing."""
 HEAD_START = 0.3
-"""Seconds that a request in the background gets before the next step."""
+"""Seconds for which a request in the background stays blocked before the next step."""
 
 _NAME = re.compile(r"\$(?:index:([a-z]+[0-9]*)([+-][0-9]+)?|([a-z]+[0-9]*))")
 _CHAIN = re.compile(r"(<=|<)")
@@ -315,8 +318,18 @@ def _send(base_url: str, step: Step, names: Names) -> Waiting:
 
     waiting = Waiting(threading.Thread(target=run, daemon=True))
     waiting.thread.start()
-    time.sleep(HEAD_START)
     return waiting
+
+
+def _wait_until_blocked(base_url: str, requests: Collection[Waiting], names: Names) -> None:
+    """Wait until each request blocks or has ended. Consul does not count blocked queries."""
+    step = {"method": "GET", "path": "/v1/agent/self?token=$master"}
+    while True:
+        counts = json.loads(ask(base_url, step, names).body)["Stats"].get("connections", {})
+        pending = sum(request.thread.is_alive() for request in requests)
+        if int(counts.get("http_blocked", pending)) >= pending:
+            return
+        time.sleep(0.01)
 
 
 def play(base_url: str, steps: list[Step], names: Names) -> list[tuple[Step, list[str]]]:
@@ -327,6 +340,8 @@ def play(base_url: str, steps: list[Step], names: Names) -> list[tuple[Step, lis
         time.sleep(step.get("delay", 0.0))
         if "send" in step:
             background[step["send"]] = _send(base_url, step, names)
+            _wait_until_blocked(base_url, background.values(), names)
+            time.sleep(HEAD_START)
             continue
         try:
             if "take" in step:

@@ -39,7 +39,9 @@ def query(data: bytes) -> bool:
 ENTRIES = [*targets(), Target("query", QUERIES, query)]
 
 
-@pytest.mark.parametrize("target", ENTRIES, ids=lambda target: target.name)
+@pytest.mark.parametrize(
+    "target", ENTRIES, ids=[f"f{rule}_{target.name}" for rule, target in enumerate(ENTRIES, 1)]
+)
 def test_g03_no_input_causes_an_exception_stall_or_memory_growth(target: Target) -> None:
     report = fuzz(target, INPUTS)
 

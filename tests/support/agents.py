@@ -215,12 +215,16 @@ def parse_answer(data: bytes, method: str = "GET") -> Answer:
 async def eventually(
     condition: Callable[[], Any] | Callable[[], Awaitable[Any]], *, seconds: float = 10
 ) -> Any:
-    """Poll until the condition holds, and return its value."""
-    async with asyncio.timeout(seconds):
-        while True:
-            value = condition()
-            if isinstance(value, asyncio.Future) or hasattr(value, "__await__"):
-                value = await value
-            if value:
-                return value
-            await asyncio.sleep(0.01)
+    """Poll until the condition holds, and return its value. Any error of it ends the wait."""
+    try:
+        async with asyncio.timeout(seconds):
+            while True:
+                value = condition()
+                if isinstance(value, asyncio.Future) or hasattr(value, "__await__"):
+                    value = await value
+                if value:
+                    return value
+                await asyncio.sleep(0.01)
+    except TimeoutError as error:
+        error.add_note(f"not within {seconds:g} s: {getattr(condition, '__code__', condition)}")
+        raise

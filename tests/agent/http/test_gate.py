@@ -8,12 +8,14 @@ import socket
 import subprocess
 import time
 from contextlib import AsyncExitStack, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
 import pytest
 
 from agent.config.schema import Ports
+from agent.http import listener
 from agent.http.access import OPEN
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.gate import GateLimits, client_of
@@ -109,16 +111,16 @@ async def test_h10_slowloris_s2_dripped_headers_are_cut_off(short: TestAgent) ->
     assert short.http.gate.timed_out == 1
 
 
-async def test_h10_slowloris_s2_dripped_headers_of_a_later_request_are_cut_off(
-    short: TestAgent,
-) -> None:
-    async with await Client.connect(short.port) as client:
+async def test_h10_slowloris_s2_dripped_headers_of_a_later_request_are_cut_off() -> None:
+    limits = replace(SHORT, idle_timeout=600)  # so only the header timeout can close it
+    async with running(limits=limits) as agent, await Client.connect(agent.port) as client:
         client.writer.write(REQUEST)
         assert b"200 OK" in await client.answer()
         started = time.monotonic()
         drip = asyncio.ensure_future(client.drip(REQUEST * 100, 0.02))
         assert await client.closed() == b""
-        assert 0.2 < time.monotonic() - started < 0.55  # sooner than an idle connection
+        assert time.monotonic() - started > 0.2
+        assert agent.http.gate.timed_out == 1
         drip.cancel()
 
 
@@ -416,7 +418,10 @@ async def test_h10_a_client_that_goes_away_frees_its_blocking_query(one: TestAge
     assert len(one.http.gate) == 0
 
 
-async def test_h5_closing_the_server_ends_blocking_queries_and_connections() -> None:
+async def test_h5_closing_the_server_ends_blocking_queries_and_connections(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(listener, "SHUTDOWN_TIMEOUT", 600)  # neither may be waited for
     async with running() as agent:
         async with (
             await Client.connect(agent.port) as waiting,
@@ -424,8 +429,7 @@ async def test_h5_closing_the_server_ends_blocking_queries_and_connections() -> 
         ):
             waiting.writer.write(b"GET /v1/event/list?index=1 HTTP/1.1\r\nHost: localhost\r\n\r\n")
             await eventually(lambda: agent.http.gate.blocked == 1)
-            started = time.monotonic()
-            await agent.http.close()
-            assert time.monotonic() - started < 2
+            await asyncio.wait_for(agent.http.close(), 30)
+            assert agent.http.gate.timed_out == 0
             assert [await silent.closed(), await waiting.closed()] == [b"", b""]
         assert len(agent.http.gate) == 0

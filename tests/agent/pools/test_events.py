@@ -27,6 +27,8 @@ from agent.pools.events import (
 from agent.store.entries import ServiceEntry
 from gossip.consul_events import EventError, decode_event, encode_event, is_for_us
 from gossip.errors import LimitError, WireError
+from gossip.waiters import WAKES_PER_TURN
+from tests.support.virtual_time import in_virtual_time
 
 ID = "b54fe110-7af5-cafc-d1fb-afc8ba432b1c"
 
@@ -288,17 +290,19 @@ async def test_a_query_on_an_empty_ring_blocks_with_index_one() -> None:
     assert len((await asyncio.wait_for(query, 5))[0]) == 1
 
 
-async def test_a_foreign_name_neither_ends_nor_extends_the_wait() -> None:
+def test_a_foreign_name_neither_ends_nor_extends_the_wait() -> None:
     buffer = filled(1)
-    loop = asyncio.get_running_loop()
-    started = loop.time()
-    query = asyncio.ensure_future(buffer.query("deploy", index=buffer.index("deploy"), wait=0.2))
-    while not query.done():
-        buffer.append(event("other"))
-        await asyncio.sleep(0.01)
-        assert loop.time() - started < 5
-    assert 0.15 < loop.time() - started < 2
-    events, index = query.result()
+
+    async def wait_among_other_events() -> tuple[list[UserEvent], int]:
+        loop = asyncio.get_running_loop()
+        started = loop.time()
+        for step in range(1, 40):
+            loop.call_later(step / 100, buffer.append, event("other"))
+        answer = await buffer.query("deploy", index=buffer.index("deploy"), wait=0.2)
+        assert loop.time() - started == pytest.approx(0.2, abs=0.02)
+        return answer
+
+    events, index = in_virtual_time(wait_among_other_events())
     assert [e.ltime for e in events] == [1]
     assert index == buffer.index("deploy")
 
@@ -350,9 +354,9 @@ async def test_l10_an_event_wakes_every_waiting_query_in_one_round() -> None:
         asyncio.ensure_future(buffer.query(index=buffer.index(), wait=60)) for _ in range(1000)
     ]
     await asyncio.sleep(0)
-    loop = asyncio.get_running_loop()
-    started = loop.time()
     buffer.append(event())
-    await asyncio.wait_for(asyncio.gather(*queries), 5)
-    assert loop.time() - started < 0.5  # a thousand of them on a busy machine
+    for _ in range(len(queries) // WAKES_PER_TURN + 5):
+        await asyncio.sleep(0)
+    assert all(query.done() for query in queries)
+    assert {len(query.result()[0]) for query in queries} == {2}
     assert module.RING_SIZE == 256

@@ -73,7 +73,12 @@ async def test_a_server_is_in_the_wan_pool_under_its_full_name() -> None:
     assert list(member) == list(lan)
     assert shown["Config"]["Ports"]["SerfWan"] == member["Port"]
     assert shown["Stats"]["serf_wan"]["members"] == "1"
-    assert set(shown["Stats"]["serf_wan"]) == set(shown["Stats"]["serf_lan"])
+    for pool in ("serf_lan", "serf_wan"):  # counters are added as soon as they are not zero
+        assert set(shown["Stats"][pool]) >= {
+            "members", "failed", "left", "health_score", "member_time", "event_time", "query_time",
+            "intent_queue", "event_queue", "query_queue", "encrypted", "coordinate_resets",
+            "degraded", "udp_unreachable_members",
+        }  # fmt: skip
 
 
 @pytest.mark.parametrize(

@@ -51,6 +51,12 @@ STUCK_RESOLVER = (
     "agent.process.run._loop_factory = lambda: None\n"  # uvloop has a resolver of its own
 )
 
+ENDLESS_LEAVE = (
+    "import asyncio, gossip, agent.process.run\n"
+    "gossip.Cluster.leave = lambda *_, **__: asyncio.Event().wait()\n"
+    "agent.process.run.LEAVE_TIMEOUT = 600\n"
+)
+
 
 class Process:
     """A started agent and what it printed."""
@@ -215,19 +221,13 @@ def test_h12_stopping_with_blocked_and_idle_connections_leaves_stderr_clean(
 
 
 def test_a_second_signal_stops_at_once_with_code_1(tmp_path: Path) -> None:
-    other = ["-bind=127.0.0.1", f"-data-dir={tmp_path / 'other'}", "-node=web-2"]
-    with started(*client(tmp_path, "-log-level=debug")) as agent, started(*other) as peer:
+    with started(*client(tmp_path), before=ENDLESS_LEAVE) as agent:
         agent.until("Log data")
-        peer.until("Log data")
-        # Without a peer, the leave would finish before the second signal.
-        agent.get(f"/v1/agent/join/127.0.0.1:{peer.lan_port}", "PUT")
         agent.process.send_signal(signal.SIGINT)
         agent.until("leaving the pool")
-        began = time.monotonic()
         code, out, err = agent.end(signal.SIGINT)
         assert (code, err) == (1, "")
         assert "second signal" in out
-        assert time.monotonic() - began < 2.5  # less than a leave takes
 
 
 def test_a_leave_over_http_ends_the_process_with_code_0(tmp_path: Path) -> None:

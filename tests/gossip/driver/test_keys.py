@@ -422,6 +422,12 @@ async def test_r40_slow_disk_does_not_block_the_driver_but_delays_close(
         go.wait(10)
         write_keyring(path, keys)
 
+    def close(file: keyring_file.KeyringFile) -> Awaitable[None]:
+        reached_file.set()
+        return close_file(file)
+
+    reached_file, close_file = asyncio.Event(), keyring_file.KeyringFile.close
+    monkeypatch.setattr(keyring_file.KeyringFile, "close", close)
     monkeypatch.setattr(keyring_file, "write_keyring", slow)
     changing = asyncio.create_task(cluster.keys.install(NEW))
     async with asyncio.timeout(5):
@@ -429,7 +435,9 @@ async def test_r40_slow_disk_does_not_block_the_driver_but_delays_close(
         acks = cluster.query("_serf_ping", request_ack=True)
         ack = await anext(acks)
     closing = asyncio.create_task(cluster.close())
-    await asyncio.sleep(0.05)
+    await reached_file.wait()
+    for _ in range(100):  # the rest of the close takes only turns of the loop
+        await asyncio.sleep(0)
     waits = not closing.done()
     go.set()
     await closing

@@ -39,8 +39,11 @@ def names(hosts: list[Host]) -> set[str]:
 async def test_r16_g13_a_short_partition_is_forgotten_soon(
     gossip_cluster: VirtualCluster, minority: int
 ) -> None:
-    await gossip_cluster.partition(gossip_cluster.names[:minority])
+    small, large = gossip_cluster.names[:minority], gossip_cluster.names[minority:]
+    await gossip_cluster.partition(small)
     await asyncio.sleep(20)
+    seen = await gossip_cluster.members(large[0])
+    assert "failed" in {seen[name] for name in small}
     await gossip_cluster.heal()
 
     await gossip_cluster.settled(within=10)

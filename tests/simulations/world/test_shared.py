@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from gossip.events import MemberFailed, MemberLeft, MemberReaped, UserEvent
 from gossip.serf.members import SerfMember
 from gossip.swim.members import MemberTable, NodeInfo, Record, Status
-from simulations.scenarios.support.scale import measure
+from simulations.scenarios.support import scale
 from simulations.world.shared import (
     Roster,
     SharedOrder,
@@ -91,14 +91,17 @@ def test_identical_views_share_storage() -> None:
     assert world.rows_held() < 0.5 * 2 * 300**2
 
 
-def test_the_figures_of_a_scale_run() -> None:
-    figures = measure(50, seconds=1.0)
+def test_the_figures_of_a_scale_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    peaks = iter([2**20, 2**20 + 40 * 50**2])  # the real peak depends on earlier tests
+    monkeypatch.setattr(scale, "_memory", lambda: next(peaks))
+
+    figures = scale.measure(50, seconds=1.0)
 
     assert figures["nodes"] == 50
     assert figures["one event everywhere, virtual s"] < 2
     assert figures["one dead member failed everywhere, virtual s"] < 40
     assert figures["one leaving member left everywhere, virtual s"] < 3
-    assert figures["bytes per view of a member"] >= 0
+    assert figures["bytes per view of a member"] == 40
 
 
 # The shared containers, compared with dicts and lists

@@ -160,7 +160,7 @@ class Config:
     protocol_version: int = 5
     """Serf protocol announced, 2 to 5 (Serf's agent 5, Consul 4)."""
     coordinates: bool = True
-    """Keep a network coordinate to estimate round trips. Adds about 100 bytes to each ack."""
+    """Keep a network coordinate to estimate round trips. Adds about 130 bytes to each ack."""
     coalesce_period: float = 0.0
     """Longest delay for merging member changes and same-named events (Serf: 3 s); 0 is off."""
     quiescent_period: float = 0.0

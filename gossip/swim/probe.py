@@ -11,7 +11,8 @@
 A relay whose ping fails sends a nack. This shows that our network works, so our health score is
 unchanged (Lifeguard). A refused TCP connection shortens the wait for indirect acks, and a reset also
 begins an examination (`gossip.swim.examination`). TCP is not tried sooner, because the connections
-would overload a starved member. A probe in flight during a stall is abandoned.
+would overload a starved member, which is then declared dead far more often. A probe in flight during
+a stall is abandoned.
 """
 
 from __future__ import annotations
@@ -192,7 +193,8 @@ class Prober:
     def _back_off(self, probe: _Probe, now: float) -> None:
         """Slow down at once, but judge our health only when the nacks are overdue.
 
-        With the default timing, they arrive one round trip after the probe's deadline.
+        The silence may be a one-way cut, in which probing at full speed fails more healthy members.
+        With the default timing, the nacks arrive one round trip after the probe's deadline.
         """
         self._membership.awareness.back_off(probe.missing_nacks)
         if probe.nacks < probe.expected_nacks and now < probe.nacks_due_at:

@@ -1,4 +1,8 @@
-"""Requests to etcd's JSON gateway, with failover between members and login."""
+"""Requests to etcd's JSON gateway, with failover between members and login.
+
+gRPC would cost etcd less CPU per request, but add 22 MB of packages and 16 MiB of memory. A lone
+write or quorum read would still be slower than Consul's.
+"""
 
 from __future__ import annotations
 

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 EVERYTHING = "\n".join(path.read_text() for path in ALL)
+AS_MODULE = EVERYTHING.replace("gossip simulate ", "python -m simulations ")
+"""The same, with the simulator's commands in one spelling."""
 
 
 def output_of(program: str) -> list[str]:
@@ -109,7 +111,7 @@ def test_the_fixture_example_passes_in_another_project(
     assert done.stdout.splitlines()[-1].startswith("1 passed"), done.stdout
 
 
-@pytest.mark.parametrize("command", commands("python -m simulations", EVERYTHING), ids=shlex.join)
+@pytest.mark.parametrize("command", commands("python -m simulations", AS_MODULE), ids=shlex.join)
 def test_every_simulation_of_the_documentation_has_only_options_that_exist(
     command: list[str],
 ) -> None:
@@ -175,7 +177,7 @@ def test_make_run_prints_what_the_readme_shows() -> None:
     assert without_numbers(shown) in without_numbers(done.stdout)
 
 
-@pytest.mark.parametrize("command", commands("gossip ", EVERYTHING), ids=shlex.join)
+@pytest.mark.parametrize("command", commands("gossip ", AS_MODULE), ids=shlex.join)
 def test_every_command_of_the_documentation_has_only_flags_that_exist(command: list[str]) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "agent", command[1], "-help"],

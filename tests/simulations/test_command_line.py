@@ -33,7 +33,9 @@ def commands() -> dict[str, argparse.ArgumentParser]:
 
 def shown(text: str) -> list[list[str]]:
     """Extract the example commands from a text, without their descriptions."""
-    lines = re.findall(r"^ *python -m simulations (.*?)(?:   .*| [#>].*)?$", text, re.MULTILINE)
+    lines = re.findall(
+        r"(?m)^ *(?:python -m simulations|gossip simulate) (.*?)(?:   .*| [#>].*)?$", text
+    )
     return [shlex.split(line) for line in lines]
 
 

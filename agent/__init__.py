@@ -1,7 +1,6 @@
 """A Consul-compatible agent around a gossip member.
 
-It uses the library through `Cluster`, and does not know the simulations. docs/architecture.md
-lists its folders by floor.
+It uses the library through `Cluster`. docs/architecture.md lists its folders by floor.
 """
 
 import os

@@ -1,6 +1,6 @@
 """Clusters for experiments, on local processes and in virtual time.
 
-``gossip`` and ``agent`` must not know this package, and it must not know the tests.
+It knows the agent only as a program, and must not know the tests.
 """
 
 from pkgutil import extend_path

@@ -48,7 +48,7 @@ async def run_logged(
     try:
         code = await run_program(args, output, stdin=stdin, env=env)
     except (OSError, RuntimeError, ValueError) as error:  # out of threads, or NUL in a name
-        log.error(cannot_run, name, Value(getattr(error, "strerror", None) or error))
+        log.error(cannot_run, name, getattr(error, "strerror", None) or Value(error))
         return False
     if code:
         log.error(failed, name, code)

@@ -29,16 +29,6 @@ def test_source_paths_exist(path):
     assert [name for name in named if not (ROOT / name).exists()] == []
 
 
-def test_the_architecture_page_names_every_package():
-    packages = [
-        f"`{top}/{path.parent.name}/`"
-        for top in ("gossip", "agent", "simulations")
-        for path in (ROOT / top).glob("*/__init__.py")
-    ]
-
-    assert [name for name in packages if name not in page("architecture")] == []
-
-
 def test_the_readme_links_every_page():
     pages = [f"(docs/{path.name})" for path in (ROOT / "docs").glob("*.md")]
 

@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.leadership.claims import LEAD_TAG
-from agent.pools.servers import FORWARD_TAG
+from agent.model.tags import FORWARD_TAG, LEAD_TAG
 from simulations.local.agent import ALIVE, FAILED, LEFT
 from simulations.local.http_requests import HttpError
 from simulations.local.wait import eventually

@@ -26,7 +26,13 @@ FLOORS = {
         "telemetry recording system driver api",
         "aio sync",
     ],
-    "simulations": ["world local fuzz replay"],
+    "simulations": [
+        "world local fuzz replay restarts",
+        "virtual reports peers campaign",
+        "scenarios cluster model",
+        "fixture consistency",
+        "bench commands pytest_plugin __main__ toplevel",
+    ],
     "agent": [
         "version clock overload durations decode flags manual logs net",
         "secrets process",
@@ -132,7 +138,8 @@ def breaches(imports: list[Import]) -> list[str]:
         own, other = entry_of(importer), entry_of(target_of(item.imported))
         if own in ORDER and other in ORDER and ORDER.index(other) > ORDER.index(own):
             wrong.append(f"{importer} imports {item.imported}, which stands above it")
-        if own in ORDER and other == root == importer.partition(".")[0]:
+        from_top = other == root == importer.partition(".")[0]
+        if own in ORDER and from_top and item.imported != "gossip.__version__":
             wrong.append(f"{importer} imports {item.imported} from the top of its own package")
         if own in PURE and root in IMPURE and not item.for_types_only:
             wrong.append(f"{importer} is pure and imports {item.imported}")

@@ -52,9 +52,9 @@ STUCK_RESOLVER = (
 )
 
 ENDLESS_LEAVE = (
-    "import asyncio, gossip, agent.process.run\n"
+    "import asyncio, gossip, agent.daemon.run\n"
     "gossip.Cluster.leave = lambda *_, **__: asyncio.Event().wait()\n"
-    "agent.process.run.LEAVE_TIMEOUT = 600\n"
+    "agent.daemon.run.LEAVE_TIMEOUT = 600\n"
 )
 
 

@@ -27,7 +27,7 @@ from agent.events.recent import (
 from agent.model.entries import ServiceEntry
 from gossip.consul_events import EventError, decode_event, encode_event, is_for_us
 from gossip.errors import LimitError, WireError
-from gossip.waiters import WAKES_PER_TURN
+from gossip.system.waiters import WAKES_PER_TURN
 from tests.support.virtual_time import in_virtual_time
 
 ID = "b54fe110-7af5-cafc-d1fb-afc8ba432b1c"

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from agent.catalog.reconcile import UNKNOWN_TIMEOUT
+from agent.leadership.reconcile import UNKNOWN_TIMEOUT
 from simulations.cluster.cluster import LocalCluster
 from simulations.local.agent import FAILED, LEFT
 from simulations.local.python import python_module

@@ -12,7 +12,7 @@ import pytest
 from agent.decode import Body
 from agent.http.api.checks import MAX_BODY, MAX_UPDATE
 from agent.model.definitions import check_definition, service_definition
-from tests.agent.config.test_reload import reload
+from tests.agent.daemon.test_reload import reload
 from tests.support.agents import Answer, TestAgent, eventually, running
 from tests.support.processes import is_alive
 

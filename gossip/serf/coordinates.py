@@ -15,6 +15,7 @@ from __future__ import annotations
 from math import dist, inf, isfinite
 from typing import TYPE_CHECKING, Final
 
+from gossip.swim.floats import plain_sum
 from gossip.wire.coordinate import Coordinate
 
 if TYPE_CHECKING:
@@ -128,7 +129,7 @@ class CoordinateClient:
         # The adjustment is our half of the residual, averaged over the window.
         self._samples[self._next_sample] = rtt - (dist(vec, other.vec) + height + other.height)
         self._next_sample = (self._next_sample + 1) % _WINDOW
-        return Coordinate(vec, error, sum(self._samples) / (2 * _WINDOW), height)
+        return Coordinate(vec, error, plain_sum(self._samples) / (2 * _WINDOW), height)
 
     def _pushed(
         self, one: Coordinate, other: Coordinate, apart: float, force: float

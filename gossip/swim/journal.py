@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from gossip.swim.accusers import Accusers
 from gossip.swim.evidence import Change, Path, Probe, State, Tcp, Way
 from gossip.swim.examination import restart_grace
+from gossip.swim.floats import plain_sum
 from gossip.swim.members import Status
 from gossip.swim.suspicion import suspicion_bounds
 
@@ -96,7 +97,7 @@ class Journal:
 
     def stalled_before(self, at: float) -> float:
         """Return the seconds lost to stalls that ended in the last minute."""
-        return sum((late for end, late in self._stalls if at - end <= STALL_WINDOW), 0.0)
+        return plain_sum(late for end, late in self._stalls if at - end <= STALL_WINDOW)
 
     def accused_by(self, name: str, at: float) -> tuple[str, ...]:
         """Return the members that a suspect or failed member has accused meanwhile.

@@ -41,8 +41,6 @@ JOIN_LTIME = 1
 """The Lamport time of every initial member's join intent."""
 COMPACT_ABOVE = 64
 """The number of copies above which a node drops the unchanged ones."""
-UNUSED_REFCOUNT = 2
-"""The reference count in `compact` of a copy that is not used elsewhere."""
 
 _Row = TypeVar("_Row", Record, SerfMember)
 
@@ -201,12 +199,14 @@ class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
         index, rows = self._index, self._rows
         kept: dict[str, _Row] = {}
         names = list(self._own)
+        probe = object()
+        unused = sys.getrefcount(probe)  # the count of a mere local depends on Python's version
         for name in names:
             row = self._own.pop(name)
             position = index.get(name)
             if (
                 position is None
-                or sys.getrefcount(row) > UNUSED_REFCOUNT
+                or sys.getrefcount(row) > unused
                 or not self._equal(row, rows[position])
             ):
                 kept[name] = row

@@ -184,6 +184,8 @@ def test_use_after_fork_raises_with_advice() -> None:
     program = (
         START
         + """
+import warnings
+warnings.filterwarnings("ignore", "This process .* is multi-threaded")  # since Python 3.12
 cluster.start()
 if (child := os.fork()) == 0:
     try:

@@ -11,6 +11,7 @@ from hashlib import sha256
 import pytest
 
 from gossip.wire.keyring import Keyring
+from simulations.campaign.campaign import run_seed
 from tests import ROOT
 from tests.support.pools import Pool
 from tests.support.wall_clock import jumps, set_wall_clock
@@ -88,3 +89,8 @@ print(digest(3))
     )
 
     assert answer.stdout.strip() == digest(3)
+
+
+def test_g05_a_seed_has_one_history_on_every_version_of_python() -> None:
+    """`make newest` runs this too. A change of the protocol needs a new hash, from Python 3.11."""
+    assert run_seed(0, 0.5).digest == "7df9d286759107b8993cc532f4480a26"

@@ -128,8 +128,14 @@ def __getattr__(name: str) -> Any:
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     home = next((module for module, names in _HOMES.items() if name in names), "gossip.events")
-    # Not import_module: the pytest plugin may have loaded this package by another name.
-    value = globals()[name] = getattr(__import__(home, fromlist=[name]), name)
+    try:
+        # Not import_module: the pytest plugin may have loaded this package by another name.
+        value = globals()[name] = getattr(__import__(home, fromlist=[name]), name)
+    except ModuleNotFoundError as error:
+        if error.name != "fcntl":
+            raise
+        message = f"gossip.{name} needs fcntl. Linux is supported; on Windows, use WSL 2"
+        raise ImportError(message) from error
     return value
 
 

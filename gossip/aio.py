@@ -454,7 +454,7 @@ class Cluster(PoolView):
         node.set_reconnect_timeout(seconds, self._clock())
 
     async def record(self, *, payloads: bool = False, anonymous: bool = False) -> bytes:
-        """Return the recent inputs, without keys, as a file for ``python -m simulations replay``.
+        """Return the recent inputs, without keys, as a file for ``gossip record replay``.
 
         Args:
             payloads: keep the payloads of events and queries.

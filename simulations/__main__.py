@@ -1,4 +1,4 @@
-"""``python -m simulations``: local demo clusters and experiments."""
+"""``python -m simulations`` and ``gossip simulate``: local demo clusters and experiments."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+PROGRAM = "python -m simulations"
+"""The name in the source of help texts. `command_line` replaces it by the one that was typed."""
 COMMANDS = (
     "agents", "simulate", "campaign", "planted", "fuzz", "scale", "scenario", "model", "cluster",
     "consistency", "replay",
@@ -41,25 +43,29 @@ INTERRUPTED = 130
 """Exit status after Ctrl-C, as shells give it."""
 
 
-def command_line(modules: Sequence[str] = COMMANDS) -> argparse.ArgumentParser:
+def command_line(
+    modules: Sequence[str] = COMMANDS, program: str = PROGRAM
+) -> argparse.ArgumentParser:
     """Build the parser. Calling ``options.do(options)`` runs the chosen subcommand."""
     parser = argparse.ArgumentParser(
-        prog="python -m simulations", epilog=EXAMPLES,
+        prog=program, epilog=EXAMPLES,
         description="Agents on this machine, and experiments in virtual time and on processes.",
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )  # fmt: skip
     subparsers = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
     for name in modules:
         import_module(f"simulations.commands.{name}").add_to(subparsers)
+    for one in (parser, *subparsers.choices.values()):
+        one.epilog = (one.epilog or "").replace(PROGRAM, program)
     return parser
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
+def main(arguments: Sequence[str] | None = None, program: str = PROGRAM) -> int:
     """Run the command and return its exit status. Exit with status 2 on bad usage."""
     arguments = sys.argv[1:] if arguments is None else arguments
     # Importing the other commands would triple the start time.
     named = [name for name in arguments[:1] if name in COMMANDS]
-    options = command_line(named or COMMANDS).parse_args(arguments)
+    options = command_line(named or COMMANDS, program).parse_args(arguments)
     try:
         status: int = options.do(options)
         sys.stdout.flush()
@@ -76,10 +82,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return status
 
 
-if __name__ == "__main__":
-    exit_status = main()
-    if exit_status == INTERRUPTED:
+def run_program(arguments: Sequence[str], program: str = PROGRAM) -> int:
+    """Like `main`, but end the process at once after Ctrl-C."""
+    status = main(arguments, program)
+    if status == INTERRUPTED:
         # A normal exit would wait for threads that are blocked on the terminated workers.
         sys.stdout.flush()
-        os._exit(exit_status)
-    sys.exit(exit_status)
+        os._exit(status)
+    return status
+
+
+if __name__ == "__main__":
+    sys.exit(run_program(sys.argv[1:]))

@@ -1,7 +1,8 @@
-"""``gossip record save``: write the flight recorder's content to a file."""
+"""``gossip record``: write the flight recorder's content to a file, or replay such a file."""
 
 from __future__ import annotations
 
+from agent.commands.simulate import run_simulation
 from agent.commands.support.arguments import subcommand
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
 from agent.commands.support.requests import heading
@@ -16,18 +17,32 @@ __all__ = ["COMMAND"]
 TIMEOUT = 300.0
 """Seconds to wait. The agent rewrites every recorded message."""
 _OPTIONS = ("payloads", "anonymous", "wan")
+_OWN_FLAGS = {"save": _OPTIONS, "replay": ("until", "explain", "set", "steps", "json")}
 
 
 def run(context: Context) -> int:
+    """Run one subcommand."""
+    action, args = subcommand(context, "record", _OWN_FLAGS)
+    if len(args) != 1 or not args[0]:
+        raise UsageError([f"{action} expects one file name"])
+    return _save(context, args[0]) if action == "save" else _replay(context, args[0])
+
+
+def _replay(context: Context, file: str) -> int:
+    flags = context.flags
+    options = [f"--{name}={flags.text(name)}" for name in ("until", "explain") if flags.text(name)]
+    options += [f"--set={setting}" for setting in flags.list("set")]
+    options += [f"--{name}" for name in ("steps", "json") if flags.on(name)]
+    return run_simulation(context, "replay", [*options, "--", file])
+
+
+def _save(context: Context, file: str) -> int:
     """Fetch the record and write it, readable only by its owner."""
     from pathlib import Path  # noqa: PLC0415 - help and completion load this module too
 
     from gossip.files import write_private  # noqa: PLC0415
 
-    _, args = subcommand(context, "record", {"save": _OPTIONS})
-    if len(args) != 1 or not args[0]:
-        raise UsageError(["save expects one file name"])
-    path = Path(args[0])
+    path = Path(file)
     query = {name: 1 for name in _OPTIONS if context.flags.on(name)}
     with heading("Error fetching the record"):
         data = context.client().get("/v1/agent/record", query, TIMEOUT).body
@@ -38,7 +53,7 @@ def run(context: Context) -> int:
     except OSError as error:
         raise CommandError(f"cannot write {path}: {error.strerror or error}") from None
     context.print_result(
-        f"Saved {len(data)} bytes. Replay them with: python -m simulations replay {path}",
+        f"Saved {len(data)} bytes. Replay them with: gossip record replay {path}",
         {"File": str(path), "Bytes": len(data)},
     )
     if warning := _shortcoming(data):
@@ -64,19 +79,28 @@ def _shortcoming(data: bytes) -> str:
 
 COMMAND = Command(
     "record",
-    "save [options] file",
+    "save|replay [options] file",
     "Saves the agent's recent gossip, so that an incident can be replayed offline. Gossip keys "
-    "and the payloads of events and queries are replaced. Names, tags and addresses stay.",
+    "and the payloads of events and queries are replaced. Names, tags and addresses stay.\n\n"
+    "replay needs no agent. It runs the file again and lists the status changes. It exits with 1 "
+    "when a record of this release gives another result, and with 2 when the file is refused.",
     flags=(
         Flag("payloads", "Keep the payloads of events and queries."),
         Flag("anonymous", "Replace names, tags and addresses too."),
         Flag("wan", "Save the WAN pool of a server."),
+        Flag("until", "Replay up to HH:MM:SS in UTC, or seconds from the start.", value="time"),
+        Flag("explain", "Show only this member, with the reason for each change.", value="node"),
+        Flag("set", "Replay with another value of a setting.", value="name=value", many=True),
+        Flag("steps", "List the recorded steps instead of running them."),
+        Flag("json", "The simulator's spelling of -format=json.", hidden=True),
         *HTTP_FLAGS,
     ),
     examples=(
         ("gossip record save incident.rec", "Save the record."),
         ("gossip record save -anonymous report.rec", "Save it for a public bug report."),
+        ("gossip record replay -explain=web-3 incident.rec", "Tell what happened to web-3."),
+        ("gossip record replay -set=suspicion_mult=8 incident.rec", "Try another setting."),
     ),
     run=run,
-    words=("save",),
+    words=tuple(_OWN_FLAGS),
 )

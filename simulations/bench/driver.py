@@ -25,6 +25,7 @@ from gossip.wire.packet import PacketCodec
 from gossip.wire.serf import UserEvent
 from simulations.local.ports import Ports
 from simulations.local.process import Process
+from simulations.local.python import python_module
 from simulations.local.usage import cpu_seconds, memory
 from simulations.local.wait import eventually
 
@@ -110,9 +111,7 @@ async def measure(loop: str, packets: int) -> dict[str, dict[str, float]]:
     with Ports() as ports, tempfile.TemporaryDirectory(prefix="gossip-driver-") as folder:
         port, log = ports.take(), Path(folder) / "log"
         command = [
-            sys.executable,
-            "-m",
-            "simulations.bench.library_member",
+            *python_module("simulations.bench.library_member"),
             NAME,
             str(port),
             "-quiet",

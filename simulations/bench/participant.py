@@ -13,6 +13,7 @@ from simulations.cluster.agent import HOST, LocalAgent
 from simulations.cluster.cluster import DEFAULT_COMMAND
 from simulations.local.http_requests import HttpError
 from simulations.local.process import Process
+from simulations.local.python import python_module
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
 from simulations.peers.serf import SerfAgent
@@ -172,9 +173,7 @@ class NodeParticipant(Participant):
         self.process = Process(
             name,
             [
-                DEFAULT_COMMAND[0],
-                "-m",
-                "simulations.bench.library_member",
+                *python_module("simulations.bench.library_member"),
                 name,
                 str(self.gossip[1]),
             ],

@@ -12,7 +12,6 @@ import select
 import socket
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 from contextlib import closing
@@ -24,6 +23,7 @@ from simulations.bench.wire import VERSIONS
 from simulations.local.http_requests import request
 from simulations.local.ports import Ports
 from simulations.local.process import Process
+from simulations.local.python import python_module
 from simulations.local.usage import cpu_seconds, python_compiled
 from simulations.local.wait import eventually
 
@@ -59,7 +59,7 @@ async def measure(members: int, scrapes: int, folder: str, ports: Ports) -> None
     """Start a server, fill its pool and report."""
     http, lan, silent = (HOST, ports.take()), ports.take(), ports.take()
     command = [
-        sys.executable, "-m", "agent", "agent", "-server", "-bootstrap", f"-node={NAME}",
+        *python_module("agent"), "agent", "-server", "-bootstrap", f"-node={NAME}",
         f"-bind={HOST}", f"-data-dir={folder}", f"-http-port={http[1]}", f"-serf-lan-port={lan}",
         "-serf-wan-port=0", "-server-port=0", '-hcl=gossip_lan { probe_interval = "1h" }',
     ]  # fmt: skip
@@ -86,7 +86,7 @@ def main() -> None:
     options = parser.parse_args()
     with python_compiled(), Ports() as ports, tempfile.TemporaryDirectory() as folder:
         # Compile the modules that the first scrape loads, as an installation would.
-        subprocess.run([sys.executable, "-m", "agent.monitoring.metrics.reporter"], check=True)
+        subprocess.run(python_module("agent.monitoring.metrics.reporter"), check=True)
         asyncio.run(measure(options.n, options.scrapes, folder, ports))
 
 

@@ -288,7 +288,7 @@ def run_seed(
     """Run one seed, chaos and calm."""
     plan, profile = plan_of(seed, minutes)
     exactly = str(minutes).removesuffix(".0")
-    replay = f"python -m simulations campaign --replay {seed} --minutes {exactly}"
+    replay = f"gossip simulate campaign --replay {seed} --minutes {exactly}"
     return run_plan(plan, seed, profile=profile, replay=replay, on_progress=on_progress)
 
 

@@ -7,12 +7,12 @@ fault or an address changes.
 from __future__ import annotations
 
 import json
-import sys
 from typing import TYPE_CHECKING, Any
 
 from simulations.cluster.machines import RELAY_DEVICE
 from simulations.cluster.nftables import Among, Rule, replace_rules
 from simulations.local.process import Process
+from simulations.local.python import python_module
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -51,7 +51,7 @@ class Network:
         """Start the process that delays, reorders and duplicates packets."""
         assert self._router is not None  # noqa: S101 - checked with the plan
         self._router.make_relay_device()
-        command = [sys.executable, "-m", "simulations.cluster.relay", RELAY_DEVICE]
+        command = [*python_module("simulations.cluster.relay"), RELAY_DEVICE]
         self._relay = Process("relay", command, log=self._folder / "relay", commanded=True)
         await self._relay.start()
 

@@ -108,7 +108,7 @@ def add_to(commands: Subparsers) -> None:
         dest="program",
         type=shlex.split,
         metavar="COMMAND",
-        help="command that starts an agent (this Python with -m agent)",
+        help="command that starts an agent (the gossip of this installation)",
     )
     command.set_defaults(do=agents)
 
@@ -359,7 +359,8 @@ def emptied(folder: Path | None, *, exclusive: bool) -> Iterator[None]:
             fcntl.flock(lock, (fcntl.LOCK_EX if exclusive else fcntl.LOCK_SH) | fcntl.LOCK_NB)
         except BlockingIOError:
             raise RuntimeError(
-                f"another run uses {folder}: stop it, or use make run KEEP=DIR HTTP_PORT=PORT"
+                f"another run uses {folder}: stop it, or use --keep DIR --http-port PORT"
+                " (make run KEEP=DIR HTTP_PORT=PORT)"
             ) from None
         for pattern in ("node*", "dc*-node*", "etcd-dc*"):
             for earlier in folder.glob(pattern):
@@ -455,9 +456,10 @@ def agents(options: argparse.Namespace) -> int:
     except (OSError, RuntimeError) as error:
         sys.stderr.write(f"error: {error}\n")
         if "is taken by another process" in str(error):
+            other = options.http_port + 1000
             sys.stderr.write(
                 "Stop what listens there, or choose another port:"
-                f" make run HTTP_PORT={options.http_port + 1000}\n"
+                f" --http-port {other} (make run HTTP_PORT={other})\n"
             )
         return 1
     return 0

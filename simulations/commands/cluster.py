@@ -153,7 +153,7 @@ def run_on_processes(options: argparse.Namespace, plan: Plan) -> tuple[bool, Doc
 
 
 def _again(command: str, path: str, plan: Plan) -> str:
-    return f"python -m simulations {command} {shlex.quote(path)} --nodes {plan.nodes}"
+    return f"gossip simulate {command} {shlex.quote(path)} --nodes {plan.nodes}"
 
 
 def _compare(options: argparse.Namespace, plan: Plan) -> int:

@@ -20,7 +20,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from simulations.local.python import python_module
+from simulations.local.python import LAUNCHER, python_module
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -64,9 +64,13 @@ async def fork_agent(
 ) -> Fork | None:
     """Run `command` in a fork. Return None if it is not our agent, or if forking fails."""
     match command:
-        case [sys.executable, "-m", name, *rest] | [sys.executable, "-P", "-m", name, *rest] if (
-            name in AGENTS
-        ):
+        case [sys.executable, "-m" as way, name, *rest] | [
+            sys.executable,
+            "-P",
+            way,
+            name,
+            *rest,
+        ] if way in {"-m", LAUNCHER} and name in AGENTS:
             request = json.dumps([[name, *rest], environment]).encode()
         case _:
             return None

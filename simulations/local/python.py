@@ -5,21 +5,12 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-__all__ = ["python_module"]
+__all__ = ["LAUNCHER", "python_module"]
 
-ROOT = Path(__file__).parents[2]
-PACKAGES = ("agent", "gossip", "simulations")
+LAUNCHER = str(Path(__file__).parents[2] / "gossip_agent_main.py")
+"""The script that replaces ``python -m``, which prefers the user's modules to ours of the same name."""
 
 
 def python_module(name: str) -> tuple[str, ...]:
-    """Return the command that runs module `name`.
-
-    ``python -m`` searches the working directory first, where another project's ``agent`` could
-    shadow ours. In that case, add ``-P`` to skip the directory.
-    """
-    foreign = any(
-        Path(f"{package}.py").exists()
-        or (Path(package).is_dir() and not Path(package).samefile(ROOT / package))
-        for package in PACKAGES
-    )
-    return (sys.executable, *(["-P"] if foreign else []), "-m", name)
+    """Return the command that runs our module `name`."""
+    return (sys.executable, "-P", LAUNCHER, name)

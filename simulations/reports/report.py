@@ -89,7 +89,7 @@ def _lines_of(parts: Sequence[Part], size: Size, seed: int, *, with_plots: bool)
         "numbers on every machine. Dashed lines are theory, all others were measured."
     )
     yield ""
-    yield f"Again: `python -m simulations scenario {names} --{size.value} --seed {seed}`"
+    yield f"Again: `gossip simulate scenario {names} --{size.value} --seed {seed}`"
     yield ""
     yield "| experiment | goal | measured | |"
     yield "| --- | --- | --- | --- |"

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import os
 import random
-import sys
 import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
@@ -16,6 +15,7 @@ from gossip.serf.snapshot import Snapshot
 from gossip.wire.address import join_host_port
 from simulations.local.ports import Ports
 from simulations.local.process import Process
+from simulations.local.python import python_module
 from simulations.local.wait import eventually
 
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ async def _cycles(report: Report, count: int, folder: Path, port: int, dice: ran
     written = 0
     for number in range(count):
         journal = folder / f"journal-{number}"
-        command = [sys.executable, "-m", "simulations.restarts.victim", VICTIM, str(port)]
+        command = [*python_module("simulations.restarts.victim"), VICTIM, str(port)]
         command += [str(folder / "snapshot"), str(journal)]
         async with Process(VICTIM, command, log=folder / "log") as process:
             await _live(process, journal, dice, report)

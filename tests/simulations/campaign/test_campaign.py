@@ -180,7 +180,7 @@ def test_a_failing_seed_tells_how_to_replay_it(
     assert "S20" in output
     assert "KeyError: 'planted'" in output
     assert "ackResp" in output, "the trace before it says what the packets were"
-    assert "replay: python -m simulations campaign --replay 3 --minutes 0.5" in output
+    assert "replay: gossip simulate campaign --replay 3 --minutes 0.5" in output
 
 
 def test_replay_command_reproduces_a_plan_file_failure(

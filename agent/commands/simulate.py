@@ -1,0 +1,64 @@
+"""``gossip simulate``: the commands of ``python -m simulations``, for an installed package."""
+
+from __future__ import annotations
+
+from agent.commands.support.arguments import subcommand
+from agent.commands.support.base import FORMAT, Command
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from agent.commands.support.base import Context
+
+__all__ = ["COMMAND", "run_simulation"]
+
+_EXAMPLES = {
+    "agents": ("-n 3", "Run a demo cluster on this machine until Ctrl-C."),
+    "cluster": ("--plan kill-and-pause", "Run a plan of faults on real processes."),
+    "run": ("partition-and-heal --seed 3", "Run a plan in virtual time."),
+    "compare": ("kill-and-pause", "Run a plan in both ways, and compare the results."),
+    "simulate": ("--tiny", "Write one report on a large pool, slow members and real processes."),
+    "scenarios": ("", "List the experiments."),
+    "scenario": ("spread --tiny", "Run an experiment, and compare it with theory."),
+    "scale": ("--nodes 1000", "Measure the speed and memory of a large simulated pool."),
+    "model": ("--members 100000", "Estimate the behaviour of a pool too large to simulate."),
+    "campaign": ("--seeds 4", "Check the invariants of many pools under random faults."),
+    "plan": ("17", "Print the faults of a campaign's seed as a plan."),
+    "planted": ("", "Test the checkers with planted bugs."),
+    "fuzz": ("--inputs 10000", "Fuzz the decoders of packets, streams and files."),
+    "consistency": ("--duration 5m", "Check three servers on etcd under faults."),
+    "replay": ("incident.rec", "Run a flight record again, like gossip record replay."),
+}
+"""Arguments and a summary of each subcommand, so that help and completion load no simulator."""
+
+
+def run(context: Context) -> int:
+    """Run one subcommand, which parses its own options."""
+    name, args = subcommand(context, "simulate", dict.fromkeys(_EXAMPLES, ()))
+    return run_simulation(context, name, args)
+
+
+def run_simulation(context: Context, name: str, args: list[str]) -> int:
+    """Run a subcommand of the simulator and return its exit code."""
+    from simulations.__main__ import run_program  # noqa: PLC0415 - no other command needs it
+
+    as_json = context.json and name != "plan"  # a plan is always printed as JSON
+    return run_program([name, *(["--json"] if as_json else []), *args], "gossip simulate")
+
+
+COMMAND = Command(
+    "simulate",
+    "subcommand [its options]",
+    "Runs clusters on this machine, as processes or in virtual time, and puts them under faults. "
+    "`gossip simulate <subcommand> --help` shows the options of a subcommand. Before the "
+    "subcommand, -format=json stands for its --json.\n\n"
+    "Exits with 1 when an invariant broke or a goal was missed, and with 2 when the subcommand "
+    "rejects its options. Plots and the subcommand model need the extra gossip-agent[sim].",
+    flags=(FORMAT,),
+    examples=tuple(
+        (f"gossip simulate {name} {args}".rstrip(), text)
+        for name, (args, text) in _EXAMPLES.items()
+    ),
+    run=run,
+    flags_first=True,
+    words=tuple(_EXAMPLES),
+)

@@ -1,0 +1,47 @@
+"""Start our programs without clashing with the user's modules.
+
+Many projects have their own ``agent``, ``gossip`` or ``simulations``. On PYTHONPATH or in the
+working directory, it would be run instead of our package. Importing this uniquely named module ties
+those names to the packages beside it. It has two uses::
+
+    gossip ARGUMENTS                                  the installed command, which calls `main`
+    python -P gossip_agent_main.py MODULE ARGUMENTS   like ``python -m``, for our child processes
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from importlib.machinery import ModuleSpec, PathFinder
+
+__all__ = ["main"]
+
+PACKAGES = ("agent", "gossip", "simulations")
+ROOT = os.path.dirname(os.path.realpath(__file__))  # noqa: PTH120 - pathlib costs 3 ms
+
+
+class _Finder:
+    """Finds our packages in `ROOT`, whatever `sys.path` holds."""
+
+    @staticmethod
+    def find_spec(name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
+        """Return the package of this name, or None if it is not one of ours."""
+        return PathFinder.find_spec(name, [ROOT]) if name in PACKAGES else None
+
+
+# At import, because a worker of multiprocessing imports the main script without calling `main`.
+sys.meta_path.insert(0, _Finder)
+
+
+def main() -> int:
+    """Run the command ``gossip`` and return its exit code."""
+    from agent import cli  # noqa: PLC0415 - only after the finder is installed
+
+    return cli.main()
+
+
+if __name__ == "__main__":
+    import runpy
+
+    del sys.argv[0]
+    runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)

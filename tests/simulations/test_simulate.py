@@ -13,6 +13,7 @@ from simulations.__main__ import main
 from simulations.commands import cluster, scenario, simulate
 from simulations.reports.document import Document, join
 from simulations.reports.scenario import Curve, Lines, Size, attempt
+from tests.support.installed import gossip
 
 PLAN = """
 name = "one is killed"
@@ -33,30 +34,12 @@ nodes = "last:1"
 """
 
 
-def test_one_report_has_both_kinds_of_experiment(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    plan = tmp_path / "plan.toml"
-    plan.write_text(PLAN)
+def test_one_report_has_both_kinds_of_experiment(tmp_path: Path) -> None:
+    (tmp_path / "plan.toml").write_text(PLAN)
     out = tmp_path / "out"
 
-    status = main(
-        [
-            "simulate",
-            "--tiny",
-            "--jobs",
-            "1",
-            "--nodes",
-            "3",
-            "--plan",
-            str(plan),
-            "--out",
-            str(out),
-        ]
-    )
+    printed = gossip("simulate simulate --tiny --jobs 1 --plan plan.toml --out out", tmp_path)
 
-    printed = capsys.readouterr().out
-    assert status == 0, printed
     report = (out / "report.md").read_text()
     headings = [line for line in report.splitlines() if line.startswith("#")]
     assert headings[:2] == ["# What a pool does", "## Simulated experiments"]
@@ -66,7 +49,7 @@ def test_one_report_has_both_kinds_of_experiment(
     assert all((out / image).read_bytes().startswith(b"\x89PNG") for image in images)
     data = json.loads((out / "report.json").read_text())
     assert set(data) == {"virtual", "processes"}
-    assert printed.splitlines()[-1] == f"Report: {out / 'report.md'}"
+    assert printed.splitlines()[-1] == "Report: out/report.md"
 
 
 @pytest.mark.parametrize("place", ["file", "folder that takes no file"])

@@ -18,7 +18,7 @@ HTTP_PORT ?= 8500
 BENCH  ?= -n 10
 
 .DEFAULT_GOAL = help
-.PHONY: help run lint check test lowest bench simulate clean
+.PHONY: help run lint check test lowest newest bench simulate clean
 
 help:  ## This list
 	@echo "usage: make TARGET"
@@ -51,11 +51,14 @@ check: lint  ## Lint, types and the core's tests, in half a minute
 
 # Tests start hundreds of agents. With PYTHONDONTWRITEBYTECODE, each would compile the source again.
 test: lint  ## Lint, types and all tests
-	$(PY) -m compileall -q gossip agent simulations
+	$(PY) -m compileall -q gossip_agent_main.py gossip agent simulations
 	$(VENV)/bin/pytest -n 4 --dist worksteal $(PYTEST)
 
 lowest: $(READY)  ## Test with the lowest allowed versions of the dependencies
 	@$(PY) .ci/lowest.py
+
+newest:  ## Test a sample on the newest Python of conda-forge; needs micromamba
+	@.ci/newest.sh
 
 bench: $(READY)  ## Measure our agents beside genuine Serf (BENCH= gives the arguments)
 	@$(PY) -m simulations.bench.peers $(BENCH)
@@ -64,7 +67,7 @@ simulate: $(READY)  ## A large pool, slow members and real processes under fault
 	@$(PY) -m simulations simulate $(SIMULATE)
 
 clean:  ## Remove the environment, caches and reports
-	rm -rf $(VENV) .venv-lowest .run reports tests/clients/node_modules .mypy_cache .pytest_cache .ruff_cache .hypothesis *.egg-info
+	rm -rf $(VENV) .venv-lowest .venv-newest .run reports tests/clients/node_modules .mypy_cache .pytest_cache .ruff_cache .hypothesis *.egg-info
 
 # Debian ships ensurepip separately, in python3-venv.
 $(VENV)/bin/pip:

@@ -1,0 +1,42 @@
+#!/usr/bin/env bash
+# Runs a sample of the tests on the newest Python of conda-forge, in a separate environment:
+#
+#   .ci/newest.sh [PYTEST-ARGUMENTS]
+#
+# Without micromamba it says so, and takes the system's python3. The sample is what depends on the
+# interpreter: a seed's history, stored records, reference counts, forks and worker processes.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+environment=$PWD/.venv-newest
+sample=(
+  tests/simulations/world/test_determinism.py::test_g05_a_seed_has_one_history_on_every_version_of_python
+  tests/simulations/world/test_shared.py::test_referenced_row_survives_compaction
+  tests/gossip/driver/test_sync.py::test_use_after_fork_raises_with_advice
+  tests/simulations/test_replay_releases.py
+  tests/project/test_installed.py
+)
+
+rm -rf "$environment"
+if type -P micromamba >/dev/null; then
+  micromamba create -q -y -p "$environment" --override-channels -c conda-forge python pip
+else
+  echo "newest.sh: micromamba is not installed, so this tests only the system's python3" >&2
+  python3 -m venv "$environment"
+fi
+python=$environment/bin/python
+"$python" --version
+
+# No constraints: pinned releases may have no wheels for a new Python. google-re2 gets them late and
+# is hard to build. It is imported at the first filter, and the sample has none.
+mapfile -t dependencies < <("$python" -c '
+import tomllib
+with open("pyproject.toml", "rb") as file:
+    print(*tomllib.load(file)["project"]["dependencies"], sep="\n")' | grep -v '^google-re2')
+install=("$python" -m pip install --quiet --disable-pip-version-check --no-compile --prefer-binary)
+export PIP_ROOT_USER_ACTION=ignore
+"${install[@]}" "${dependencies[@]}" uvloop hypothesis pytest pytest-asyncio pytest-timeout
+"${install[@]}" --no-deps -e .
+
+(($#)) || set -- "${sample[@]}"
+PYTHONDONTWRITEBYTECODE='' exec "$python" -m pytest -q -p no:cacheprovider "$@"

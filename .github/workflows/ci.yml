@@ -1,0 +1,39 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: ${{ github.event_name == 'schedule' && 300 || 60 }}
+    container:
+      image: debian:12
+      # Tests make network and mount namespaces. --init reaps the orphans of killed agents.
+      options: --privileged --init
+    env:
+      EFFORT: ${{ github.event_name == 'schedule' && 'T2' || 'T1' }}
+      # The longer runs of T2 exceed the timeout of a test.
+      PYTEST: ${{ github.event_name == 'schedule' && '--timeout=0' || '' }}
+      LANG: C.UTF-8
+    steps:
+      - name: Install what a plain Debian lacks
+        run: |
+          apt-get update
+          apt-get install -y --no-install-recommends \
+            bzip2 ca-certificates curl git iproute2 make nodejs npm openssl procps python3-venv systemd
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/run

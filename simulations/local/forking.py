@@ -64,13 +64,9 @@ async def fork_agent(
 ) -> Fork | None:
     """Run `command` in a fork. Return None if it is not our agent, or if forking fails."""
     match command:
-        case [sys.executable, "-m" as way, name, *rest] | [
-            sys.executable,
-            "-P",
-            way,
-            name,
-            *rest,
-        ] if way in {"-m", LAUNCHER} and name in AGENTS:
+        case [sys.executable, "-P", way, name, *rest] | [sys.executable, way, name, *rest] if (
+            way in {"-m", LAUNCHER} and name in AGENTS
+        ):
             request = json.dumps([[name, *rest], environment]).encode()
         case _:
             return None

@@ -35,10 +35,10 @@ nodes = "last:1"
 
 
 def test_one_report_has_both_kinds_of_experiment(tmp_path: Path) -> None:
-    (tmp_path / "plan.toml").write_text(PLAN)
-    out = tmp_path / "out"
+    (tmp_path / "p.toml").write_text(PLAN)
+    out = tmp_path / "reports/simulate"
 
-    printed = gossip("simulate simulate --tiny --jobs 1 --plan plan.toml --out out", tmp_path)
+    printed = gossip("simulate simulate --tiny --jobs 1 --nodes 3 --plan p.toml", tmp_path)
 
     report = (out / "report.md").read_text()
     headings = [line for line in report.splitlines() if line.startswith("#")]
@@ -49,7 +49,7 @@ def test_one_report_has_both_kinds_of_experiment(tmp_path: Path) -> None:
     assert all((out / image).read_bytes().startswith(b"\x89PNG") for image in images)
     data = json.loads((out / "report.json").read_text())
     assert set(data) == {"virtual", "processes"}
-    assert printed.splitlines()[-1] == "Report: out/report.md"
+    assert printed.splitlines()[-1] == "Report: reports/simulate/report.md"
 
 
 @pytest.mark.parametrize("place", ["file", "folder that takes no file"])

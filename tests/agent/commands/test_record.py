@@ -141,3 +141,13 @@ def test_a_step_that_never_ends_is_interrupted(incident, replay, monkeypatch):
     code, out = replay(incident[0])
     assert code == 2
     assert "one step took more than" in out
+
+
+@pytest.mark.parametrize(
+    "options", [["--explain=web-3", "--set=suspicion_mult=9"], ["--steps", "--until=1", "--json"]]
+)
+def test_record_replay_gives_what_the_simulator_gives(incident, replay, gossip, options):
+    path, _ = incident
+    code, out, err = gossip("record", "replay", str(path), *options)
+
+    assert (code, out + err) == replay(path, *options)

@@ -51,7 +51,7 @@ check: lint  ## Lint, types and the core's tests, in half a minute
 
 # Tests start hundreds of agents. With PYTHONDONTWRITEBYTECODE, each would compile the source again.
 test: lint  ## Lint, types and all tests
-	$(PY) -m compileall -q gossip_agent_main.py gossip agent simulations
+	$(PY) -m compileall -q gossip agent simulations
 	$(VENV)/bin/pytest -n 4 --dist worksteal $(PYTEST)
 
 lowest: $(READY)  ## Test with the lowest allowed versions of the dependencies

@@ -237,7 +237,7 @@ def run(options: argparse.Namespace) -> int:
 def _run_file(
     path: str, plan: Plan, seed: int, on_progress: Callable[[str], None] = lambda _step: None
 ) -> Result:
-    again = f"python -m simulations run {shlex.quote(path)} --seed {seed}"
+    again = f"gossip simulate run {shlex.quote(path)} --seed {seed}"
     return run_plan(plan, seed, replay=again, on_progress=on_progress)
 
 

@@ -39,7 +39,7 @@ VALIDATED = (100, 300, 1000)
 """The pool sizes at which the model is compared with the exact simulator."""
 LEAST_SEEDS = 8
 """The minimum number of seeds for a meaningful comparison."""
-NEEDS_NUMPY = "python -m simulations model: needs NumPy: pip install 'gossip-agent[sim]'\n"
+NEEDS_NUMPY = "gossip simulate model: needs NumPy: pip install 'gossip-agent[sim]'\n"
 
 
 def add_to(commands: Subparsers) -> None:
@@ -95,7 +95,7 @@ def model(options: argparse.Namespace) -> int:
             loss=options.loss,
         )
     except ValueError as error:
-        sys.stderr.write(f"python -m simulations model: {error}\n")
+        sys.stderr.write(f"gossip simulate model: {error}\n")
         return 2
     if options.out is not None and not writable(options.out):
         return 2

@@ -39,7 +39,7 @@ PLAN_FORMAT = """a plan is a TOML file, or the same as JSON:
                              # dead:N selects stopped nodes
 
 actions, with their required and [optional] fields
-(slow, jump and poison: in virtual time only):
+(slow, jump, poison, seed_name and reuse_address: in virtual time only):
 """ + "".join(
     f"  {action:12} {_fields(*known)}".rstrip() + "\n" for action, known in ACTIONS.items()
 )

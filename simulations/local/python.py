@@ -7,7 +7,9 @@ from pathlib import Path
 
 __all__ = ["LAUNCHER", "python_module"]
 
-LAUNCHER = str(Path(__file__).parents[2] / "gossip_agent_main.py")
+_PACKAGE = Path(__file__).parents[1]
+_TOP_LEVEL = _PACKAGE / "toplevel" if (_PACKAGE / "toplevel").is_dir() else _PACKAGE.parent
+LAUNCHER = str(_TOP_LEVEL / "gossip_agent_main" / "__init__.py")
 """The script that replaces ``python -m``, which prefers the user's modules to ours of the same name."""
 
 

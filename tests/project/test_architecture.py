@@ -49,8 +49,10 @@ ORDER = [
     f"{package}.{entry}" for package, floors in FLOORS.items() for entry in " ".join(floors).split()
 ]
 PURE = set(ORDER[: ORDER.index("gossip.serf") + 1])
-SIMULATE = set[str]()
+SIMULATE = {"agent.commands.simulate"}
 """The only modules of the agent that may import the simulations."""
+LAUNCHER = "simulations.toplevel.gossip_agent_main"
+"""It is installed as a package of its own, and starts the agent's command line."""
 IMPURE = {
     "asyncio", "asyncio_dgram", "concurrent", "multiprocessing", "os", "random", "secrets",
     "selectors", "signal", "socket", "ssl", "subprocess", "threading", "time", "uvloop",
@@ -136,7 +138,8 @@ def breaches(imports: list[Import]) -> list[str]:
     for item in imports:
         importer, root = item.importer, item.imported.partition(".")[0]
         own, other = entry_of(importer), entry_of(target_of(item.imported))
-        if own in ORDER and other in ORDER and ORDER.index(other) > ORDER.index(own):
+        is_upward = own in ORDER and other in ORDER and ORDER.index(other) > ORDER.index(own)
+        if is_upward and importer != LAUNCHER:
             wrong.append(f"{importer} imports {item.imported}, which stands above it")
         from_top = other == root == importer.partition(".")[0]
         if own in ORDER and from_top and item.imported != "gossip.__version__":

@@ -8,7 +8,7 @@ from base64 import b64encode
 
 import pytest
 
-from agent.cli import COMMANDS
+from agent.commands import COMMANDS
 from agent.commands.support.base import command_of
 from gossip import Cluster, Config
 from simulations.__main__ import command_line

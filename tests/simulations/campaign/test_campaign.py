@@ -196,9 +196,9 @@ def test_replay_command_reproduces_a_plan_file_failure(
     output = capsys.readouterr().out
     (replay,) = (line for line in output.splitlines() if line.strip().startswith("replay: "))
 
-    start, *arguments = shlex.split(replay.partition("python -m ")[2])
+    start, *arguments = shlex.split(replay.partition("replay: gossip ")[2])
 
-    assert start == "simulations"
+    assert start == "simulate"
     assert main(arguments) == 1
     assert capsys.readouterr().out == output
 

@@ -2,10 +2,10 @@
 
 Many projects have their own ``agent``, ``gossip`` or ``simulations``. On PYTHONPATH or in the
 working directory, it would be run instead of our package. Importing this uniquely named module ties
-those names to the packages beside it. It has two uses::
+those names to the packages installed with it. It has two uses::
 
-    gossip ARGUMENTS                                  the installed command, which calls `main`
-    python -P gossip_agent_main.py MODULE ARGUMENTS   like ``python -m``, for our child processes
+    gossip ARGUMENTS                       the installed command, which calls `main`
+    python -P THIS_FILE MODULE ARGUMENTS   like ``python -m``, for our child processes
 """
 
 from __future__ import annotations
@@ -17,7 +17,9 @@ from importlib.machinery import ModuleSpec, PathFinder
 __all__ = ["main"]
 
 PACKAGES = ("agent", "gossip", "simulations")
-ROOT = os.path.dirname(os.path.realpath(__file__))  # noqa: PTH120 - pathlib costs 3 ms
+_FOLDER = os.path.realpath(__file__).rsplit(os.sep, 2)[0]  # pathlib would cost 3 ms
+ROOT = _FOLDER.removesuffix(f"{os.sep}simulations{os.sep}toplevel")
+"""The folder with our packages: ``site-packages``, or the source of an editable install."""
 
 
 class _Finder:

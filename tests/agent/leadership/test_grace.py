@@ -4,14 +4,14 @@ import json
 from types import SimpleNamespace
 
 import pytest
-from tests.agent.catalog.test_reconcile import SERVER_TAGS, member
 
 from agent.leadership.grace import keeps_sessions
 from gossip.config import Config
 from gossip.swim.evidence import Change, State
 from simulations.cluster.cluster import LocalCluster
 from simulations.local.wait import eventually
-from tests.agent.catalog.test_health_under_faults import remembers
+from tests.agent.leadership.test_health_under_faults import remembers
+from tests.agent.leadership.test_reconcile import SERVER_TAGS, member
 from tests.support.etcd import require_etcd
 
 OLDER = SERVER_TAGS | {"glead": "0.1.1"}

@@ -12,6 +12,7 @@ import contextlib
 import os
 import signal
 import time
+from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
 from simulations.local.child import prepare_child
@@ -19,13 +20,14 @@ from simulations.local.forking import Fork, fork_agent
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
-    from pathlib import Path
     from types import TracebackType
 
 __all__ = ["Output", "Process"]
 
 Output = bytes
 """A chunk of a child's output. It may end in the middle of a line."""
+PAUSE_WITHIN = 0.5
+"""Seconds that `Process.pause` waits at most."""
 
 
 class Process:
@@ -164,8 +166,14 @@ class Process:
                 os.kill(self.pid, number)
 
     def pause(self) -> None:
-        """Suspend the child with SIGSTOP."""
+        """Suspend the child with SIGSTOP, and block until that has taken effect.
+
+        One thread gets the signal. The others keep working until it is scheduled.
+        """
         self.signal(signal.SIGSTOP)
+        deadline = time.monotonic() + PAUSE_WITHIN
+        while self.running and _is_working(self.pid) and time.monotonic() < deadline:
+            time.sleep(0.0002)
 
     def resume(self) -> None:
         """Resume the child with SIGCONT."""
@@ -247,3 +255,12 @@ class Process:
             os.close(self._pipe)
             os.close(self._log_file)
             self._pipe = None
+
+
+def _is_working(pid: int) -> bool:
+    """Whether the main thread of a process has neither stopped nor ended."""
+    try:
+        state = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0]
+    except OSError:
+        return False
+    return state not in {b"T", b"t", b"Z", b"X"}

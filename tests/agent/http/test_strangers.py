@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 FEW_FILES = "import resource\nresource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024))\n"
 
 LOOPS = {
-    "asyncio": "import agent.daemon.run\nagent.process.run._loop_factory = lambda: None\n",
+    "asyncio": "import agent.daemon.run\nagent.daemon.run._loop_factory = lambda: None\n",
     "uvloop": "import uvloop\n",  # the default when it is installed
 }
 

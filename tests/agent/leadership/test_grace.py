@@ -35,10 +35,8 @@ def test_sessions_are_kept_for_the_rest_of_the_suspicion(before, lasted, gone_fo
     change = Change(1, 0.0, "web", before, State.FAILED, lasted=lasted)
     cluster = SimpleNamespace(
         config=Config.lan("lead"),
-        node=SimpleNamespace(
-            journal=SimpleNamespace(latest={"web": change}),
-            membership=SimpleNamespace(table=range(4)),
-        ),
+        last_changes=lambda: {"web": change},
+        suspicion_timeout=lambda: 4.0,
         gone_for=lambda _: gone_for,
         members=lambda: [member("lead", tags=tags)],
     )

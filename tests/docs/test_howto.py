@@ -298,7 +298,8 @@ async def test_a_how_to_does_what_it_says(how_to: HowTo, tmp_path: Path) -> None
     commands = blocks("sh", section(how_to.page, how_to.section))[how_to.number]
     if how_to.follows:
         lines = enumerate(commands.splitlines())
-        commands = "".join(f"{{ {line}\n}} >followed-{number} &\n" for number, line in lines)
+        # Errors go there too: a follower reports the agent's end, after the script's last line.
+        commands = "".join(f"{{ {line}\n}} &>followed-{number} &\n" for number, line in lines)
     commands = how_to.before + commands + how_to.after
     file.write_text(script(commands, how_to.shows))
     process = Process(

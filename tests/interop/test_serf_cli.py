@@ -125,7 +125,7 @@ async def test_a_failed_member_is_forced_to_leave(genuine_serf: str) -> None:
         async def failed() -> bool:
             return "failed" in await serf("members")
 
-        await eventually(failed, seconds=20)
+        await eventually(failed, within=20)
         await serf("force-leave", "two")
         members = await serf("members")
 

@@ -62,7 +62,7 @@ async def test_a_stream_shows_the_same_merged_events_as_a_genuine_agents(
                     def shown() -> bool:
                         return essence(ours)[-1:] == essence(theirs)[-1:] == list(expected)
 
-                    await eventually(shown, seconds=20)
+                    await eventually(shown, within=20)
 
                 await asyncio.gather(*(node.join([py.gossip]) for node in nodes))
                 await both_show(("member-join", ("a", "b")))

@@ -271,7 +271,7 @@ async def test_a_hidden_tab_closes_its_stream_and_catches_up(page):
         await page.goto(pool.url)
         await counts(page, "#feed li", 2)
         await page.evaluate(set_hidden, True)
-        await eventually(lambda: not pool.streams, seconds=45)
+        await eventually(lambda: not pool.streams, within=45)
         pool.overview |= {"State": "failed", "Headline": "Bad news"}
         await expect(page).to_have_title("✕ Bad news · dc1")
         pool.change("web-1", "left")

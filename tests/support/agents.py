@@ -7,6 +7,7 @@ import json
 import uuid
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
@@ -16,9 +17,10 @@ from agent.http.app import HttpServer
 from agent.http.forward_listener import LIMITS, ForwardListener
 from agent.monitoring.monitor import Monitor
 from gossip.wire.address import join_host_port
+from simulations.local import wait
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+    from collections.abc import AsyncIterator, Mapping
 
     from agent.http.gate import GateLimits
     from agent.store.store import Store
@@ -36,6 +38,9 @@ FAST = {
     "suspicion_mult": 1,
     "broadcast_timeout": 2.0,
 }
+
+eventually = partial(wait.eventually, within=10, every=0.01, strict=True)
+"""The wait for agents in this process. They already listen, so an OSError is a fault."""
 
 
 @dataclass(slots=True)
@@ -214,21 +219,3 @@ def parse_answer(data: bytes, method: str = "GET") -> Answer:
     if method != "HEAD":
         assert len(body) == int(headers["content-length"])
     return Answer(int(status.split(" ")[1]), headers, body)
-
-
-async def eventually(
-    condition: Callable[[], Any] | Callable[[], Awaitable[Any]], *, seconds: float = 10
-) -> Any:
-    """Poll until the condition holds, and return its value. Any error of it ends the wait."""
-    try:
-        async with asyncio.timeout(seconds):
-            while True:
-                value = condition()
-                if isinstance(value, asyncio.Future) or hasattr(value, "__await__"):
-                    value = await value
-                if value:
-                    return value
-                await asyncio.sleep(0.01)
-    except TimeoutError as error:
-        error.add_note(f"not within {seconds:g} s: {getattr(condition, '__code__', condition)}")
-        raise

@@ -42,7 +42,7 @@ async def opened(where, **settings):
 async def leading(store, name="a"):
     task = asyncio.create_task(store.engine.election.run(lambda: Peer(name, "", ""), lambda: True))
     try:
-        await eventually(lambda: store.engine.term, seconds=30)
+        await eventually(lambda: store.engine.term, within=30)
         yield
     finally:
         task.cancel()

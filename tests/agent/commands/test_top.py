@@ -77,7 +77,7 @@ async def top(agent):
 
     async def expect(text, keys=b""):
         os.write(ours, keys)
-        await eventually(lambda: has(text), seconds=60)
+        await eventually(lambda: has(text), within=60)
         del output[: output.index(text.encode())]
 
     argv = (sys.executable, "-m", "agent", "top", f"-http-addr=127.0.0.1:{agent.port}")

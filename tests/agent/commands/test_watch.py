@@ -238,7 +238,7 @@ def test_a_signal_is_deferred_while_the_handler_starts(
 
 def wait_for(condition: Callable[[], Any]) -> Any:
     """Wait until the condition returns a true value, and return it."""
-    return asyncio.run(eventually(condition, seconds=20))
+    return asyncio.run(eventually(condition, within=20))
 
 
 @pytest.fixture

@@ -194,7 +194,7 @@ async def test_h10_slowloris_s4_a_client_that_does_not_read_is_cut_off(
     async with await slow_socket(big.port) as client:
         client.writer.write(b"GET /big HTTP/1.1\r\nHost: localhost\r\n" + connection + b"\r\n")
         await eventually(lambda: len(big.http.gate) == 1)
-        await eventually(lambda: big.http.gate.timed_out == 1, seconds=5)
+        await eventually(lambda: big.http.gate.timed_out == 1, within=5)
         await eventually(lambda: len(big.http.gate) == 0)
 
 

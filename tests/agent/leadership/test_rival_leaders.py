@@ -83,7 +83,7 @@ async def one_leads(leader: TestAgent, *others: TestAgent) -> None:
     async def agreed() -> bool:
         return {await address(agent) for agent in (leader, *others)} == {wanted}
 
-    await eventually(agreed, seconds=SOON)
+    await eventually(agreed, within=SOON)
 
 
 async def noted(agent: TestAgent, leader: str) -> None:
@@ -94,7 +94,7 @@ async def noted(agent: TestAgent, leader: str) -> None:
         record = load_record(path)
         return record is not None and record.leader == leader
 
-    await eventually(is_noted, seconds=SOON)
+    await eventually(is_noted, within=SOON)
 
 
 @pytest.mark.promise("One server leads each datacenter.")
@@ -231,7 +231,7 @@ async def test_when_the_leader_leaves_the_other_one_leads_with_a_higher_term(
         claim = claim_of(old)
         back = again(old)
         await old.agent.leave()
-        await eventually(lambda: new.agent.leads, seconds=SOON)
+        await eventually(lambda: new.agent.leads, within=SOON)
         assert claim_of(new).term == claim.term + 1
         assert await register(new, "web") == (200, "true")
         assert (await old.get("/v1/catalog/service/web")).status == 500
@@ -253,7 +253,7 @@ async def test_a_failed_leader_is_replaced_after_force_leave(tmp_path: Path) -> 
         await eventually(lambda: status_of(new, "old") is FAILED)
         assert await register(new, "web") == (500, "No cluster leader")
         assert (await new.put("/v1/agent/force-leave/old")).status == 200
-        await eventually(lambda: new.agent.leads, seconds=SOON)
+        await eventually(lambda: new.agent.leads, within=SOON)
         assert await register(new, "web") == (200, "true")
 
 
@@ -298,7 +298,7 @@ async def test_force_leave_works_on_a_leader_not_seen_since_the_restart(
         assert (await new.put("/v1/agent/force-leave/other")).status == 200
         assert not new.agent.leads
         assert (await new.put("/v1/agent/force-leave/old")).status == 200
-        await eventually(lambda: new.agent.leads, seconds=SOON)
+        await eventually(lambda: new.agent.leads, within=SOON)
         assert await register(new, "web") == (200, "true")
 
 
@@ -324,7 +324,7 @@ async def test_a_server_in_development_mode_leads_no_datacenter_that_it_joins(
         await one_leads(new, dev)
         claim, back = claim_of(new), again(new)
         await new.agent.leave()
-        await eventually(lambda: dev.agent.leads, seconds=SOON)
+        await eventually(lambda: dev.agent.leads, within=SOON)
         await stop(new)
         async with leading("new", tmp_path, **back) as new_again:
             assert claim_of(new_again) == claim
@@ -342,7 +342,7 @@ async def test_the_successor_wins_after_a_partition(tmp_path: Path) -> None:
         await stop(old)
         await eventually(lambda: status_of(new, "old") is FAILED)
         assert (await new.put("/v1/agent/force-leave/old")).status == 200
-        await eventually(lambda: new.agent.leads, seconds=SOON)
+        await eventually(lambda: new.agent.leads, within=SOON)
         assert await register(new, "after") == (200, "true")
     # The other side keeps leading and accepting writes until the partition heals.
     async with leading("old", tmp_path, **old_again) as old:

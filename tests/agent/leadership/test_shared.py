@@ -82,7 +82,7 @@ async def test_the_next_leader_ends_the_sessions_of_the_failed_one(start):
         session = (await one.put("/v1/session/create")).json["ID"]
         assert (await one.put(f"/v1/kv/{one.name}?acquire={session}")).json
     await a.agent.stop()
-    await eventually(lambda: not b.store.keys.get("a").session, seconds=30)
+    await eventually(lambda: not b.store.keys.get("a").session, within=30)
     assert b.store.keys.get("c").session == session
 
 

@@ -49,7 +49,7 @@ async def test_a_bystander_asks_the_accuser():
         async with running("three", pool=PASSIVE) as three:
             for seed in (one, two):
                 await three.agent.join(seed.gossip)
-        await eventually(lambda: cluster.node.journal.state("three") == "failed", seconds=60)
+        await eventually(lambda: cluster.node.journal.state("three") == "failed", within=60)
 
         assert "-ask" in (await one.get("/v1/agent/members/three/explain")).json["Next"]
         asked = (await one.get("/v1/agent/members/three/explain?ask")).json

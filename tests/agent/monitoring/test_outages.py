@@ -35,7 +35,7 @@ async def says(agent, *texts):
         view = await overview(agent)
         return all(text in f"{view['Headline']} {view['Reason']}" for text in texts) and view
 
-    return await eventually(seen, seconds=45)
+    return await eventually(seen, within=45)
 
 
 async def put(agent, target, value):

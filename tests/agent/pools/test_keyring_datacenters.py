@@ -187,7 +187,7 @@ async def test_members_that_failed_in_another_datacenter_are_listed() -> None:
             member = two.agent.cluster.member("web-2")
             return member is not None and member.status is MemberStatus.FAILED
 
-        await eventually(failed, seconds=20)
+        await eventually(failed, within=20)
         wan, own, other = (await one.get(PATH)).json
     assert (wan, own) == (element("dc1", wan=True), element("dc1"))
     assert other == element("dc2", 1) | {"FailedNodes": ["web-2"]}

@@ -282,11 +282,11 @@ def test_the_name_of_a_failed_member_is_free_after_the_reclaim_time(
             await pool.start()
         await web1.cluster.join(["{}:{}".format(*a.cluster.local_address)])
         await web1.stop()
-        await eventually(lambda: "web1" not in alive(a), seconds=60)
+        await eventually(lambda: "web1" not in alive(a), within=60)
         failed_at = clock()
 
         await newcomer.cluster.join(["{}:{}".format(*a.cluster.local_address)])
-        await eventually(lambda: "WEB1" in alive(a), seconds=120)
+        await eventually(lambda: "WEB1" in alive(a), within=120)
 
         assert clock() > failed_at + 30
         for pool in (a, newcomer):

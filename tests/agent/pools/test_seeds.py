@@ -29,7 +29,7 @@ async def test_r17_an_isolated_node_reports_it_and_rejoins_through_its_seeds(
             await b.agent.join_configured()
             await eventually(lambda: len(b.agent.cluster.members()) == 2)
             assert await isolated(b) == "false"
-        await eventually(lambda: b.agent.seeds.isolated, seconds=20)
+        await eventually(lambda: b.agent.seeds.isolated, within=20)
         assert await isolated(b) == "true"
         await eventually(lambda: "no other member is alive, trying seeds=" in caplog.text)
         # Serf itself would wait for its reconnect interval of 30 s.

@@ -39,7 +39,7 @@ async def seen(agent: TestAgent, expected: dict[str, int], query: str = "?wan=1"
     async def shown() -> bool:
         return await statuses(agent, query) == expected
 
-    await eventually(shown, seconds=20)
+    await eventually(shown, within=20)
 
 
 @asynccontextmanager

@@ -64,6 +64,22 @@ async def test_eventually_bounds_a_condition_that_hangs() -> None:
         await eventually(hangs, within=0.05, what="it")
 
 
+@pytest.mark.parametrize("error", [ConnectionRefusedError, TimeoutError])
+async def test_a_strict_wait_ends_at_the_first_error(error: type[OSError]) -> None:
+    async def fails() -> bool:
+        raise error("raised by test")
+
+    with pytest.raises(error, match=r"^raised by test$"):
+        await eventually(fails, within=5, strict=True)
+
+
+async def test_a_strict_wait_ignores_a_late_success_and_says_where_the_condition_is() -> None:
+    values = iter([False, True])
+
+    with pytest.raises(TimeoutError, match=r"not within 0\.01 s: .*test_local\.py"):
+        await eventually(lambda: next(values), within=0.01, every=0.02, strict=True)
+
+
 async def answering(answer: bytes) -> asyncio.Server:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")

@@ -374,7 +374,7 @@ async def fail_b(a: TestAgent, stack: AsyncExitStack) -> None:
     async def failed() -> bool:
         return (await statuses(a)).get("b") == 4
 
-    await eventually(failed, seconds=20)
+    await eventually(failed, within=20)
 
 
 async def test_force_leave_makes_a_failed_node_left() -> None:

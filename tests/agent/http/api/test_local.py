@@ -467,7 +467,7 @@ async def test_checks_over_http_and_tcp_find_the_agent_itself(one: TestAgent) ->
     async def passing() -> bool:
         return {check["Status"] for check in (await checks(one)).values()} == {"passing"}
 
-    await eventually(passing, seconds=30)
+    await eventually(passing, within=30)
     assert await status(one, "http") == ("passing", f"HTTP GET {url}: 200 OK Output: []")
     assert await status(one, "tcp") == ("passing", f"TCP connect {target}: Success")
 

@@ -276,7 +276,7 @@ async def test_r47_rotate_keeps_the_old_key_while_a_member_is_down(tmp_path: Pat
             member = server.agent.cluster.member("client")
             return member is not None and member.status is MemberStatus.FAILED
 
-        await eventually(failed, seconds=20)
+        await eventually(failed, within=20)
         code, out, err = await cli(server, "keyring", "-rotate", "-format=json")
         assert (code, err) == (1, "")
         assert ring(server)[0] == OLD

@@ -125,7 +125,7 @@ async def test_a_failed_server_resets_only_its_own_stable_since_and_lowers_the_g
         before = await stable_since()
         second = int(time.time())
         await eventually(lambda: time.time() > second + 1.1)
-    await eventually(lambda: leader.agent.cluster.telemetry().members["failed"], seconds=30)
+    await eventually(lambda: leader.agent.cluster.telemetry().members["failed"], within=30)
     after = await stable_since()
 
     assert after[0] == before[0]

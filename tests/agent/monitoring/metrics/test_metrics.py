@@ -31,7 +31,7 @@ async def reaches(agent, series):
     async def moved():
         return (await scrape(agent)).get(series)
 
-    await eventually(moved, seconds=30)
+    await eventually(moved, within=30)
     return await scrape(agent)
 
 

@@ -278,7 +278,7 @@ async def test_a_store_starts_without_etcd_and_loads_later(etcd):
         with pytest.raises(NoLeaderError):
             await store.confirm("stale")
         await etcd.members[0].process.start()
-        await eventually(lambda: not store.engine.barrier.is_down, seconds=30)
+        await eventually(lambda: not store.engine.barrier.is_down, within=30)
         assert (await store.write(put("k"))).index == 2
 
 

@@ -17,6 +17,7 @@ from simulations.cluster import LocalCluster
 from simulations.local.wait import eventually
 from simulations.peers import find_peer
 from tests.support.agents import FAST, running
+from tests.support.own_network import run_in_own_network
 from tests.support.processes import output_of
 
 if TYPE_CHECKING:
@@ -97,22 +98,8 @@ async def test_r35_serf_on_ipv6_sees_ours_fail_and_its_own_leave_is_seen(
     await eventually(sees(stays, "go", MemberStatus.LEFT), within=10, what="go left")
 
 
-@pytest.mark.parametrize("host", ["127.0.0.1", V6])
-async def test_r35_ours_on_all_addresses_and_serf_of_either_family_join_each_other(
-    start_serf: StartSerf, start_ours: StartOurs, host: str
-) -> None:
-    ours = await start_ours("ours", bind="::", advertise=host)
-    serf, other = await start_serf("go-1", host=host), await start_serf("go-2", host=host)
-
-    assert await serf.join([ours.local_address]) == 1
-    await ours.join([join_host_port(*other.gossip)])
-
-    names = {"ours", "go-1", "go-2"}
-    await eventually(_lists(ours, names), within=10, what="all at ours")
-    for peer in (serf, other):
-        await eventually(partial(_all_alive, peer, names), within=10, what="all at Serf")
-    # A coordinate comes with the ack of a ping by UDP: both have answered.
-    await eventually(lambda: len(ours.coordinates()) == 3, within=15, what="acks of both")
+def test_r35_ours_on_all_addresses_works_with_serf_of_either_family(genuine_serf: str) -> None:
+    run_in_own_network("empty", "tests/interop/family_cases.py", within=110)
 
 
 async def test_r35_our_agent_on_ipv6_and_serf_join_each_other(start_serf: StartSerf) -> None:

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from agent.config.declaration import Setting
 
-__all__ = ["Layers"]
+__all__ = ["ALL_KEYS", "Layers"]
 
 T = TypeVar("T")
 _SINGULAR = {"service": "services", "check": "checks"}
@@ -140,7 +140,7 @@ class Layers:
         for name, value in block.items():
             key = prefix + name.lower()
             origin = f"{source}: key {key}"
-            if ("." in name and key != _DOTTED) or key not in _ALL_KEYS:
+            if ("." in name and key != _DOTTED) or key not in ALL_KEYS:
                 self.errors.append(self._unknown(key, value, prefix, source))
             elif value is None:
                 self._reset(key)
@@ -183,7 +183,7 @@ class Layers:
         elif key in _OF_SERF:
             near = f'; did you mean "{_OF_SERF[key]}"?'
         else:
-            choices = {k.removeprefix(prefix) for k in _ALL_KEYS if k.startswith(prefix)}
+            choices = {k.removeprefix(prefix) for k in ALL_KEYS if k.startswith(prefix)}
             choices = {choice for choice in choices if "." not in choice}
             near = suggest(key.removeprefix(prefix), sorted(choices), cutoff=_NEAR)
         return f"{source}: unknown key {key}{shown}{near}"
@@ -267,8 +267,8 @@ _DEFINITIONS: Mapping[Kind, Callable[[Body], Any]] = {
 }
 _DEFINED = frozenset(setting.key for setting in SETTINGS.values() if setting.kind in _DEFINITIONS)
 _FILE_SETTINGS = frozenset(key for key, setting in SETTINGS.items() if setting.file)
-_ALL_KEYS = _FILE_SETTINGS | _SINGULAR.keys() | _BLOCKS | _CONSUL_KEYS
-_TOP = frozenset(key.partition(".")[0] for key in _ALL_KEYS)
+ALL_KEYS = _FILE_SETTINGS | _SINGULAR.keys() | _BLOCKS | _CONSUL_KEYS
+_TOP = frozenset(key.partition(".")[0] for key in ALL_KEYS)
 _OF_SERF = {
     "advertise": "advertise_addr",
     "bind": "bind_addr",

@@ -40,6 +40,11 @@ class Renderer:
         self._rendered: dict[Hashable, tuple[Hashable, bytes | asyncio.Task[bytes]]] = {}
         self._bytes = 0
 
+    @property
+    def cached(self) -> int:
+        """The number of cached answers."""
+        return len(self._rendered)
+
     async def render(
         self,
         route: Route,

@@ -90,6 +90,11 @@ class LocalState:
         self._tasks = Tasks(log)
         self._waiters: Waiters[str] = Waiters()
 
+    @property
+    def waiting(self) -> int:
+        """The number of blocked queries."""
+        return len(self._waiters)
+
     # Lifecycle
 
     async def start(self) -> None:

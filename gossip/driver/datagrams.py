@@ -81,7 +81,7 @@ class Datagrams:
     """A UDP socket that reopens itself. Errors and drops are counted in `stats`."""
 
     def __init__(self, stats: Counter[str], zones: Zones | None = None) -> None:
-        self._stats = stats
+        self.stats = stats
         self._zones = zones or Zones()
         self._machine: Machine | None = None
         self._stream: Any = None  # asyncio-dgram's stubs do not know the server's send
@@ -127,7 +127,7 @@ class Datagrams:
                     break
         while len(unsent) > UNSENT_LIMIT:
             unsent.popleft()
-            self._stats["sends_dropped_overload"] += 1
+            self.stats["sends_dropped_overload"] += 1
 
     async def receive(self) -> list[tuple[bytes, Address]]:
         """Wait for datagrams and return all that are queued. Return an empty list after `close`."""
@@ -141,7 +141,7 @@ class Datagrams:
                 if not self._closed:
                     await self._reopen()
             except OSError:
-                self._stats["socket_errors"] += 1
+                self.stats["socket_errors"] += 1
         return [(data, self._zones.member_address(source)) for data, source in received]
 
     def close(self) -> None:
@@ -158,7 +158,7 @@ class Datagrams:
                 while self._unsent:
                     await self._send_one(*self._unsent.popleft())
         except TimeoutError:
-            self._stats["send_timeouts"] += 1
+            self.stats["send_timeouts"] += 1
             self._unsent.clear()
         finally:
             self._sender = None
@@ -169,25 +169,25 @@ class Datagrams:
         if target is not None and (zone := self._zones.of(address[0])):
             target = (*target[:3], zone)
         if target is None:
-            self._stats["sends_refused"] += 1
+            self.stats["sends_refused"] += 1
             return True
         for _ in range(SEND_ATTEMPTS):
             try:
                 await self._stream.send(data, target)
             except OSError:
-                self._stats["socket_errors"] += 1  # an earlier packet failed; retry this one
+                self.stats["socket_errors"] += 1  # an earlier packet failed; retry this one
                 continue
             except asyncio_dgram.TransportClosed:
-                self._stats["send_errors"] += 1
+                self.stats["send_errors"] += 1
             except (ValueError, TypeError):  # uvloop's way of refusing an address
-                self._stats["sends_refused"] += 1
+                self.stats["sends_refused"] += 1
             return True
-        self._stats["send_errors"] += 1
+        self.stats["send_errors"] += 1
         return True
 
     async def _reopen(self) -> None:
         assert self._machine is not None  # noqa: S101 - set by open()
-        self._stats["socket_reopened"] += 1
+        self.stats["socket_reopened"] += 1
         attempt = 0
         while not self._closed:
             await asyncio.sleep(REOPEN_DELAYS[min(attempt, len(REOPEN_DELAYS) - 1)])

@@ -108,6 +108,11 @@ class Changes:
         self._waiters: Waiters[None] = Waiters()
         self._closed = False
 
+    @property
+    def waiting(self) -> int:
+        """The number of blocked callers."""
+        return len(self._waiters)
+
     async def wait(self, seen: int) -> int:
         """Wait until the version is not `seen`, or `close` is called; returns it."""
         await self._waiters.until(None, lambda: self._closed or self._version() != seen)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from simulations.model.spread import Floats, Pool
     from simulations.world.host import Host
 
-__all__ = ["exact_detection", "exact_spread"]
+__all__ = ["ObservedWorld", "exact_detection", "exact_spread"]
 
 WARM_UP = 1.5
 """Virtual seconds before measuring, enough for every member to send a probe."""
@@ -24,7 +24,7 @@ EVENT_LIMIT = 5.0
 """Virtual seconds for an event to reach everybody."""
 
 
-class _Observed(SharedWorld):
+class ObservedWorld(SharedWorld):
     """Records when each host first emits an event of one type."""
 
     def __init__(self, pool: Pool, seed: int, kind: type) -> None:
@@ -50,7 +50,7 @@ class _Observed(SharedWorld):
                 self.delivered_at.setdefault(host.name, self.now)
 
 
-def _times(world: _Observed, start: float, expected: int) -> Floats:
+def _times(world: ObservedWorld, start: float, expected: int) -> Floats:
     times = np.full(expected, np.inf)
     times[: len(world.delivered_at)] = [at - start for at in world.delivered_at.values()]
     return times
@@ -58,7 +58,7 @@ def _times(world: _Observed, start: float, expected: int) -> Floats:
 
 def exact_spread(pool: Pool, seed: int) -> Floats:
     """Return each member's delivery delay for one event, in seconds, or infinity on timeout."""
-    world = _Observed(pool, seed, UserEvent)
+    world = ObservedWorld(pool, seed, UserEvent)
     world.run(WARM_UP)
     start = world.now
     world.fire(next(iter(world.hosts.values())), "deploy", b"v2")
@@ -70,7 +70,7 @@ def exact_spread(pool: Pool, seed: int) -> Floats:
 
 def exact_detection(pool: Pool, seed: int, *, limit: float = 300.0) -> Floats:
     """Return the seconds until each other member reports a killed process as failed."""
-    world = _Observed(pool, seed, MemberFailed)
+    world = ObservedWorld(pool, seed, MemberFailed)
     world.run(WARM_UP)
     start = world.now
     world.kill(next(iter(world.hosts.values())))

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from simulations.reports.scenario import Plot
 
-__all__ = ["Part", "as_json", "document"]
+__all__ = ["Part", "as_json", "document", "lines_of"]
 
 
 @dataclass(frozen=True)
@@ -77,7 +77,8 @@ def _verdict(goal: Goal) -> str:
     return "met" if goal.met else "**missed**"
 
 
-def _lines_of(parts: Sequence[Part], size: Size, seed: int, *, with_plots: bool) -> Iterator[str]:
+def lines_of(parts: Sequence[Part], size: Size, seed: int, *, with_plots: bool) -> Iterator[str]:
+    """Yield the report's lines of Markdown."""
     names = " ".join(part.scenario.name for part in parts)
     yield "# Simulated experiments"
     yield ""
@@ -168,7 +169,7 @@ def _plot(file: str, plot: Plot) -> dict[str, Any]:
 def document(parts: Sequence[Part], size: Size, seed: int) -> Document:
     """The report of some scenarios."""
     return Document(
-        list(_lines_of(parts, size, seed, with_plots=plots.available())),
+        list(lines_of(parts, size, seed, with_plots=plots.available())),
         [file for part in parts for file in part.files()],
         as_json(parts, size, seed),
     )

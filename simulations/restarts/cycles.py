@@ -21,7 +21,7 @@ from simulations.local.wait import eventually
 if TYPE_CHECKING:
     from pathlib import Path
 
-__all__ = ["Report", "run_cycles"]
+__all__ = ["Life", "Report", "Seen", "check_life", "run_cycles"]
 
 STAYS, VICTIM = "stays", "victim"
 MAX_LIFE = 0.6
@@ -45,7 +45,7 @@ class Report:
 
 
 @dataclass
-class _Life:
+class Life:
     """The journal of one victim process."""
 
     joined: bool
@@ -63,7 +63,7 @@ async def run_cycles(count: int, folder: Path, *, seed: int | None = None) -> Re
         async with contextlib.AsyncExitStack() as stack:
             config = Config.local(STAYS, bind="127.0.0.1", port=ports.take())
             stays = await stack.enter_async_context(Cluster(config))
-            seen = _Seen(stays)
+            seen = Seen(stays)
             for work in (_fire(stays), seen.follow()):
                 stack.callback(asyncio.create_task(work).cancel)
             snapshot = folder / "snapshot"
@@ -73,7 +73,7 @@ async def run_cycles(count: int, folder: Path, *, seed: int | None = None) -> Re
     return report
 
 
-class _Seen:
+class Seen:
     """Checks at the surviving node that the victim's events have distinct Lamport times.
 
     The victim may reuse a time that it never broadcast.
@@ -85,11 +85,13 @@ class _Seen:
         self._names: dict[int, str] = {}
 
     async def follow(self) -> None:
+        """Add each event of the victim, until the cluster closes."""
         async for event in self._events:
             if isinstance(event, UserEvent) and event.name.startswith(VICTIM):
                 self.add(event.ltime, event.name)
 
     def add(self, ltime: int, name: str) -> None:
+        """Record an event, and report a time that another event has used."""
         other = self._names.setdefault(ltime, name)
         if other != name:
             self.wrong.append(f"time {ltime} was used for {other} and for {name}")
@@ -112,7 +114,7 @@ async def _cycles(report: Report, count: int, folder: Path, port: int, dice: ran
             await _live(process, journal, dice, report)
             await process.kill()
         life = _read(journal)
-        _check(report, number, life, written)
+        check_life(report, number, life, written)
         report.cycles += 1
         report.events += len(life.events)
         report.again += len(delivered & set(life.events))
@@ -140,7 +142,8 @@ async def _live(process: Process, journal: Path, dice: random.Random, report: Re
     await asyncio.sleep(dice.uniform(0, MAX_LIFE))
 
 
-def _check(report: Report, number: int, life: _Life, written: int) -> None:
+def check_life(report: Report, number: int, life: Life, written: int) -> None:
+    """Report events that one life delivered twice, or at times up to `written`."""
     early = [ltime for ltime, _ in life.events if ltime <= written]
     if early:
         report.wrong.append(
@@ -150,10 +153,10 @@ def _check(report: Report, number: int, life: _Life, written: int) -> None:
         report.wrong.append(f"cycle {number}: an event was delivered twice in one life")
 
 
-def _read(journal: Path) -> _Life:
+def _read(journal: Path) -> Life:
     text = journal.read_text() if journal.exists() else ""
     words = [line.split() for line in text.splitlines()]
-    return _Life(
+    return Life(
         ["joined", STAYS] in words,
         [(int(word[1]), word[2]) for word in words if word[0] == "event"],
     )

@@ -16,6 +16,7 @@ from simulations.local.wait import eventually
 from simulations.peers import find_peer
 from tests.interop.test_cli import both
 from tests.interop.test_consul_agent import LAN
+from tests.support import internals
 from tests.support.agents import running
 
 if TYPE_CHECKING:
@@ -94,7 +95,9 @@ async def test_serf_interoperates_with_members_without_coordinates(
     async with Cluster(config) as ours:
         await ours.join([join_host_port(*serf.gossip)])
         prober = ours.node.membership.prober
-        await eventually(lambda: prober._seq_no >= 2, within=10, what="two probe rounds of ours")
+        await eventually(
+            lambda: internals.seq_no(prober) >= 2, within=10, what="two probe rounds of ours"
+        )
 
         answer = await serf.rpc.request("get-coordinate", {"Node": "py-1"})
 

@@ -17,6 +17,7 @@ from simulations.local.process import Process
 from simulations.local.python import python_module
 from simulations.local.wait import eventually
 from tests import ROOT
+from tests.support import internals
 from tests.support.clients import ours, settings
 from tests.support.etcd import etcd_cluster, leading, opened
 from tests.support.installed import add_own_modules, gossip
@@ -125,10 +126,9 @@ def test_no_command_is_left_out():
 
 
 def test_gossip_simulate_has_every_subcommand_of_the_simulator():
-    (subcommands,) = command_line()._subparsers._group_actions
     command = command_of("simulate")
 
-    assert set(command.words) == set(subcommands.choices)
+    assert set(command.words) == set(internals.subcommands(command_line()))
     for line, _ in command.examples:
         command_line().parse_args(line.split()[2:])
 

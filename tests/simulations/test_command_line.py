@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import re
 import shlex
 import subprocess
@@ -15,20 +14,13 @@ from simulations.__main__ import command_line, main
 from simulations.commands.terminal import Progress
 from simulations.reports.document import Document
 from tests import ROOT
+from tests.support import internals
 
 if TYPE_CHECKING:
     from pathlib import Path
 
 PAGE = (ROOT / "docs" / "simulations.md").read_text()
-
-
-def commands() -> dict[str, argparse.ArgumentParser]:
-    (table,) = (
-        action
-        for action in command_line()._actions
-        if isinstance(action, argparse._SubParsersAction)
-    )
-    return table.choices
+COMMANDS = internals.subcommands(command_line())
 
 
 def shown(text: str) -> list[list[str]]:
@@ -39,9 +31,9 @@ def shown(text: str) -> list[list[str]]:
     return [shlex.split(line) for line in lines]
 
 
-@pytest.mark.parametrize("name", commands())
+@pytest.mark.parametrize("name", COMMANDS)
 def test_the_help_of_every_command_says_what_it_does_and_shows_examples_of_it(name: str) -> None:
-    parser = commands()[name]
+    parser = COMMANDS[name]
 
     assert parser.description
     assert "`" not in parser.format_help()
@@ -51,9 +43,9 @@ def test_the_help_of_every_command_says_what_it_does_and_shows_examples_of_it(na
         command_line().parse_args(example)
 
 
-@pytest.mark.parametrize("name", sorted(commands().keys() - {"agents", "plan", "scenarios"}))
+@pytest.mark.parametrize("name", sorted(COMMANDS.keys() - {"agents", "plan", "scenarios"}))
 def test_the_help_of_a_command_that_runs_for_a_while_says_how_long(name: str) -> None:
-    assert re.search(r"(seconds|minutes?)\b", commands()[name].epilog or "")
+    assert re.search(r"(seconds|minutes?)\b", COMMANDS[name].epilog or "")
 
 
 @pytest.mark.parametrize("text", [command_line().format_help(), PAGE], ids=["help", "page"])

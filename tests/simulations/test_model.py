@@ -16,7 +16,7 @@ from gossip.swim.suspicion import suspicion_bounds
 from simulations.__main__ import main
 from simulations.model.agreement import compare, compare_detection, compare_spread, event
 from simulations.model.detection import detect, probe_failure
-from simulations.model.exact import WARM_UP, _Observed, exact_spread
+from simulations.model.exact import WARM_UP, ObservedWorld, exact_spread
 from simulations.model.planning import OURS, TICKS, plan, plots
 from simulations.model.spread import Pool, quantile, spread
 
@@ -34,7 +34,7 @@ def dice(seed: int = 1) -> np.random.Generator:
 
 def exact_probes(pool: Pool, seed: int, seconds: float) -> int:
     """Count the failed probes in a healthy pool over `seconds` of virtual time."""
-    world = _Observed(pool, seed, MemberFailed)
+    world = ObservedWorld(pool, seed, MemberFailed)
     world.run(WARM_UP)
     nodes = [host.node for host in world.hosts.values()]
     before = sum(node.stats["probes_failed"] for node in nodes)

@@ -17,7 +17,9 @@ from gossip.recording import checkpoint
 from gossip.recording.format import MAGIC, VERSION, read, write
 from simulations.__main__ import main
 from tests import ROOT
+from tests.support import internals
 
+METHOD = internals.method_tag(checkpoint)
 RECORDS = ROOT / "tests/data/records-0.2.0"
 ESCAPE = "\x1b]0;title\x07\x9b\u202e"
 
@@ -91,7 +93,7 @@ def replay(record, tmp_path, capsys):
         (lambda r: r.drop_field("NodeInfo", "port"), "port"),
         (lambda r: r.drop_field("Snapshot", "alive"), "alive"),
         (lambda r: r.add_field("Config", "suspicion_mult", -1), "suspicion_mult"),
-        (lambda r: r.add_field("Node", "f", [checkpoint._METHOD, [0, 1], "gone"]), "gone"),
+        (lambda r: r.add_field("Node", "f", [METHOD, [0, 1], "gone"]), "gone"),
         (lambda r: r.add_step("novel", effects=[("new", 1), 2]), "unknown input 'novel'"),
         (lambda r: r.add_step("leave", "more", "arguments"), "TypeError"),
     ],
@@ -156,7 +158,7 @@ def test_only_a_record_of_this_release_is_blamed_for_a_difference(record, replay
     [
         (lambda r: r.rename("Snapshot", "subprocess.Popen"), "not part of this core"),
         (lambda r: r.add_field("Node", "__class__"), "not part of this core"),
-        (lambda r: r.add_field("Node", "f", [checkpoint._METHOD, "", "format"]), "not part of"),
+        (lambda r: r.add_field("Node", "f", [METHOD, "", "format"]), "not part of"),
         (lambda r: r.steps.append("text"), "a step is malformed"),
         (lambda r: r.header.update(epoch=1e300), "out of range"),
         (lambda r: r.header.clear(), "lacks a header"),

@@ -6,7 +6,7 @@ import os
 from typing import TYPE_CHECKING
 
 from gossip import Cluster, Config
-from simulations.restarts.cycles import Report, _check, _Life, _Seen, run_cycles
+from simulations.restarts.cycles import Life, Report, Seen, check_life, run_cycles
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -28,17 +28,17 @@ async def test_r37_g18_kills_never_redeliver_persisted_events_or_corrupt_the_sna
 
 def test_check_detects_redelivered_events() -> None:
     report = Report()
-    _check(report, 3, _Life(True, [(8, "a"), (8, "b")]), written=7)
+    check_life(report, 3, Life(True, [(8, "a"), (8, "b")]), written=7)
     assert report.wrong == []
-    _check(report, 3, _Life(True, [(7, "a")]), written=7)
-    _check(report, 4, _Life(True, [(9, "a"), (9, "a")]), written=7)
+    check_life(report, 3, Life(True, [(7, "a")]), written=7)
+    check_life(report, 4, Life(True, [(9, "a"), (9, "a")]), written=7)
     assert ["was written before" in line for line in report.wrong] == [True, False]
     assert ["twice in one life" in line for line in report.wrong] == [False, True]
 
 
 async def test_a_time_used_twice_is_found() -> None:
     async with Cluster(Config.local("me", bind="127.0.0.1", port=0)) as cluster:
-        seen = _Seen(cluster)
+        seen = Seen(cluster)
         seen.add(4, "victim-a")
         seen.add(4, "victim-a")
         assert seen.wrong == []

@@ -18,18 +18,19 @@ from gossip.wire.serf import SerfMessage, StateSync, decode_serf
 from gossip.wire.stream import StreamCodec, StreamReader
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Sequence
 
     from gossip.events import Admit, Event, MemberStatus
     from gossip.serf.key_queries import KeyChange
     from gossip.serf.snapshot import Snapshot
+    from gossip.swim.broadcast import BroadcastQueue
     from gossip.swim.exchange import Exchange
     from gossip.swim.members import Record
     from gossip.wire.address import Address
 
 __all__ = [
     "PORT", "STRANGER", "VSN", "NodeRig", "Recorder", "SwimRig", "address_of", "alive", "answer",
-    "info_of", "ip_of", "read_stream", "write_stream",
+    "info_of", "ip_of", "queued_in", "read_stream", "write_stream",
 ]  # fmt: skip
 
 PORT = 7946
@@ -55,6 +56,11 @@ def info_of(name: str, **fields: Any) -> NodeInfo:
 def alive(name: str, incarnation: int = 1, **fields: Any) -> Alive:
     given: dict[str, Any] = {"addr": ip_of(name), "port": PORT, "meta": b"", "vsn": VSN}
     return Alive(incarnation, name, **(given | fields))
+
+
+def queued_in(queue: BroadcastQueue) -> list[bytes]:
+    """The messages that wait in a queue, without counting as a transmission."""
+    return [broadcast.message for tier in queue._tiers for broadcast in tier]
 
 
 class Recorder:
@@ -192,9 +198,17 @@ class SwimRig:
 
     def news(self) -> list[Message]:
         """The queued broadcasts about members."""
-        queue = self.m.dissemination.membership
-        queued: Iterator[bytes] = (b.message for tier in queue._tiers for b in tier)
-        return [decode_message(message) for message in queued]
+        return [decode_message(message) for message in queued_in(self.m.dissemination.membership)]
+
+    def has_packets(self) -> bool:
+        return bool(self.m._packets)
+
+    def has_dials(self) -> bool:
+        return bool(self.m._dials)
+
+    def probe(self) -> Any:
+        """The probe under way, or None."""
+        return self.m.prober._probe
 
     def record(self, name: str) -> Record:
         record = self.m.table.get(name)
@@ -303,7 +317,7 @@ class NodeRig:
     def queued(self, kind: str) -> list[SerfMessage]:
         """The broadcasts waiting in one of Serf's queues: intents, queries or events."""
         queue = getattr(self.m.dissemination, kind)
-        return [decode_serf(b.message[1:]) for tier in queue._tiers for b in tier]
+        return [decode_serf(message[1:]) for message in queued_in(queue)]
 
     def status(self, name: str) -> MemberStatus | None:
         member = self.node.members.get(name)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config.consul_keys import CONSUL_FLAGS
+from agent.config.layers import ALL_KEYS
 from agent.config.parse import parse
 from agent.config.schema import AgentConfig, AgentConfigError
 
@@ -140,10 +141,8 @@ def test_keys_come_in_any_case_and_blocks_as_lists_of_one(tmp_path: Path) -> Non
 
 
 def test_null_leaves_any_key_unset(tmp_path: Path) -> None:
-    from agent.config.layers import _ALL_KEYS  # noqa: PLC0415 - every key that a file may have
-
     content: dict[str, Any] = {}
-    for key in sorted(_ALL_KEYS, key=lambda key: key.count(".")):
+    for key in sorted(ALL_KEYS, key=lambda key: key.count(".")):
         block, (*path, name) = content, key.split(".")
         for part in path:
             block = block[part] = block.get(part) or {}

@@ -18,6 +18,7 @@ from agent.daemon.reload import Reloader, take_over
 from gossip.errors import ConfigError, GossipError
 from gossip.events import MemberStatus
 from tests.agent.daemon.test_run import client, started
+from tests.support import internals
 from tests.support.agents import WAN, TestAgent, eventually, running
 
 if TYPE_CHECKING:
@@ -174,8 +175,8 @@ async def test_a_reload_during_the_initial_join_leaves_one_retry_loop() -> None:
 
         await eventually(lambda: names(one) == {"one", "two"})
         joiner = one.agent.cluster.joiner
-        await eventually(lambda: not joiner._calls)
-        assert len(joiner._tasks._running) == 1
+        await eventually(lambda: not internals.joiner_calls(joiner))
+        assert len(internals.joiner_tasks(joiner)) == 1
 
 
 # What needs a restart

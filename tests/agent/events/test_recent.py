@@ -28,6 +28,7 @@ from agent.model.entries import ServiceEntry
 from gossip.consul_events import EventError, decode_event, encode_event, is_for_us
 from gossip.errors import LimitError, WireError
 from gossip.system.waiters import WAKES_PER_TURN
+from tests.support import internals
 from tests.support.virtual_time import in_virtual_time
 
 ID = "b54fe110-7af5-cafc-d1fb-afc8ba432b1c"
@@ -155,7 +156,7 @@ def test_a_filter_that_backtracking_engines_hang_on_is_fast() -> None:
 
 def test_compiled_filters_are_not_cached() -> None:
     is_for_us(event(node_filter="w[0-9]"), "w1")
-    assert re2._Regexp._make.cache_info().currsize == 0
+    assert internals.re2_compile(re2).cache_info().currsize == 0
 
 
 @pytest.mark.parametrize(
@@ -345,7 +346,7 @@ async def test_a_cancelled_query_leaves_no_waiter() -> None:
         query.cancel()
     await asyncio.gather(*queries, return_exceptions=True)
     assert buffer.waiting == 0
-    assert not buffer._waiters
+    assert not internals.event_waiters(buffer)
 
 
 async def test_l10_an_event_wakes_every_waiting_query_in_one_round() -> None:

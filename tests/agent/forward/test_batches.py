@@ -11,6 +11,7 @@ from agent.forward.messages import BATCH_PATH, MAX_BATCH, Request, encode_batch,
 from agent.forward.post import PostError, UnreachedError
 from agent.http.endpoint import Call
 from gossip.errors import GossipError
+from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.etcd import etcd_cluster
 from tests.support.forwarding import KEY, join, server, stats
@@ -29,7 +30,7 @@ async def pair(folder, blocked=(), **settings):
             async with server("b", "dc1", **settings) as b:
                 await join(b, a)
                 await eventually(lambda: b.agent.leader() and len(b.store.catalog.nodes()) == 2)
-                poster = b.agent.forwarder._poster
+                poster = internals.poster(b.agent.forwarder)
                 poster.post = AsyncMock(wraps=poster.post)
                 yield a, b, poster.post
 
@@ -70,7 +71,7 @@ async def test_no_write_borrows_the_token_of_another(tmp_path):
 @pytest.mark.parametrize("blocked", [(), ("/v1/internal",)])
 async def test_an_older_leader_gets_the_writes_one_by_one(tmp_path, blocked):
     async with pair(tmp_path, blocked) as (a, b, post):
-        a.listener._serve = a.listener._serve_one
+        internals.serve.set(a.listener, internals.serve_one(a.listener))
         for keys in ("kl", "mn"):
             assert await put_together(b, *(f"{key}?cas=0" for key in keys)) == [b"true"] * 2
         assert post.call_count == 1 + 4

@@ -9,6 +9,7 @@ import pytest
 from agent.forward import challenges
 from agent.forward.challenges import LIFE, Challenges
 from gossip.errors import WireError
+from tests.support import internals
 
 
 def counting() -> Challenges:
@@ -57,9 +58,9 @@ def test_memory_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     obeyed = 0
     for number in range(1000):
         obeyed += found.use(found.current(0.0), number.to_bytes(16, "big"), 0.0)
-        assert sum(len(seen) for seen in found._seen.values()) <= 30
+        assert sum(len(seen) for seen in internals.seen_nonces(found).values()) <= 30
     assert obeyed == 1000
-    stale = next(iter(found._seen))
+    stale = next(iter(internals.seen_nonces(found)))
     for number in range(1000, 2000):
         found.use(stale, number.to_bytes(16, "big"), 0.0)
-    assert sum(len(seen) for seen in found._seen.values()) <= 30
+    assert sum(len(seen) for seen in internals.seen_nonces(found).values()) <= 30

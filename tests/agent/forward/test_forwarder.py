@@ -14,6 +14,7 @@ from agent.forward.forwarder import ATTEMPTS
 from agent.http.endpoint import Call, Methods, Reply
 from agent.http.forward_listener import ForwardListener
 from gossip.errors import GossipError
+from tests.support import internals
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import (
     KEY,
@@ -205,7 +206,7 @@ async def test_a_change_that_may_have_been_made_is_not_sent_again(
     async with server("one", "dc1") as one, running("web") as web, hanging_up() as (port, came):
         await join(web, one)
         only = servers_at(port, one.server_port)
-        monkeypatch.setattr(web.agent.forwarder, "_candidates", lambda _dc, **_: only)
+        monkeypatch.setattr(web.agent.forwarder, internals.candidates.name, lambda _dc, **_: only)
         serve(handler, one, web, methods=Methods.UPDATE)
         answer = await web.put("/x", b"v")
         assert answer.status == 500

@@ -7,6 +7,7 @@ import logging
 import pytest
 
 from agent.http.error_responses import HttpError
+from tests.support import internals
 from tests.support.agents import eventually, running
 
 
@@ -21,7 +22,7 @@ async def test_the_failure_is_not_logged_as_a_crash(is_refused, caplog, monkeypa
         await call.read_body(100)
 
     async with running() as one:
-        monkeypatch.setattr(one.http.dispatcher, "_handle_or_forward", late)
+        monkeypatch.setattr(one.http.dispatcher, internals.handle_or_forward.name, late)
         _, writer = await asyncio.open_connection("127.0.0.1", one.port)
         writer.write(b"PUT /v1/kv/x HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\na")
         await eventually(lambda: one.http.dispatcher.writes)

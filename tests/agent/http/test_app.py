@@ -20,6 +20,7 @@ from agent.http.gate import GateLimits
 from agent.http.routing import Router
 from agent.http.sending import PIECE
 from gossip.errors import GossipError
+from tests.support import internals
 from tests.support.agents import (
     Answer,
     TestAgent,
@@ -187,7 +188,7 @@ async def test_an_answer_with_a_version_is_rendered_once_for_all(one: TestAgent)
     assert (await one.get("/x?pretty")).text == "[\n    1\n]\n"
     for version in range(2, 10):
         assert (await one.get("/x")).json == [version]
-    assert len(one.http.dispatcher.renderer._rendered) == 2, "more than the last one of each form"
+    assert one.http.dispatcher.renderer.cached == 2, "more than the last one of each form"
 
 
 async def test_the_cache_keeps_the_latest_answer_to_each_recent_query(one: TestAgent) -> None:
@@ -208,10 +209,10 @@ async def test_the_cache_keeps_the_latest_answer_to_each_recent_query(one: TestA
     assert made == ["a 1", "b 1"]
     for index in range(2, 10):
         await one.get(f"/x?name=a&index={index}")
-    assert len(one.http.dispatcher.renderer._rendered) == 2
+    assert one.http.dispatcher.renderer.cached == 2
     for number in range(RENDERED + 10):
         await one.get(f"/x?name={number}")
-    assert len(one.http.dispatcher.renderer._rendered) == RENDERED
+    assert one.http.dispatcher.renderer.cached == RENDERED
 
 
 async def test_a_long_list_is_rendered_item_by_item_and_once_for_all_that_wait(
@@ -245,7 +246,7 @@ async def test_a_long_list_that_fails_is_tried_again(one: TestAgent) -> None:
     serve(one, failing)
     for _ in range(2):
         assert (await one.get("/x")).status == 500
-    assert one.http.dispatcher.renderer._rendered == {}
+    assert one.http.dispatcher.renderer.cached == 0
 
 
 async def test_the_cache_is_limited_in_bytes(
@@ -260,9 +261,9 @@ async def test_the_cache_is_limited_in_bytes(
     renderer = one.http.dispatcher.renderer
     for size in (400, 401, 402, 5000, 10):
         await one.get(f"/x?size={size}")
-        kept = [body for _, body in renderer._rendered.values()]
-        assert renderer._bytes == sum(map(len, kept))  # type: ignore[arg-type]
-    assert len(renderer._rendered) == 1
+        kept = [body for _, body in internals.rendered(renderer).values()]
+        assert internals.rendered_bytes(renderer) == sum(map(len, kept))
+    assert renderer.cached == 1
 
 
 async def test_a_gossip_error_is_500_with_its_text(one: TestAgent) -> None:

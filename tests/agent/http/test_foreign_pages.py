@@ -129,7 +129,7 @@ async def test_a_page_cannot_join_through_the_gossip_ports() -> None:
             assert pool is not None
             assert other is not None
             cluster = pool.cluster
-            body = other.cluster._node.membership.state_exchange.own_state(join=True).encode()
+            body = other.cluster.node.membership.state_exchange.own_state(join=True).encode()
             port = cluster.local_address[1]
             request = post("/", {"Host": f"127.0.0.1:{port}"} | PAGES["a script"], body)
 

@@ -17,6 +17,7 @@ from agent.forward.messages import Challenge, Request, decode_answer, encode_req
 from agent.forward.post import FORWARD_PATH, Poster
 from agent.http.endpoint import Call, Reply
 from agent.http.gate import GateLimits
+from tests.support import internals
 from tests.support.agents import Answer, TestAgent, eventually, parse_answer, raw_exchange, running
 from tests.support.forwarding import (
     KEY,
@@ -94,7 +95,7 @@ async def test_s15_with_a_key_requests_are_encrypted() -> None:
         await join(web, one)
         serve(lambda _call: None, one, web)
         sent: list[bytes] = []
-        real = web.agent.forwarder._poster.post
+        real = internals.poster(web.agent.forwarder).post
 
         async def recorded(address: Any, data: bytes, *tls: Any, **options: Any) -> bytes:
             sent.append(data)
@@ -104,7 +105,7 @@ async def test_s15_with_a_key_requests_are_encrypted() -> None:
         async def handler(_call: Call) -> Reply:
             return Reply("hush-answer")
 
-        web.agent.forwarder._poster.post = recorded  # type: ignore[method-assign]
+        internals.poster(web.agent.forwarder).post = recorded
         serve(handler, one, web)
         assert (await web.get("/x?hush-target&token=hush-token")).json == "hush-answer"
         assert len(sent) == 4  # the first one fetches the challenge
@@ -283,14 +284,14 @@ async def test_bytes_buffered_for_strangers_are_bounded(monkeypatch: pytest.Monk
         stranger = ("127.0.0.99", 0)
         first = await asyncio.open_connection("127.0.0.1", one.server_port, local_addr=stranger)
         first[1].write(head)
-        await eventually(lambda: one.listener._strangers == 600)
+        await eventually(lambda: internals.strangers(one.listener) == 600)
         second = await asyncio.open_connection("127.0.0.1", one.server_port, local_addr=stranger)
         second[1].write(head)
         assert b" 429 " in await second[0].readline()
         await challenge_of(one)  # members are still served
         for _, writer in (first, second):
             writer.close()
-        await eventually(lambda: one.listener._strangers == 0)
+        await eventually(lambda: internals.strangers(one.listener) == 0)
 
 
 async def test_without_a_key_the_body_of_a_stranger_is_not_even_read() -> None:
@@ -307,8 +308,8 @@ async def test_without_a_key_the_body_of_a_stranger_is_not_even_read() -> None:
 async def test_a_client_behind_nat_is_told_the_source_address_and_the_remedy() -> None:
     async with two_datacenters() as (web1, one, _, _):
         for sender, target in ((web1, "/v1/kv/a"), (one, "/v1/kv/a?dc=dc2")):
-            await sender.agent.forwarder._poster.close()
-            sender.agent.forwarder._poster = Poster("127.0.0.99")
+            await internals.poster(sender.agent.forwarder).close()
+            internals.poster.set(sender.agent.forwarder, Poster("127.0.0.99"))
             assert STRANGER.format("127.0.0.99") in (await sender.put(target, b"1")).text
 
 

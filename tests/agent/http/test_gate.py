@@ -20,6 +20,7 @@ from agent.http.access import OPEN
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.gate import GateLimits, client_of
 from agent.http.routing import Router
+from tests.support import internals
 from tests.support.agents import TestAgent, eventually, running
 
 if TYPE_CHECKING:
@@ -268,7 +269,7 @@ async def test_h10_a_freed_place_can_be_taken_again() -> None:
                 client.writer.write(REQUEST)
                 assert b"200 OK" in await client.answer()
             await eventually(lambda: len(agent.http.gate) == 0)
-        assert agent.http.gate._places._peers == {}
+        assert internals.peers(internals.gate_places(agent.http.gate)) == {}
 
 
 async def test_h10_silent_connections_do_not_lock_out_their_own_address() -> None:

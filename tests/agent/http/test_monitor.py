@@ -110,7 +110,7 @@ async def test_watching_ends_with_the_client(one: TestAgent) -> None:
     async with watching(one):
         assert one.http.gate.blocked == 1
     await eventually(lambda: one.http.gate.blocked == 0)
-    await eventually(lambda: not one.agent.logs._watchers)
+    await eventually(lambda: not one.agent.logs.watcher_count)
 
 
 async def test_watching_ends_with_the_agent() -> None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.agent.daemon.test_run import started
+from tests.support import internals
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 FEW_FILES = "import resource\nresource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024))\n"
 
 LOOPS = {
-    "asyncio": "import agent.daemon.run\nagent.daemon.run._loop_factory = lambda: None\n",
+    "asyncio": f"from agent.daemon import run\nrun.{internals.loop_factory.name} = lambda: None\n",
     "uvloop": "import uvloop\n",  # the default when it is installed
 }
 

@@ -22,6 +22,7 @@ from agent.http.endpoint import Call, Methods, Reply
 from agent.http.gate import GateLimits
 from agent.tls.contexts import load_tls
 from gossip.errors import ConfigError
+from tests.support import internals
 from tests.support.agents import eventually, raw_exchange, running
 from tests.support.forwarding import (
     KEY,
@@ -203,7 +204,7 @@ async def test_a_client_that_reads_nothing_is_cut(certificates: Certificates) ->
         reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context, limit=1)
         request = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"
         answer = b"x" * 2**23
-        one.listener._respond = lambda *_: big(answer)  # type: ignore[method-assign, assignment, misc]
+        internals.respond.set(one.listener, lambda *_: big(answer))
         writer.write(request)
         await eventually(lambda: one.listener.gate.timed_out == 1)
         writer.transport.abort()
@@ -257,7 +258,7 @@ async def test_certificates_are_read_again_at_a_reload(certificates: Certificate
         both = certificates.path("ca").read_text() + certificates.path("other").read_text()
         certificates.path("ca").write_text(both)
         assert await take_over(one.agent, one.agent.config) == []
-        await web.agent.forwarder._poster._pools.pop(False).close()
+        await internals.connection_pools(internals.poster(web.agent.forwarder)).pop(False).close()
         assert "the server's certificate is refused by" in (await web.get("/x")).text
         assert await take_over(web.agent, web.agent.config) == []
         assert (await web.get("/x")).status == 200

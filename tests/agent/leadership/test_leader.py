@@ -14,6 +14,7 @@ import pytest
 from agent.config.schema import Ports
 from gossip.errors import ConfigError
 from gossip.events import MemberStatus
+from tests.support import internals
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import KEY, encrypted, join, join_wan, know, server, servers_at, stats
 
@@ -134,7 +135,7 @@ async def test_the_leader_is_preferred_even_after_a_recent_failure() -> None:
         (known,) = [other for other in one.agent.servers.of("dc1") if other.bootstrap]
         know(one, *servers_at(*range(1, 9)), known)
         forwarder = one.agent.forwarder
-        forwarder._failed_at[known.address] = asyncio.get_running_loop().time()
+        internals.failed_at(forwarder)[known.address] = asyncio.get_running_loop().time()
         for _ in range(5):
             assert (await one.get("/v1/catalog/nodes")).status == 200
         assert "failed_attempts" not in stats(one)

@@ -32,6 +32,7 @@ from gossip.events import (
     MemberReaped,
     MemberStatus,
 )
+from tests.support import internals
 from tests.support.agents import eventually
 
 if TYPE_CHECKING:
@@ -483,10 +484,10 @@ async def test_a_disk_that_fails_is_logged_and_tried_again(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with reconciling(member("a")) as (_, store, reconciler):
-        store._open = False
+        internals.store_open.set(store, False)
         await reconciler.full_pass()
         assert "the catalog is closed" in caplog.text
-        store._open = True
+        internals.store_open.set(store, True)
         await reconciler.full_pass()
         await until(store, {"a"})
 

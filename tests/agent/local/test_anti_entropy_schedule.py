@@ -28,6 +28,7 @@ from agent.model.entries import (
 )
 from agent.overload import BusyError
 from gossip.errors import GossipError
+from tests.support import internals
 from tests.support.agents import agent_config
 from tests.support.virtual_time import in_virtual_time
 
@@ -376,7 +377,8 @@ async def test_entries_from_the_last_run_are_not_written_again() -> None:
         await first.service("web", Check={"TTL": "1h"})
         await moment()
     rig = Rig()
-    rig.catalog = rig.sync._catalog = catalog
+    rig.catalog = catalog
+    internals.syncer_catalog.set(rig.sync, catalog)
     catalog.writes.clear()
     await rig.service("web", Check={"TTL": "1h"})
     async with running(rig):

@@ -16,6 +16,7 @@ from agent.local.files import SavedStatus
 from agent.model.definitions import check_definition
 from agent.model.entries import ServiceEntry, Status
 from gossip.errors import GossipError
+from tests.support import internals
 from tests.support.virtual_time import in_virtual_time
 
 WEB = ServiceEntry(node="one", id="web1", service="web", tags=("a",))
@@ -46,7 +47,7 @@ class Rig:
 
     def found(self, *statuses: Status) -> None:
         for status in statuses:
-            self.checks._report(self["x"], Result(status, "o"))
+            internals.report_result(self.checks)(self["x"], Result(status, "o"))
 
     def urgent(self) -> list[bool]:
         """Settle the pending changes and return whether each was urgent."""

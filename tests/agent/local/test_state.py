@@ -17,6 +17,7 @@ from agent.local.state import LocalState
 from agent.model.definitions import check_definition, service_definition
 from agent.model.entries import Status
 from gossip.errors import ConfigError, GossipError, LimitError
+from tests.support import internals
 from tests.support.agents import agent_config, eventually
 from tests.support.virtual_time import in_virtual_time
 
@@ -230,7 +231,7 @@ async def test_expired_ttl_states_are_removed_at_startup(
     async with started(folder=tmp_path) as state:
         await state.register_check(check())
         for name in ("mem", "gone"):
-            state._files.save_state(name, SavedStatus(Status.PASSING, ""), -60)
+            internals.local_files(state).save_state(name, SavedStatus(Status.PASSING, ""), -60)
     assert len(list(folder.iterdir())) == 2
     async with started(folder=tmp_path) as state:
         assert says(state, "mem") == ("critical", "")
@@ -244,7 +245,7 @@ async def test_checks_that_cannot_be_restored_are_logged_and_dropped(
         await state.register_service(service())
         await state.register_check(check(ServiceID="web"))
         await state.register_check(script())
-        await state._files.save({(Folder.SERVICES, "web"): None})
+        await internals.local_files(state).save({(Folder.SERVICES, "web"): None})
     for warnings in (2, 0):
         caplog.clear()
         async with started(folder=tmp_path) as state:
@@ -372,7 +373,7 @@ def test_reaping_is_retried_after_a_disk_error_and_counted_once(
         async with started() as state:
             limit = {"DeregisterCriticalServiceAfter": "1m", "TTL": "1m"}
             await state.register_service(service(Check=limit))
-            monkeypatch.setattr(state._files, "save", refuse)
+            monkeypatch.setattr(internals.local_files(state), "save", refuse)
             await asyncio.sleep(300)
             assert ids(state)[0] == ["web"]
             assert state.stats()["reaped"] == 0
@@ -426,7 +427,7 @@ async def test_the_status_given_at_registration_is_not_restored(tmp_path: Path) 
         await state.register_check(probed)
         for name in ("fresh", "expired"):
             await state.register_check(check(name, TTL="1h", Status="passing"))
-        state._files.save_state("expired", SavedStatus(Status.PASSING, ""), -60)
+        internals.local_files(state).save_state("expired", SavedStatus(Status.PASSING, ""), -60)
     async with started(folder=tmp_path) as state:
         found = [says(state, name)[0] for name in ("port", "fresh", "expired")]
         assert found == ["critical", "passing", "critical"]
@@ -435,7 +436,7 @@ async def test_the_status_given_at_registration_is_not_restored(tmp_path: Path) 
 async def test_a_restart_does_not_extend_a_ttl(tmp_path: Path) -> None:
     async with started(folder=tmp_path) as state:
         await state.register_check(check(TTL="1h"))
-        state._files.save_state("mem", SavedStatus(Status.PASSING, ""), 2)
+        internals.local_files(state).save_state("mem", SavedStatus(Status.PASSING, ""), 2)
     async with started(folder=tmp_path) as state:
         await eventually(lambda: says(state, "mem") == ("critical", "TTL expired"))
 

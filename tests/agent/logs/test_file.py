@@ -13,6 +13,7 @@ import pytest
 from agent.logs.file import LogFile
 from agent.logs.lines import LogHandler
 from gossip.errors import ConfigError
+from tests.support import internals
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -59,9 +60,9 @@ def test_files_rotate_within_a_batch(tmp_path: Path, log_file: MakeLogFile) -> N
 
 def test_files_rotate_by_age(tmp_path: Path, log_file: MakeLogFile) -> None:
     file = log_file(f"{tmp_path}/a.log", max_seconds=10)
-    now = file._clock()
+    now = internals.clock(file)()
     for later, line in ((0, "one"), (9, "two"), (11, "three"), (20, "four"), (22, "five")):
-        file._clock = lambda later=later: now + later
+        internals.clock.set(file, lambda later=later: now + later)
         file.write(line)
     assert contents(tmp_path) == ["one\ntwo\n", "three\nfour\n", "five\n"]
 

@@ -13,6 +13,7 @@ import pytest
 from agent.logs.lines import MAX_BUFFERED, TRACE, LogHandler, RepeatFilter, Value, level_of, set_up
 from gossip.driver.notices import NoticeLog
 from gossip.swim.outbox import Routine
+from tests.support import internals
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -160,7 +161,7 @@ def record(message: str, level: int = logging.WARNING) -> logging.LogRecord:
 def test_a_repeated_warning_is_suppressed_and_its_count_reported() -> None:
     now = 0.0
     repeat = RepeatFilter(burst=2, period=30)
-    repeat._clock = lambda: now
+    internals.clock.set(repeat, lambda: now)
     assert [repeat.filter(record("full")) for _ in range(5)] == [True, True, False, False, False]
     assert repeat.filter(record("another")) is True
     now = 31.0
@@ -182,7 +183,7 @@ def test_remembered_warnings_have_a_bound() -> None:
     repeat = RepeatFilter()
     for number in range(2000):
         repeat.filter(record(f"text {number}"))
-    assert len(repeat._seen) == RepeatFilter.TEXTS
+    assert len(internals.seen_texts(repeat)) == RepeatFilter.TEXTS
 
 
 def test_each_key_rotation_step_is_logged_without_repeats(

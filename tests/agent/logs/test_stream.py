@@ -15,6 +15,7 @@ import pytest
 from agent.logs.lines import LogHandler, set_up
 from agent.logs.stream import KEPT, TRACE, LogEntry, LogStream, lost
 from gossip.events import Gap
+from tests.support import internals
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -35,8 +36,7 @@ def handler() -> Iterator[LogHandler]:
 
 
 def written(handler: LogHandler) -> str:
-    assert isinstance(handler._stream, io.StringIO)
-    return handler._stream.getvalue()
+    return internals.log_output(handler).getvalue()
 
 
 def entry(message: str = "text", level: int = logging.INFO, trace: str = "") -> LogEntry:

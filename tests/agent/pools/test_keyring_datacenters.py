@@ -17,6 +17,7 @@ from gossip.errors import WireError
 from gossip.events import MemberStatus
 from gossip.wire.keyring import encode_key
 from tests.agent.http.test_forward_listener import post
+from tests.support import internals
 from tests.support.agents import Answer, TestAgent, eventually
 from tests.support.forwarding import (
     KEY,
@@ -204,8 +205,8 @@ async def test_a_malformed_response_is_reported_for_its_datacenter(body: bytes) 
 
     async with two_datacenters(KEY) as (_, one, two, _):
         serve(nonsense, two, methods=Methods.KEYRING)
-        route = two.listener.dispatcher.router._exact.pop("/x")
-        two.listener.dispatcher.router._exact[PATH] = route
+        route = internals.exact_routes(two.listener.dispatcher.router).pop("/x")
+        internals.exact_routes(two.listener.dispatcher.router)[PATH] = route
         answer = await one.get(PATH)
     assert answer.status == 500
     assert answer.text.startswith("1 error occurred:\n\t* dc2 (LAN) error: the response ")

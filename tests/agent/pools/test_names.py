@@ -13,6 +13,7 @@ from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings
 from agent.version import BUILD
 from gossip.events import Member, MemberStatus
+from tests.support import internals
 from tests.support.agents import agent_config, eventually
 from tests.support.virtual_time import in_virtual_time
 
@@ -145,8 +146,8 @@ def test_s13_the_index_does_not_outgrow_the_pool() -> None:
         index.add("changes", f"id-{number}")
         index.add(f"gone-{number}", f"gone-{number}")
         del index.pool[f"gone-{number}"]
-    for stored in (index.ids._ids, index.ids._names):
-        assert len(stored._names) <= max(MIN_PURGE, 2 * len(index.pool)) + 1
+    for stored in (internals.known_ids(index.ids), internals.known_names(index.ids)):
+        assert len(internals.indexed_names(stored)) <= max(MIN_PURGE, 2 * len(index.pool)) + 1
     for number in range(40):
         assert index.add("another", f"id-{number}") is not None
 

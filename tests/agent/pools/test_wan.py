@@ -15,6 +15,7 @@ from gossip import Cluster, Config, JoinError
 from gossip.api.retry import Joiner
 from gossip.events import Member, MemberStatus
 from gossip.wire.address import join_host_port
+from tests.support import internals
 from tests.support.agents import WAN, TestAgent, eventually, running
 
 if TYPE_CHECKING:
@@ -378,11 +379,11 @@ async def test_only_live_servers_of_our_datacenter_are_joined_to_the_wan(
         assert a.agent.wan is not None
         versions = (1, 5, 2, 2, 5, 4)
         member = Member("x", "10.0.0.1", 8301, good, MemberStatus.ALIVE, *versions)
-        assert a.agent.wan._missing(member) == "10.0.0.1:8302"
+        assert internals.missing_address(a.agent.wan)(member) == "10.0.0.1:8302"
         member = Member("x", "10.0.0.1", 8301, good | tags, status, *versions)
-        assert a.agent.wan._missing(member) is None
+        assert internals.missing_address(a.agent.wan)(member) is None
         (own,) = a.agent.cluster.members()
-        assert a.agent.wan._missing(own) is None
+        assert internals.missing_address(a.agent.wan)(own) is None
 
 
 # Force-leave

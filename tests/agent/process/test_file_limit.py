@@ -23,6 +23,7 @@ from agent.process.file_limit import (
 )
 from agent.rpc.server import RpcLimits
 from gossip import Config
+from tests.support import internals
 
 RAISE = """
 import resource, sys
@@ -58,7 +59,7 @@ def test_the_limit_is_raised_as_far_as_allowed_and_needed(
 def test_all_ports_together_leave_files_for_everything_else(
     files: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(file_limit, "_file_limit", lambda: files)
+    monkeypatch.setattr(file_limit, internals.file_limit.name, lambda: files)
     for ports, spare in ((2, SpareFiles(server=True)), (1, SpareFiles(server=False))):
         connections = spare.free + ports * (spare.own_share + gossip_share()) + rpc_share()
         assert files - connections >= min(files, file_limit.DIVIDED) * 3 / 16
@@ -67,7 +68,7 @@ def test_all_ports_together_leave_files_for_everything_else(
 def test_16384_files_let_a_server_hold_10000_blocking_queries(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(file_limit, "_file_limit", lambda: 16_384)
+    monkeypatch.setattr(file_limit, internals.file_limit.name, lambda: 16_384)
     spare = SpareFiles(server=True)
     assert spare.free - spare.reserve >= 10_000
 
@@ -75,7 +76,7 @@ def test_16384_files_let_a_server_hold_10000_blocking_queries(
 def test_with_enough_files_every_port_has_its_full_connection_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(file_limit, "_file_limit", lambda: ENOUGH)
+    monkeypatch.setattr(file_limit, internals.file_limit.name, lambda: ENOUGH)
     assert port_share() >= GateLimits().total
     assert gossip_share() >= Config.max_streams
     assert rpc_share() >= RpcLimits().connections

@@ -15,6 +15,7 @@ from agent.events import merged_events as merged
 from agent.rpc.server import RpcLimits, RpcServer
 from gossip.wire.rpc import encode_request
 from simulations.peers import SerfRpc
+from tests.support import internals
 from tests.support.agents import TestAgent, running
 from tests.support.loops import pytest_asyncio_loop_factories  # noqa: F401
 
@@ -44,7 +45,7 @@ class RpcAgent:
     @property
     def streams(self) -> int:
         """How many clients follow the events."""
-        events = self.rpc._events
+        events = internals.rpc_events(self.rpc)
         assert events is not None
         return len(events)
 

@@ -13,6 +13,7 @@ from agent.rpc.server import RpcLimits
 from gossip.events import QueryReceived
 from gossip.wire.rpc import encode_answer
 from simulations.peers import RpcError
+from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.wire import vectors
 
@@ -126,8 +127,8 @@ async def test_an_answer_that_is_too_large_or_too_late_is_an_error(one: RpcAgent
         await eventually(lambda: len(events) == 2)
         with pytest.raises(RpcError, match="1024"):
             await client.request("respond", {"ID": 1, "Payload": bytes(2000)})
-        session = next(c.session for c in one.rpc._connections)
-        session.pending._queries[9] = pending(9)
+        session = next(c.session for c in internals.rpc_connections(one.rpc))
+        internals.pending_queries(session.pending)[9] = pending(9)
         with pytest.raises(RpcError, match="given up"):
             await client.request("respond", {"ID": 9, "Payload": b"late"})
 
@@ -162,12 +163,12 @@ async def test_the_ping_of_serfs_reachability_is_let_through(one: RpcAgent) -> N
 async def test_a_query_ends_with_its_client(one: RpcAgent) -> None:
     async with one.client() as client:
         await client.subscribe("query", query(timeout=60), lambda _: None)
-    await eventually(lambda: len(one.rpc._connections) == 0)
+    await eventually(lambda: one.rpc.connection_count == 0)
 
     async with one.client() as client:
         number = await client.subscribe("query", query(timeout=60), lambda _: None)
         await client.request("stop", {"Stop": number})
-        (connection,) = one.rpc._connections
+        (connection,) = internals.rpc_connections(one.rpc)
         assert not connection.session.streams
 
 
@@ -175,7 +176,7 @@ def test_pending_queries_have_a_bound_and_the_oldest_goes_first() -> None:
     queries = PendingQueries()
     ids = [queries.add(pending(number)) for number in range(MAX_PENDING + 1)]
 
-    assert len(queries._queries) == MAX_PENDING
+    assert len(internals.pending_queries(queries)) == MAX_PENDING
     with pytest.raises(Refused, match="No pending queries"):
         queries.take(ids[0])
     assert queries.take(ids[1]) == pending(1)
@@ -234,7 +235,7 @@ async def test_queries_of_clients_leave_slots_for_key_operations(start_agent: St
     raw.send(HANDSHAKE, ("list-keys", 1))
     assert (await raw.values(3))[2]["Keys"] == {KEY: 1}
     one.raws[0].close()
-    await eventually(lambda: one.agent._asking.total() == 248 - 32)
+    await eventually(lambda: internals.asking(one.agent).total() == 248 - 32)
 
 
 async def test_streams_leave_connections_for_commands(start_agent: StartAgent) -> None:

@@ -12,6 +12,7 @@ from agent.rpc.server import RpcLimits
 from agent.rpc.session import MAX_STREAMS
 from gossip.wire.rpc import encode_request
 from simulations.peers import RpcError
+from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.wire import vectors
 
@@ -269,7 +270,7 @@ async def test_h10_clients_beyond_the_limit_are_turned_away(start_agent: StartAg
 async def test_h10_silent_connections_do_not_lock_others_out(start_agent: StartAgent) -> None:
     one = await start_agent(limits=RpcLimits(connections=2))
     silent = [await one.raw(), await one.raw()]
-    await eventually(lambda: len(one.rpc._connections) == 2)
+    await eventually(lambda: one.rpc.connection_count == 2)
     async with one.client() as client:
         assert await client.members()
     assert await silent[0].ended() == b""
@@ -284,7 +285,7 @@ async def test_streams_of_one_client_have_a_bound(one: RpcAgent) -> None:
     assert values[:-1] == [answer(seq) for seq in range(MAX_STREAMS + 1)]
     assert values[-1] == answer(MAX_STREAMS + 1, "more than 64 streams on one connection")
     raw.close()
-    await eventually(lambda: len(one.rpc._connections) == 0)
+    await eventually(lambda: one.rpc.connection_count == 0)
     assert one.streams == 0
 
 
@@ -304,8 +305,8 @@ async def test_unread_responses_apply_backpressure(one: RpcAgent) -> None:
             break
 
     assert blocked
-    (connection,) = one.rpc._connections
-    assert connection._writer.transport.get_write_buffer_size() < 256 * 1024
+    (connection,) = internals.rpc_connections(one.rpc)
+    assert internals.rpc_writer(connection).transport.get_write_buffer_size() < 256 * 1024
     async with one.client() as client:
         assert await client.members()
 

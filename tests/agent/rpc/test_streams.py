@@ -14,6 +14,7 @@ from agent.rpc.command_error import RpcError as Refused
 from agent.rpc.stream_commands import QUEUE, Filter, parse_filters
 from gossip import MemberFailed, MemberJoined, MemberUpdated, UserEvent
 from simulations.peers import RpcError
+from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.wire import vectors
 
@@ -114,7 +115,7 @@ async def test_a_burst_is_one_record_per_kind_for_all_streams(one: RpcAgent) -> 
         await client.subscribe("stream", {"Type": "*"}, besides_own_join(first))
         await client.subscribe("stream", {"Type": "member-failed"}, second.append)
         for event in [*burst, MemberUpdated(ann), MemberJoined(ann)]:
-            for subscription in one.agent.cluster._subscriptions:
+            for subscription in internals.subscriptions(one.agent.cluster):
                 subscription.publish(event)
         await eventually(lambda: len(first) == 2 and second)
 
@@ -193,18 +194,18 @@ async def test_streams_end_with_their_client(one: RpcAgent) -> None:
     async with one.client() as client:
         await client.subscribe("stream", {"Type": "*"}, lambda _: None)
         await client.subscribe("monitor", {"LogLevel": "DEBUG"}, lambda _: None)
-        await eventually(lambda: one.agent.logs._watchers)
+        await eventually(lambda: one.agent.logs.watcher_count)
         assert one.streams == 1
 
     await eventually(lambda: one.streams == 0)
-    assert not one.agent.logs._watchers
+    assert not one.agent.logs.watcher_count
 
 
 async def test_a_stream_ends_with_the_cluster(one: RpcAgent) -> None:
     async with one.client() as client:
         await client.subscribe("stream", {"Type": "*"}, lambda _: None)
         await one.agent.cluster.close()
-        (connection,) = one.rpc._connections
+        (connection,) = internals.rpc_connections(one.rpc)
         await eventually(lambda: not connection.session.streams)
 
 
@@ -264,7 +265,10 @@ async def stuck(one: RpcAgent, command: str, body: dict[str, Any], publish: Any)
 
 def backlog(one: RpcAgent) -> int:
     """Bytes that the agent holds for its clients."""
-    return sum(c._writer.transport.get_write_buffer_size() for c in one.rpc._connections)
+    return sum(
+        internals.rpc_writer(c).transport.get_write_buffer_size()
+        for c in internals.rpc_connections(one.rpc)
+    )
 
 
 async def test_r42_a_client_that_does_not_read_events_loses_some_and_goes_on_later(
@@ -276,7 +280,7 @@ async def test_r42_a_client_that_does_not_read_events_loses_some_and_goes_on_lat
     def publish() -> None:
         # Publish in bursts, because real events are rate limited.
         event = UserEvent(next(numbers), "x", bytes(400), coalesce=False)
-        for subscription in cluster._subscriptions:
+        for subscription in internals.subscriptions(cluster):
             subscription.publish(event)
 
     raw = await stuck(one, "stream", {"Type": "user"}, publish)

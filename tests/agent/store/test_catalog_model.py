@@ -29,6 +29,7 @@ from agent.store.engine import Committed
 from agent.store.rows import load
 from agent.store.sqlite import Database
 from agent.store.watch import ANY_STATE, NODES, SERVICES, Topic, Watch
+from tests.support import internals
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -143,14 +144,14 @@ def test_the_mirror_follows_the_tables_and_indexes_follow_the_answers(
             before, indexes = after, moved
 
             fresh = Catalog()
-            assert engine._db is not None
-            fresh.apply(load(engine._db))
+            assert internals.database(engine) is not None
+            fresh.apply(load(internals.database(engine)))
             assert answers(fresh) == after
             assert fresh.counts() == catalog.counts()
             # Repeating the write changes nothing.
             (again,) = engine.commit([write])
             assert isinstance(again, StoreError) or (
-                again.changes == [] and again.index == engine._index
+                again.changes == [] and again.index == internals.engine_index(engine)
             )
     finally:
         engine.close()

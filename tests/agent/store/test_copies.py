@@ -18,6 +18,7 @@ from agent.model.entries import Deregistration, NodeEntry, Registration
 from agent.store import copies
 from agent.store.store import Store
 from simulations.local.wait import eventually
+from tests.support import internals
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -170,9 +171,9 @@ async def test_writes_and_readers_do_not_wait_for_a_copy(
         return 0
 
     monkeypatch.setattr(copies, "copy_catalog", hang)
-    store.engine.copies._task.cancel()  # type: ignore[union-attr]
+    internals.copy_task(store.engine.copies).cancel()
     await store.register(node("a"))
-    copying = asyncio.ensure_future(store.engine.copies._copy())  # type: ignore[union-attr]
+    copying = asyncio.ensure_future(internals.make_copy(store.engine.copies)())
     try:
         await eventually(began.is_set, within=10, what="a copy that hangs")
         await asyncio.wait_for(store.register(node("b")), 10)

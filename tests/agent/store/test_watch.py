@@ -61,4 +61,4 @@ async def test_a_wait_that_is_cancelled_leaves_nothing_behind() -> None:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
     assert watch.waiting == 0
-    assert not watch._waiters
+    assert not watch.waiting

@@ -19,6 +19,7 @@ from gossip import UserEvent
 from tests.agent.daemon.test_run import client, started
 from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_watches import shell, told
+from tests.support import internals
 from tests.support.agents import eventually, running
 
 if TYPE_CHECKING:
@@ -74,7 +75,7 @@ async def test_the_list_ends_with_an_event_that_overtook_the_missed_ones(one: Te
         newest = UserEvent(await two.agent.cluster.fire("newest"), "newest", b"", coalesce=True)
         node = one.agent.cluster.node
         node.user_events.receive(
-            newest, newest.encode(), None, node.enter(one.agent.cluster._clock())
+            newest, newest.encode(), None, node.enter(internals.clock(one.agent.cluster)())
         )
         await two.agent.join(one.gossip)
         await eventually(lambda: one.agent.events.count == 401)

@@ -42,7 +42,7 @@ async def test_h1_h11_a_bad_address_is_counted_and_the_socket_goes_on(
     assert await received(receiver) == [b"arrives"]
     receiver.send([(b"back", ("127.0.0.1", sender.port))])
     assert await received(sender) == [b"back"]
-    assert sum(sender._stats.values()) >= 1, "the refused packet is counted"
+    assert sum(sender.stats.values()) >= 1, "the refused packet is counted"
 
 
 async def test_h3_send_error_for_one_peer_does_not_drop_packets_to_another(

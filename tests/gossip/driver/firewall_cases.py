@@ -9,6 +9,7 @@ import struct
 import pytest
 
 from gossip.system.dialing import FilteredError, connect
+from tests.support import internals
 from tests.support.own_network import ip
 
 TUNSETIFF, TUN_WITHOUT_HEADER = 0x400454CA, 0x1001
@@ -57,7 +58,7 @@ async def test_icmp_is_not_taken_for_a_closed_port(address):
 async def test_the_core_learns_of_the_firewall(start_node):
     cluster = await start_node("one")
     done = asyncio.Event()
-    (exchange,) = cluster.node.join([("10.9.0.2", 7946)], cluster._clock())
+    (exchange,) = cluster.node.join([("10.9.0.2", 7946)], internals.clock(cluster)())
     exchange.on_done(lambda *_: done.set())
 
     await asyncio.wait_for(done.wait(), 30)

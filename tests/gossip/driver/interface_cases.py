@@ -13,6 +13,7 @@ from gossip import Cluster, Config, ConfigError, MemberUpdated
 from gossip.driver import own_address
 from gossip.system.interfaces import is_own
 from gossip.wire.address import join_host_port
+from tests.support import internals
 from tests.support.agents import eventually, running
 from tests.support.driver import address, until, until_alive
 from tests.support.forwarding import server
@@ -155,14 +156,14 @@ async def test_an_address_that_is_gone_is_replaced_in_both_pools_and_the_catalog
 async def test_a_brief_absence_or_a_second_address_changes_nothing() -> None:
     ip(f"addr add {LAN}", "route add default via 172.18.0.1")
     async with Cluster(Config.lan("x", port=0)) as cluster:
-        watcher = cluster._own_address
+        watcher = internals.own_address(cluster)
         ip("addr add 10.1.0.5/24 dev eth1", "route replace default via 10.1.0.1")
         ip("addr flush dev eth0")
-        await eventually(lambda: watcher._missing_since is not None)
+        await eventually(lambda: internals.missing_since(watcher) is not None)
 
         ip(f"addr add {LAN}")
 
-        await eventually(lambda: watcher._missing_since is None)
+        await eventually(lambda: internals.missing_since(watcher) is None)
         assert (cluster.local_address[0], cluster.incarnation) == ("172.18.0.5", 1)
 
 

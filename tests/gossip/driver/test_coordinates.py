@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from gossip import distance
+from tests.support import internals
 
 if TYPE_CHECKING:
     from gossip import Cluster
@@ -50,7 +51,7 @@ async def test_members_work_with_coordinates_disabled(
     probers = [cluster.node.membership.prober for cluster in (one, two)]
 
     async with asyncio.timeout(10):
-        while min(prober._seq_no for prober in probers) < 3:  # noqa: ASYNC110 - nothing else changes
+        while min(internals.seq_no(prober) for prober in probers) < 3:  # noqa: ASYNC110 - nothing else changes
             await asyncio.sleep(0.01)
 
     assert two.coordinate is None

@@ -13,6 +13,7 @@ from gossip.driver.datagrams import SEND_ATTEMPTS, Datagrams, Inbox
 from gossip.system.machine import Machine
 from gossip.wire.messages import Ack, Alive, Dead, Ping, UserMessage
 from gossip.wire.packet import PacketCodec, is_probe_traffic
+from tests.support import internals
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -53,7 +54,7 @@ async def test_h2_a_host_name_is_never_resolved_on_the_loop(
 
     sender.send([(b"x", ("localhost", 7946))])
 
-    assert sender._stats["sends_refused"] == 1
+    assert sender.stats["sends_refused"] == 1
 
 
 async def test_h1_a_socket_that_was_closed_is_opened_again_on_its_port(
@@ -63,14 +64,14 @@ async def test_h1_a_socket_that_was_closed_is_opened_again_on_its_port(
     waiting = asyncio.create_task(received(receiver))
     await asyncio.sleep(0)
 
-    receiver._stream.close()  # what asyncio does after a fatal error
+    internals.socket_stream(receiver).close()  # what asyncio does after a fatal error
 
     async with asyncio.timeout(5):
         while not waiting.done():
             sender.send([(b"again", ("127.0.0.1", port))])
             await asyncio.wait([waiting], timeout=0.01)
     assert set(await waiting) == {b"again"}
-    assert receiver._stats["socket_reopened"] == 1
+    assert receiver.stats["socket_reopened"] == 1
 
 
 async def test_h5_close_ends_a_pending_receive(receiver: Datagrams) -> None:
@@ -134,11 +135,11 @@ def test_truncated_packet_is_not_urgent(data: bytes) -> None:
 
 
 def congest(datagrams: Datagrams) -> None:
-    datagrams._stream._drained.clear()
+    internals.socket_drained(datagrams).clear()
 
 
 def relieve(datagrams: Datagrams) -> None:
-    datagrams._stream._drained.set()
+    internals.socket_drained(datagrams).set()
 
 
 def numbered(count: int, receiver: Datagrams) -> list[tuple[bytes, tuple[str, int]]]:
@@ -156,7 +157,7 @@ async def test_h5_packets_wait_for_a_congested_transport_and_leave_in_order(
     relieve(sender)
 
     assert await received(receiver, 3) == [b"0", b"1", b"2"]
-    assert sender._stats == Counter()
+    assert sender.stats == Counter()
 
 
 async def test_h5_lasting_congestion_drops_packets_without_blocking(
@@ -166,11 +167,11 @@ async def test_h5_lasting_congestion_drops_packets_without_blocking(
     congest(sender)
     sender.send(numbered(5, receiver))
 
-    waiting = sender._sender
+    waiting = internals.sender_task(sender)
     assert waiting is not None
     async with asyncio.timeout(5):
         await waiting
-    assert sender._stats["send_timeouts"] == 1
+    assert sender.stats["send_timeouts"] == 1
     relieve(sender)
     sender.send([(b"later", ("127.0.0.1", receiver.port))])
 
@@ -188,7 +189,7 @@ async def test_h4_packets_that_wait_for_a_congested_transport_are_bounded(
     relieve(sender)
 
     assert await received(receiver, 3) == [b"0", b"7", b"8"]
-    assert sender._stats["sends_dropped_overload"] == 6
+    assert sender.stats["sends_dropped_overload"] == 6
 
 
 async def test_h5_close_does_not_wait_for_a_congested_transport(
@@ -196,7 +197,7 @@ async def test_h5_close_does_not_wait_for_a_congested_transport(
 ) -> None:
     congest(sender)
     sender.send(numbered(5, receiver))
-    task = sender._sender
+    task = internals.sender_task(sender)
     assert task is not None
     await asyncio.sleep(0)
 
@@ -211,9 +212,9 @@ async def test_h3_a_packet_is_given_up_when_errors_do_not_end(
     sender: Datagrams, receiver: Datagrams
 ) -> None:
     for _ in range(SEND_ATTEMPTS + 1):
-        sender._stream._excq.put_nowait(OSError("of an earlier packet"))
+        internals.socket_errors(sender).put_nowait(OSError("of an earlier packet"))
 
     sender.send(numbered(2, receiver))
 
     assert await received(receiver) == [b"1"]
-    assert sender._stats == {"socket_errors": SEND_ATTEMPTS + 1, "send_errors": 1}
+    assert sender.stats == {"socket_errors": SEND_ATTEMPTS + 1, "send_errors": 1}

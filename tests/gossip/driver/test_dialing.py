@@ -6,6 +6,7 @@ import pytest
 
 from gossip.system import dialing
 from gossip.system.sockets import bound_socket
+from tests.support import internals
 from tests.support.own_network import run_in_own_network
 
 
@@ -16,7 +17,9 @@ async def test_a_closed_port_is_recognised(ip):
 
 
 async def test_without_an_error_queue_the_cause_stays_unknown(monkeypatch):
-    monkeypatch.setitem(dialing._RECVERR, socket.AF_INET, (socket.IPPROTO_IP, 9999))
+    monkeypatch.setitem(
+        internals.recverr_options(dialing), socket.AF_INET, (socket.IPPROTO_IP, 9999)
+    )
 
     with (
         bound_socket(socket.SOCK_STREAM, "127.0.0.1", 0) as closed,

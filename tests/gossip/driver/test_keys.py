@@ -15,6 +15,7 @@ from gossip import Cluster, Config, ConfigError, MemberStatus
 from gossip.driver import keyring_file
 from gossip.driver.keyring_file import read_keyring, write_keyring
 from gossip.wire.keyring import encode_key, fingerprint
+from tests.support import internals
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
@@ -135,7 +136,7 @@ async def test_a_pool_without_encryption_has_no_keys(start: Start, tmp_path: Pat
 
 async def test_unresponsive_member_is_awaited_and_reported(start: Start) -> None:
     clusters = await pool(start, 3)
-    clusters[2]._driver._datagrams.close()  # unreachable, but not yet suspected
+    internals.datagrams(clusters[2]).close()  # unreachable, but not yet suspected
 
     result = await clusters[0].keys.list()
 
@@ -176,7 +177,7 @@ async def test_r47_nothing_is_removed_while_a_member_has_not_confirmed(start: St
     def silent(*_args: object) -> None:
         """Answers nothing."""
 
-    clusters[1].node.queries._internal["use-key"] = silent  # type: ignore[index]
+    internals.internal_queries(clusters[1].node.queries)["use-key"] = silent
     steps = await steps_of(clusters[0], NEW)
 
     assert told(steps) == [("list", ""), ("install", ""), ("use", "no answer from n1")]

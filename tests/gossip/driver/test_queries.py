@@ -22,6 +22,7 @@ from gossip import (
     QueryReceived,
 )
 from gossip.api.queries import HANDLER_THREADS, MAX_BUFFERED_BYTES, MAX_HANDLING, QueryReplies
+from tests.support import internals
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -177,7 +178,7 @@ async def test_closing_the_cluster_ends_replies_and_handlers(start_node: StartNo
 
 async def test_r42_replies_that_nobody_reads_are_bounded(start_node: StartNode) -> None:
     cluster = await start_node("one")
-    replies = QueryReplies(cluster._stats)
+    replies = QueryReplies(internals.cluster_stats(cluster))
     half = bytes(MAX_BUFFERED_BYTES // 2)
 
     for name in ("a", "b", "c"):

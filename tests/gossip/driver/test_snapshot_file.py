@@ -10,6 +10,7 @@ import threading
 import time
 from collections import Counter
 from contextlib import AsyncExitStack
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -20,6 +21,7 @@ from gossip.driver.snapshot_file import FLUSH_INTERVAL, SnapshotFile, SnapshotWr
 from gossip.events import Member, MemberJoined
 from gossip.serf.lamport import LamportClock
 from gossip.serf.snapshot import MIN_COMPACT_SIZE, Snapshot
+from tests.support import internals
 from tests.support.driver import address, alive, until, until_alive
 
 if TYPE_CHECKING:
@@ -161,10 +163,11 @@ async def test_two_nodes_cannot_use_one_file(rig: Rig) -> None:
     for _ in range(3):  # also after it was replaced
         with pytest.raises(ConfigError, match=r"cannot use snapshot .*: another node uses it"):
             await Rig(rig.path).open()
-        rig.writer._whole = True
+        internals.rewrites_whole.set(rig.writer, True)
         before = rig.stats["snapshot_rewrites"]
         rig.join(1)
-        await soon(lambda: rig.stats["snapshot_rewrites"] > before and not rig.writer._busy)  # noqa: B023
+        busy = partial(internals.writer_busy, rig.writer)
+        await soon(lambda: rig.stats["snapshot_rewrites"] > before and not busy())  # noqa: B023
 
     await rig.writer.close()
     await (await Rig(rig.path).open()).close()
@@ -267,8 +270,8 @@ async def test_what_was_recorded_is_in_the_file_after_closing(rig: Rig) -> None:
     await rig.writer.close()
 
     assert rig.on_disk() == {"n1", "n2"}
-    rig.writer._worker.thread.join(5)
-    assert not rig.writer._worker.thread.is_alive()
+    internals.writer_worker(rig.writer).thread.join(5)
+    assert not internals.writer_worker(rig.writer).thread.is_alive()
 
 
 async def test_r41_a_file_that_has_grown_is_rewritten(rig: Rig) -> None:
@@ -277,9 +280,9 @@ async def test_r41_a_file_that_has_grown_is_rewritten(rig: Rig) -> None:
         rig.writer.snapshot.record(MemberJoined(member(1 + number % 2 * 10_000)))
         rig.writer.snapshot.give_up(["n1", "n10001"])
         if number % 500 == 0:
-            rig.writer._next_write = 0.0
+            internals.next_write.set(rig.writer, 0.0)
             rig.join(2)
-            await soon(lambda: not rig.writer._busy)
+            await soon(lambda: not internals.writer_busy(rig.writer))
             sizes.append(rig.path.stat().st_size)
 
     assert rig.stats["snapshot_rewrites"] > 2
@@ -404,7 +407,7 @@ async def test_a_disk_that_hangs_does_not_keep_a_node_from_ending(
 
     assert "timed out writing the snapshot" in caplog.text
     disk.may_sync.set()
-    await asyncio.to_thread(writer._worker.thread.join, 5)
+    await asyncio.to_thread(internals.writer_worker(writer).thread.join, 5)
     await (await Rig(rig.path).open()).close()
 
 
@@ -419,7 +422,7 @@ async def test_cancelled_close_still_releases_the_file(disk: FaultyOs, tmp_path:
     disk.may_sync.set()
 
     await asyncio.gather(closing, return_exceptions=True)
-    await asyncio.to_thread(writer._worker.thread.join, 5)
+    await asyncio.to_thread(internals.writer_worker(writer).thread.join, 5)
     await (await Rig(rig.path).open()).close()
 
 
@@ -518,7 +521,9 @@ async def test_r24_a_stale_snapshot_brings_no_foreign_members(
     me = await start(stack, "me", tmp_path / "me")
 
     await until_alive([me, others[2]], {"me", "plain"})
-    await soon(lambda: me.node._rejoin is not None and me.node._rejoin._missing_rounds < 8)
+    await soon(
+        lambda: (rejoin := internals.rejoin(me.node)) and internals.missing_rounds(rejoin) < 8
+    )
     assert {m.name for m in me.members()} == {"me", "plain"}
     assert [alive(other) for other in others[:2]] == [{"key"}, {"label"}]
 

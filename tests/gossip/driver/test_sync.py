@@ -24,6 +24,7 @@ from gossip import (
     UserEvent,
 )
 from gossip.wire.address import join_host_port
+from tests.support import internals
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -127,7 +128,7 @@ def test_closing_while_starting_ends_both() -> None:
     cluster = SyncCluster(config("one"))
     with ThreadPoolExecutor(1) as threads:
         starting = threads.submit(cluster.start)
-        while cluster._thread is None:
+        while internals.sync_thread(cluster) is None:
             pass
         cluster.close()
 

@@ -86,7 +86,7 @@ class ChangesMachine(RuleBasedStateMachine):
     @invariant()
     def nobody_is_woken_for_nothing_or_kept_for_nobody(self) -> None:
         assert not any(task.done() for _, task in self.waiting)
-        assert len(self.changes._waiters) == len(self.waiting)
+        assert self.changes.waiting == len(self.waiting)
 
     def teardown(self) -> None:
         for _, task in self.waiting:

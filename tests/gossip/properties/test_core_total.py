@@ -39,6 +39,7 @@ from gossip.wire.serf import (
     encode_tags,
 )
 from gossip.wire.values import NodeFilter, TagFilter
+from tests.support import internals
 from tests.support import strategies as wire
 from tests.support.rigs import PORT, VSN, NodeRig, address_of, alive, ip_of
 
@@ -146,11 +147,14 @@ def check_bounds(rig: NodeRig) -> None:
     """S13: all collections are within their bounds. S6: this node is still a member."""
     node, membership = rig.node, rig.m
     assert len(node.intents.early) <= 16384
-    assert node.ring._count <= MAX_BUFFERED_EVENTS
-    assert len(membership.responder._relayed) <= MAX_RELAYED_PINGS
+    assert internals.buffered_events(node.ring) <= MAX_BUFFERED_EVENTS
+    assert membership.responder.relaying <= MAX_RELAYED_PINGS
     assert all(len(queue) <= 4096 for queue in membership.dissemination.queues)
-    assert len(membership._notices) <= 64
-    assert all(slot is None or len(slot[1]) <= MAX_IDS_PER_TIME for slot in node.queries._seen)
+    assert len(internals.notices(membership)) <= 64
+    assert all(
+        slot is None or len(slot[1]) <= MAX_IDS_PER_TIME
+        for slot in internals.seen_queries(node.queries)
+    )
     assert membership.own.info.addr == ip_of("me")
     assert node.members.get("me") is not None
     assert max(c.time for c in (node.member_clock, node.event_clock, node.query_clock)) < 2**40
@@ -267,6 +271,6 @@ def test_s13_all_state_expires_without_input() -> None:
     rig.advance(400)
 
     assert len(rig.node.intents.early) == 0
-    assert len(rig.m.responder._relayed) == 0
+    assert rig.m.responder.relaying == 0
     assert len(rig.m.dissemination) == 0
     assert len(rig.m.timers) < 10

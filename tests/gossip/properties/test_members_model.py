@@ -9,6 +9,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from gossip.swim.dissemination import GossipRing
 from gossip.swim.members import MemberTable, Record, Status
+from tests.support import internals
 from tests.support.effort import MACHINES
 from tests.support.rigs import info_of
 
@@ -114,8 +115,8 @@ class TableMachine(RuleBasedStateMachine):
         assert {record.info.name: record.status for record in self.table} == self.model
         assert len(self.table) == len(self.model)
         assert self.table.alive == list(self.model.values()).count(Status.ALIVE)
-        assert sorted(record.info.name for record in self.table._pool) == sorted(self.model)
-        assert sorted(record.info.name for record in self.table._probe_order) == sorted(self.model)
+        for records in (internals.member_pool(self.table), internals.probe_order(self.table)):
+            assert sorted(record.info.name for record in records) == sorted(self.model)
 
 
 TestTable = TableMachine.TestCase

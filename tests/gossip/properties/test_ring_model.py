@@ -8,6 +8,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from gossip.serf.lamport import LamportClock
 from gossip.serf.ring import EventRing, Verdict
 from gossip.wire.serf import UserEvent
+from tests.support import internals
 from tests.support.effort import MACHINES
 
 SIZE = 8
@@ -63,7 +64,7 @@ class RingMachine(RuleBasedStateMachine):
             newest[ltime % SIZE] = ltime
         expected = [(newest[slot], self.seen[newest[slot]]) for slot in sorted(newest)]
         assert self.ring.snapshot() == expected
-        assert self.ring._count == sum(len(events) for _, events in expected)
+        assert internals.buffered_events(self.ring) == sum(len(events) for _, events in expected)
 
     @invariant()
     def holes_are_where_nothing_is(self) -> None:

@@ -18,6 +18,7 @@ from gossip.events import (
 )
 from gossip.serf.lamport import LamportClock
 from gossip.serf.snapshot import Snapshot
+from tests.support import internals
 from tests.support.effort import MACHINES
 
 NAMES = st.sampled_from(["a", "b c", "näme", "\udcff", "alive: x", "", "x\nleave"])
@@ -120,7 +121,7 @@ class SnapshotMachine(RuleBasedStateMachine):
 
     @invariant()
     def the_file_and_what_is_to_be_appended_amount_to_the_events(self) -> None:
-        pending = b"".join(line + b"\n" for line in self.snapshot._pending)
+        pending = b"".join(line + b"\n" for line in internals.pending_lines(self.snapshot))
         seen = Snapshot.replay(self.file + pending, rejoin_after_leave=True)
         assert seen.alive == self.alive
         assert seen.failed == self.failed

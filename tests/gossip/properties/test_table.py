@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from gossip.swim.members import Status
 from gossip.wire.messages import Alive, Dead, PushPullNode, Suspect
+from tests.support import internals
 from tests.support.rigs import PORT, VSN, SwimRig, address_of, answer, ip_of
 
 if TYPE_CHECKING:
@@ -132,7 +133,7 @@ def test_s17_emitted_events_match_the_table(steps: list[Any]) -> None:
         assert there == {r.info.name for r in rig.m.table if not r.gone}
         assert rig.m.table.alive == sum(r.status is Status.ALIVE for r in rig.m.table)
         suspects = {r.info.name for r in rig.m.table if r.status is Status.SUSPECT}
-        assert set(rig.m.suspicions._held) == suspects
+        assert set(internals.suspicions(rig.m.suspicions)) == suspects
 
 
 @given(first=steps, second=steps)

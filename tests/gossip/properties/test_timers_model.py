@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from gossip.swim.timers import Timer, Timers
+from tests.support import internals
 from tests.support.effort import MACHINES
 
 
@@ -89,7 +90,7 @@ class TimersMachine(RuleBasedStateMachine):
         assert self.timers.next_at() == min((e.at for e in self.pending), default=None)
         assert len(self.timers) == len(self.pending)
         assert [e.order for e in self.every if e.timer.pending] == [e.order for e in self.pending]
-        assert len(self.timers._heap) <= 2 * len(self.pending) + 66
+        assert len(internals.timer_heap(self.timers)) <= 2 * len(self.pending) + 66
 
 
 TestTimers = TimersMachine.TestCase

@@ -34,6 +34,7 @@ from gossip.wire.messages import Alive
 from simulations.fixture.base import Options
 from simulations.fixture.virtual import VirtualCluster
 from simulations.replay.replay import Replay
+from tests.support import internals
 from tests.support.virtual_time import in_virtual_time
 
 OLD, NEW = b"old key " * 4, b"new key " * 2
@@ -106,13 +107,13 @@ def story(**settings):
             snapshot=folder / "snapshot",
             keyring_file=folder / "keyring",
         )
-        tape, pack, steps, starts, seen = own._recorder, packer(), [], [], set()
+        tape, pack, steps, starts, seen = internals.recorder(own), packer(), [], [], set()
 
         def add(step):  # a checkpoint follows the first step of each kind, and every 100th
             steps.append(pack(step))
             kind = step[0], frozenset(effect[0] for effect in step[3])
-            tape.ring.full = not {kind, tape._keys_saved} <= seen or len(steps) % 100 == 0
-            seen.update((kind, tape._keys_saved))
+            tape.ring.full = not {kind, internals.keys_saved(tape)} <= seen or len(steps) % 100 == 0
+            seen.update((kind, internals.keys_saved(tape)))
 
         tape.ring.add, tape.ring.overdue = add, True
         tape.ring.begin = lambda state, **_: starts.append((pack(state), len(steps)))
@@ -207,7 +208,7 @@ def test_a_name_conflict_replays(anonymous):
 
     accused, voter = map(replayed, in_virtual_time(run()))
     assert (accused.difference, voter.difference) == (None, None)
-    assert accused.node.name_conflict._votes == 3
+    assert internals.conflict_votes(accused.node.name_conflict) == 3
 
 
 def test_a_longer_suspicion_would_have_avoided_a_failure():
@@ -233,7 +234,7 @@ def test_the_ring_drops_its_older_half():
     async def run():
         pool = await pool_of(2, record_size=64 << 10)
         await asyncio.sleep(600)
-        size = sum(map(len, pool["node1"]._recorder.ring.chunks()))
+        size = sum(map(len, internals.recorder(pool["node1"]).ring.chunks()))
         data = await pool["node1"].record()
         await pool.close()
         return size, replayed(data)
@@ -251,10 +252,10 @@ def test_a_failure_pauses_the_recorder_and_not_the_node(broken, monkeypatch, cap
         own = pool["node1"]
         with monkeypatch.context() as patch:
             if broken == "step":
-                patch.setattr(own._recorder.ring, "add", None)
+                patch.setattr(internals.recorder(own).ring, "add", None)
             else:
                 patch.setattr(checkpoint, "MAX_ROWS", 5)
-                own._recorder.ring.full = True
+                internals.recorder(own).ring.full = True
             await own.fire("still-works")
             await asyncio.sleep(5)
         assert await pool.events("node2") == [("still-works", b"")]
@@ -316,8 +317,8 @@ def test_damaged_files_are_refused(damage, message, monkeypatch):
         ([("gossip.aio.Cluster", [])], [[0]]),
         ([("gossip.serf.node.partial", [])], [[0]]),
         ([("gossip.serf.node.Node", ["__class__"])], [[0, None]]),
-        ([], [["list", [checkpoint._METHOD, "text", "format"]]]),
-        ([], [["list", [checkpoint._CLASS, "builtins.type"]]]),
+        ([], [["list", [internals.method_tag(checkpoint), "text", "format"]]]),
+        ([], [["list", [internals.class_tag(checkpoint), "builtins.type"]]]),
     ],
 )
 def test_a_checkpoint_can_name_only_the_core(state):
@@ -354,8 +355,8 @@ async def test_a_closed_connection_is_freed_without_a_garbage_collection():
     async with Cluster(config) as cluster:
         gc.disable()
         try:
-            exchange = cluster.node.accept(("127.0.0.1", 1), cluster._clock())
-            exchange.fail("reset", cluster._clock())
+            exchange = cluster.node.accept(("127.0.0.1", 1), internals.clock(cluster)())
+            exchange.fail("reset", internals.clock(cluster)())
             reader = weakref.ref(exchange.reader)
             del exchange
             assert reader() is None

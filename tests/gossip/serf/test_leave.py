@@ -11,6 +11,7 @@ from gossip.serf.leave import INTENT_LEAD, Lifecycle
 from gossip.serf.tags import encode_own_tags
 from gossip.wire.messages import Ack, Dead, Ping, UserMessage
 from gossip.wire.serf import LeaveIntent, decode_serf, encode_tags
+from tests.support import internals
 from tests.support.rigs import NodeRig, address_of
 
 OURS, GENUINE = encode_own_tags({}), encode_tags({})
@@ -126,7 +127,8 @@ def test_r22_with_nobody_answering_a_leave_is_over_in_time(meta: bytes, members:
 @pytest.mark.parametrize("meta", [OURS, GENUINE])
 def test_r22_with_a_backlog_that_never_ends_a_leave_is_over_in_time(meta: bytes) -> None:
     rig = rig_with("ann", "bob", meta=meta, broadcast_timeout=2.0, leave_propagate_delay=1.0)
-    rig.m.dissemination.ring._ring.clear()  # without targets the queue never drains
+    # Without targets the queue never drains.
+    internals.gossip_ring(rig.m.dissemination.ring).clear()
 
     rig.node.leave(rig.now)
 

@@ -23,7 +23,7 @@ from gossip.wire.serf import (
     decode_tags,
     encode_tags,
 )
-from tests.support.rigs import PORT, VSN, NodeRig, address_of, alive, answer, ip_of
+from tests.support.rigs import PORT, VSN, NodeRig, address_of, alive, answer, ip_of, queued_in
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -172,7 +172,7 @@ def test_a_new_event_is_delivered_and_forwarded_byte_for_byte() -> None:
     rig.hear(odd, source=address_of("ann"))
 
     assert user_events(rig) == [UserEvent(4, "x", b"", coalesce=False)]
-    assert [b.message for tier in rig.m.dissemination.events._tiers for b in tier] == [odd.encode()]
+    assert queued_in(rig.m.dissemination.events) == [odd.encode()]
     assert rig.node.event_clock.time == 5
 
 

@@ -12,6 +12,7 @@ from gossip.serf.rejoin import LOOK_INTERVAL, MAX_PER_ROUND, MISSING_ROUNDS, MIS
 from gossip.serf.snapshot import CLOCK_GAP, Snapshot
 from gossip.wire.address import join_host_port
 from gossip.wire.serf import Query, StateSync
+from tests.support import internals
 from tests.support.rigs import PORT, NodeRig, address_of
 
 if TYPE_CHECKING:
@@ -182,7 +183,7 @@ def test_r15_lone_node_retries_with_bounded_backoff() -> None:
     for _ in range(9):
         refuse(rig, wake(rig))
         tried_at.append(rig.now)
-        while not rig.node._rejoin or not (dialled := wake(rig)):
+        while not internals.rejoin(rig.node) or not (dialled := wake(rig)):
             rig.advance(0.25)
         refuse(rig, dialled)
 

@@ -18,6 +18,7 @@ from gossip.serf.ring import EventRing, Verdict
 from gossip.serf.tags import encode_own_tags
 from gossip.swim.timers import Timers
 from gossip.wire.serf import UserEvent, encode_tags
+from tests.support import internals
 from tests.support.rigs import NodeRig
 
 
@@ -244,5 +245,5 @@ def test_s13_tracking_of_missing_members_is_bounded() -> None:
         rig.announce(f"nobody-{number}", number / 1000)
         rig.timers.run_due(number / 1000)
 
-    assert len(rig.repair._names) <= 256
+    assert len(internals.repair_names(rig.repair)) <= 256
     assert len([at for at in rig.asked if at < 60]) == REQUESTS_PER_MINUTE

@@ -6,6 +6,7 @@ import pytest
 
 from gossip.serf.ring import MAX_BUFFERED_EVENTS, EventRing, Verdict
 from gossip.wire.serf import UserEvent
+from tests.support import internals
 
 NEW, DUPLICATE, TOO_OLD = Verdict.NEW, Verdict.DUPLICATE, Verdict.TOO_OLD
 
@@ -99,4 +100,4 @@ def test_s13_events_of_one_time_are_bounded_and_newer_times_make_room() -> None:
     assert verdicts.count(NEW) == MAX_BUFFERED_EVENTS
     assert verdicts[-5:] == [Verdict.OVER_LIMIT] * 5
     assert later == [NEW]
-    assert ring._count == 1
+    assert internals.buffered_events(ring) == 1

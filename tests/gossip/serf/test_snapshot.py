@@ -27,6 +27,7 @@ from gossip.serf.snapshot import (
     MIN_COMPACT_SIZE,
     Snapshot,
 )
+from tests.support import internals
 
 GENUINE = b"""alive: one 127.0.0.1:7946
 clock: 1
@@ -269,7 +270,7 @@ def test_r39_slow_disk_uses_bounded_memory_and_loses_no_state() -> None:
     snapshot.record(MemberJoined(member("b")))
 
     assert snapshot.must_be_rewritten(0, 0)
-    assert len(snapshot._pending) == MAX_PENDING
+    assert len(internals.pending_lines(snapshot)) == MAX_PENDING
     assert set(Snapshot.replay(snapshot.image()).alive) == {"a", "b"}
     assert not snapshot.must_be_rewritten(0, 0)
     assert not snapshot.unsaved
@@ -389,7 +390,8 @@ def test_s8_clock_skip_is_reserved_before_use() -> None:
         assert not snapshot.reserve(), "once"
         leaps.append(clock.upcoming)
         file += snapshot.take()
-        assert Snapshot.replay(snapshot.image())._reserved == snapshot._reserved
+        replayed = Snapshot.replay(snapshot.image())
+        assert internals.reserved_times(replayed) == internals.reserved_times(snapshot)
 
     assert leaps == [21 + CLOCK_GAP, 21 + 2 * CLOCK_GAP, 21 + 3 * CLOCK_GAP]
 

@@ -9,6 +9,7 @@ import pytest
 
 from gossip.swim import broadcast as module
 from gossip.swim.broadcast import LOOKAHEAD, MAX_TOLD, Broadcast, TransmitQueue, retransmit_limit
+from tests.support import internals
 
 if TYPE_CHECKING:
     from types import FrameType
@@ -34,7 +35,7 @@ def take(queue: TransmitQueue, target: Address = ANN, *, room: int = 1400) -> li
 
 
 def only(queue: TransmitQueue) -> Broadcast:
-    (broadcast,) = queue._index.values()
+    (broadcast,) = internals.broadcast_index(queue).values()
     return broadcast
 
 
@@ -126,10 +127,10 @@ def test_oldest_finished_broadcast_is_forgotten_first() -> None:
         queue.push(b"%d" % number, 0.0, subject=f"node-{number % 7}" if number % 2 else None)
         take(queue)
 
-    assert len(queue._finished) == MAX_TOLD
-    assert len(queue._index) <= MAX_TOLD
-    assert b"0" not in queue._index
-    assert b"%d" % (MAX_TOLD + 2) in queue._index
+    assert len(internals.finished_broadcasts(queue)) == MAX_TOLD
+    assert len(internals.broadcast_index(queue)) <= MAX_TOLD
+    assert b"0" not in internals.broadcast_index(queue)
+    assert b"%d" % (MAX_TOLD + 2) in internals.broadcast_index(queue)
 
 
 def test_late_duplicate_does_not_finish_a_broadcast_twice() -> None:

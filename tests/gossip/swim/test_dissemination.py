@@ -19,6 +19,7 @@ from gossip.swim.dissemination import (
 )
 from gossip.swim.members import Record, Status
 from gossip.swim.timers import Timers
+from tests.support import internals
 from tests.support.rigs import SwimRig, address_of, alive, info_of
 
 if TYPE_CHECKING:
@@ -96,8 +97,8 @@ def test_backlog_shortens_the_wait_for_the_last_copies() -> None:
 
     rig.run(0.1)
 
-    assert rig.d._tick is not None
-    assert rig.d._tick.at <= rig.now + 0.2
+    assert internals.tick(rig.d) is not None
+    assert internals.tick(rig.d).at <= rig.now + 0.2
 
 
 def test_every_copy_goes_to_a_different_member() -> None:

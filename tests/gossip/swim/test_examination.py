@@ -7,6 +7,7 @@ from gossip.swim.examination import MAX_EXAMINATIONS, restart_grace
 from gossip.swim.exchange import Exchange, PingExchange
 from gossip.swim.members import Status
 from gossip.wire.messages import Ack, Dead, IndirectPing, Nack, Ping, Suspect
+from tests.support import internals
 from tests.support.rigs import PORT, STRANGER, VSN, SwimRig, address_of, alive, ip_of
 
 STEP = 0.005
@@ -136,7 +137,7 @@ def test_one_other_answer_between_resets_prevents_the_verdict(connect):
 @pytest.mark.parametrize("ignored", [IndirectPing, Ping])
 def test_the_verdict_waits_for_a_silent_member(ignored):
     scene = Scene()
-    scene.m.timers.cancel(scene.m.prober._tick)  # a probe would make it suspect
+    scene.m.timers.cancel(internals.tick(scene.m.prober))  # a probe would make it suspect
     scene.answers = lambda message, to: (type(message), to) != (ignored, address_of("m0"))
 
     assert scene.play(3.5) is Status.SUSPECT

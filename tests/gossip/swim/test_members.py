@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from gossip.swim.members import MemberTable, Record, Status, supersedes
+from tests.support import internals
 from tests.support.rigs import info_of
 
 if TYPE_CHECKING:
@@ -154,8 +155,9 @@ def test_newcomers_take_a_random_place_in_the_order() -> None:
     for seed in range(600):
         table, records = table_of(3, seed=seed)
         newcomer = table.add(info_of("new"), 0.0)
-        places[table._probe_order.index(newcomer)] += 1
-        assert sorted(map(id, table._probe_order)) == sorted(map(id, [*records, newcomer]))
+        order = internals.probe_order(table)
+        places[order.index(newcomer)] += 1
+        assert sorted(map(id, order)) == sorted(map(id, [*records, newcomer]))
 
     assert set(places) == {0, 1, 2, 3}
     assert min(places.values()) > 100
@@ -185,7 +187,7 @@ def test_removal_in_the_middle_of_a_round_skips_nobody() -> None:
     victim = first[0]
     assert victim is not None
 
-    table._remove_where(lambda record: record is victim)
+    internals.remove_where(table)(lambda record: record is victim)
     rest = [table.next_to_probe(never, own) for _ in range(3)]
 
     assert len({id(record) for record in [*first, *rest]}) == 5

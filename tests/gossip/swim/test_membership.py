@@ -9,6 +9,7 @@ import pytest
 from gossip.errors import ConfigError
 from gossip.swim.members import Status
 from gossip.wire.messages import Alive, Dead, Message, Nack, Suspect
+from tests.support import internals
 from tests.support.rigs import PORT, STRANGER, VSN, SwimRig, address_of, alive, info_of, ip_of
 
 if TYPE_CHECKING:
@@ -648,7 +649,7 @@ def test_refusals_that_are_remembered_have_a_bound() -> None:
     for number in range(1000):
         rig.delegate.refused[f"node-{number}"] = f"node-{number} is not ours"
         rig.hear(alive(f"node-{number}"))
-    assert len(rig.m._refusals) == 64
+    assert len(internals.refusals(rig.m)) == 64
 
 
 def test_pending_notices_are_bounded() -> None:

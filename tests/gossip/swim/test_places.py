@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gossip.swim.places import REPORT_INTERVAL, Bounds, Places, network_of
+from tests.support import internals
 
 
 class Listener:
@@ -157,4 +158,5 @@ def test_every_bound_holds_whatever_happens(
             assert max(counts.values(), default=0) <= per_address
     for holder in list(open_):
         places.free(holder)
-    assert (len(places), places._peers, places._silent) == (0, {}, {True: {}, False: {}})
+    assert (len(places), internals.peers(places)) == (0, {})
+    assert internals.silent_peers(places) == {True: {}, False: {}}

@@ -11,6 +11,7 @@ from gossip.swim.exchange import PingExchange
 from gossip.swim.members import Status
 from gossip.swim.responder import MAX_RELAYED_PINGS
 from gossip.wire.messages import Ack, IndirectPing, Nack, Ping, Suspect
+from tests.support import internals
 from tests.support.rigs import PORT, STRANGER, VSN, SwimRig, address_of, alive, ip_of, read_stream
 
 OWN: dict[str, Any] = {"source_addr": ip_of("me"), "source_port": PORT, "source_node": "me"}
@@ -27,7 +28,7 @@ def next_ping(rig: SwimRig) -> Ping:
     """Let time pass until we ping somebody of our own accord."""
     pings: list[Ping] = []
     while not pings:
-        rig.advance_until(lambda: rig.m._packets)
+        rig.advance_until(rig.has_packets)
         pings = [message for message, _ in rig.sent() if isinstance(message, Ping)]
     return pings[0]
 
@@ -87,7 +88,7 @@ def test_every_probe_has_a_number_of_its_own() -> None:
 
 def test_sequence_numbers_wrap_to_zero() -> None:
     rig = rig_with("ann")
-    rig.m.prober._seq_no = 2**32 - 1
+    internals.seq_no.set(rig.m.prober, 2**32 - 1)
 
     assert next_ping(rig).seq_no == 0
 
@@ -111,13 +112,13 @@ def test_nacks_that_nobody_waits_for_are_counted() -> None:
 
 def test_broadcasts_piggyback_on_pings() -> None:
     rig = rig_with("ann", eager=False)
-    rig.advance_until(lambda: rig.m.prober._probe)  # its packet is still to be looked at
+    rig.advance_until(rig.probe)  # its packet is still to be looked at
     rig.m.prober.abandon()
     rig.m.take_packets()
     rig.hear(alive("bob"), source=address_of("ann"))
     rig.hear(alive("cat"), source=STRANGER)
 
-    rig.m.prober._begin(rig.now)
+    internals.begin_probe(rig.m.prober)(rig.now)
 
     ((messages, to),) = rig.packets()
     others = {"ann": alive("cat"), "bob": alive("cat"), "cat": alive("bob")}  # ann sent bob's
@@ -180,7 +181,7 @@ def test_a_relayed_ack_within_the_interval_is_a_success() -> None:
     rig.hear(Ack(ping.seq_no), source=address_of("bob"))
 
     assert rig.m.awareness.score == 0
-    assert rig.m.prober._probe is None or rig.m.prober._probe.seq_no != ping.seq_no
+    assert (probe := rig.probe()) is None or probe.seq_no != ping.seq_no
     assert rig.delegate.rtts == []
 
 
@@ -200,7 +201,7 @@ def test_no_tcp_ping_when_it_is_switched_off_or_not_understood() -> None:
 def test_r04_an_answer_over_tcp_keeps_a_member_alive_and_is_reported_once() -> None:
     rig = rig_with("ann")
     for _ in range(3):
-        rig.advance_until(lambda: rig.m._dials)
+        rig.advance_until(rig.has_dials)
         answer_tcp_ping(rig)
     rig.advance(0.5)
 
@@ -219,7 +220,7 @@ def test_r04_udp_ack_clears_tcp_only_status_and_a_relapse_is_reported() -> None:
     rig.hear(Ack(next_ping(rig).seq_no))
     recovered = rig.m.prober.tcp_only.names()
     next_ping(rig)
-    rig.advance_until(lambda: rig.m._dials)
+    rig.advance_until(rig.has_dials)
     answer_tcp_ping(rig)
     rig.advance(1)
 
@@ -240,7 +241,7 @@ def test_r51_a_tcp_ping_lives_no_longer_than_its_probe() -> None:
     rig = rig_with("ann")
     next_ping(rig)
     started = rig.now
-    rig.advance_until(lambda: rig.m._dials)
+    rig.advance_until(rig.has_dials)
     (dial,) = rig.dials()
 
     dial.connected(rig.now)
@@ -337,7 +338,7 @@ def test_only_members_that_nack_count_as_expected() -> None:
 def test_a_failed_tcp_ping_does_not_save_a_member() -> None:
     rig = rig_with("ann")
     next_ping(rig)
-    rig.advance_until(lambda: rig.m._dials)
+    rig.advance_until(rig.has_dials)
     (dial,) = rig.dials()
 
     dial.fail("refused", rig.now)
@@ -350,7 +351,7 @@ def test_refused_tcp_ping_shortens_the_wait_without_a_health_penalty() -> None:
     rig = rig_with("ann", "bob", "cat")
     target = next_ping(rig).node
     started = rig.now
-    rig.advance_until(lambda: rig.m._dials)
+    rig.advance_until(rig.has_dials)
     (dial,) = rig.dials()
 
     dial.refuse(rig.now)
@@ -363,7 +364,7 @@ def test_refused_tcp_ping_shortens_the_wait_without_a_health_penalty() -> None:
 def test_an_indirect_ack_after_a_refused_tcp_ping_still_saves_the_member() -> None:
     rig = rig_with("ann", "bob")
     ping = next_ping(rig)
-    rig.advance_until(lambda: rig.m._dials)
+    rig.advance_until(rig.has_dials)
     (dial,) = rig.dials()
     dial.refuse(rig.now)
 
@@ -392,7 +393,7 @@ def test_ping_to_a_suspect_has_a_checksum_if_supported(vsn: bytes, first_byte: i
     rig.hear(Suspect(1, "ann", "bob"))
     rig.quiet()
 
-    rig.advance_until(lambda: rig.m.prober._probe)
+    rig.advance_until(rig.probe)
 
     ((data, to),) = rig.m.take_packets()
     assert to == address_of("ann")
@@ -578,7 +579,7 @@ def test_nack_is_sent_only_on_request() -> None:
     rig.advance(5)
 
     assert rig.sent() == []
-    assert rig.m.responder._relayed == {}
+    assert rig.m.responder.relaying == 0
 
 
 def test_without_source_fields_answers_go_where_the_request_came_from() -> None:
@@ -617,15 +618,15 @@ def test_s13_pings_for_others_are_bounded() -> None:
     for number in range(MAX_RELAYED_PINGS + 10):
         rig.hear(request(seq_no=number))
 
-    assert len(rig.m.responder._relayed) == MAX_RELAYED_PINGS
+    assert rig.m.responder.relaying == MAX_RELAYED_PINGS
     assert rig.stats["relayed_pings_dropped"] == 10
     rig.advance(0.5)
-    assert len(rig.m.responder._relayed) == 0
+    assert rig.m.responder.relaying == 0
 
 
 def next_packet_with_ping(rig: SwimRig) -> list[Any]:
     while True:
-        rig.advance_until(lambda: rig.m._packets)
+        rig.advance_until(rig.has_packets)
         for messages, _ in rig.packets():
             if isinstance(messages[0], Ping):
                 return messages

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeVar
 
 from gossip.swim.timers import COMPACT_ABOVE, Timers
+from tests.support import internals
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -112,6 +113,6 @@ def test_cancelled_calls_do_not_pile_up() -> None:
     for _ in range(10_000):
         timers.cancel(timers.call_at(1000.0, lambda _now: None))
 
-    assert len(timers._heap) <= 2 * COMPACT_ABOVE + 2
+    assert len(internals.timer_heap(timers)) <= 2 * COMPACT_ABOVE + 2
     assert len(timers) == 1
     assert timers.next_at() == 0.5

@@ -17,6 +17,7 @@ from simulations.scenarios.support.recorder import Recorder
 from simulations.scenarios.support.switches import ALL, PAPER, Component, only
 from simulations.world.chains import NOTHING, depths_of
 from simulations.world.world import MAX_BACKLOG
+from tests.support import internals
 
 if TYPE_CHECKING:
     from gossip.wire.address import Address
@@ -92,12 +93,12 @@ def test_a_blocked_node_keeps_a_bounded_backlog() -> None:
     world.block(blocked, 1.0)
 
     for _ in range(MAX_BACKLOG + 10):
-        world._arrive(blocked.address, b"", other, NOTHING)
+        internals.arrive(world)(blocked.address, b"", other, NOTHING)
     overflowed = world.covered["packets_overflowed"]
     world.run(1.1)
     before = world.covered["packets_overflowed"]
     world.block(blocked, 1.0)
-    world._arrive(blocked.address, b"", other, NOTHING)
+    internals.arrive(world)(blocked.address, b"", other, NOTHING)
 
     assert overflowed == 10
     assert world.covered["packets_overflowed"] == before, "the backlog was read meanwhile"
@@ -109,7 +110,7 @@ def test_a_blocked_node_keeps_a_bounded_backlog() -> None:
 def pieces() -> list[object]:
     """What a switch replaces."""
     status = vars(probe_module)["Status"]
-    return [Suspicions.confirm, Membership._warn, LocalClock.enter, status]
+    return [Suspicions.confirm, internals.warn(Membership), LocalClock.enter, status]
 
 
 def test_only_patches_the_core_and_restores_it() -> None:

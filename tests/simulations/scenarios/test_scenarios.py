@@ -14,7 +14,7 @@ from matplotlib.figure import Figure
 from simulations import scenarios
 from simulations.__main__ import main
 from simulations.reports import plots
-from simulations.reports.report import Part, _lines_of, as_json, document, fitted
+from simulations.reports.report import Part, as_json, document, fitted, lines_of
 from simulations.reports.scenario import (
     Case,
     Curve,
@@ -81,7 +81,7 @@ EXAMPLE = Scenario(
 
 def as_markdown(parts: list[Part], size: Size, seed: int, *, with_plots: bool) -> str:
     """Render the report as Markdown."""
-    return "\n".join(_lines_of(parts, size, seed, with_plots=with_plots)) + "\n"
+    return "\n".join(lines_of(parts, size, seed, with_plots=with_plots)) + "\n"
 
 
 def part_of(scenario: Scenario) -> Part:

@@ -22,6 +22,7 @@ from simulations.world.shared import (
     _copied_member,
 )
 from simulations.world.trace import Trace
+from tests.support import internals
 from tests.support.rigs import VSN, info_of
 
 
@@ -93,7 +94,7 @@ def test_identical_views_share_storage() -> None:
 
 def test_the_figures_of_a_scale_run(monkeypatch: pytest.MonkeyPatch) -> None:
     peaks = iter([2**20, 2**20 + 40 * 50**2])  # the real peak depends on earlier tests
-    monkeypatch.setattr(scale, "_memory", lambda: next(peaks))
+    monkeypatch.setattr(scale, internals.peak_memory.name, lambda: next(peaks))
 
     figures = scale.measure(50, seconds=1.0)
 
@@ -175,8 +176,8 @@ def test_shared_order_stays_a_permutation(size: int, seed: int) -> None:
     everybody = {info.name for info in shared.infos}
     before = [record.info.name for record in order]
     table = MemberTable(rng)
-    table._by_name = rows  # type: ignore[assignment]
-    table._pool = order  # type: ignore[assignment]
+    internals.members_by_name.set(table, rows)
+    internals.member_pool.set(table, order)
 
     chosen = table.choose(size + 1, lambda record: record.info.name != "m0")
     rng.shuffle(order)

@@ -17,6 +17,7 @@ from agent.config.schema import Ports
 from agent.version import REVISION, VERSION
 from gossip.events import NameConflictLost
 from gossip.serf.leave import Lifecycle
+from tests.support import internals
 from tests.support.agents import TestAgent, eventually, running
 
 if TYPE_CHECKING:
@@ -438,7 +439,7 @@ async def test_leave_goes_on_when_its_client_goes_away() -> None:
         await joined(b, a)
         _, writer = await asyncio.open_connection("127.0.0.1", b.port)
         writer.write(b"PUT /v1/agent/leave HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        await eventually(lambda: b.agent._leaving is not None)
+        await eventually(lambda: internals.leaving(b.agent) is not None)
         writer.close()
         assert await asyncio.wait_for(asyncio.shield(b.agent.finished), 10) == 0
 
@@ -481,7 +482,7 @@ async def test_retry_join_gives_up_after_retry_max() -> None:
 async def test_r14_an_agent_that_loses_its_name_ends_with_status_1() -> None:
     async with running("a", pool={"resolve_name_conflicts": True}) as a:
         cluster = a.agent.cluster
-        await eventually(lambda: bool(cluster._subscriptions))  # the agent follows events by now
+        await eventually(lambda: internals.subscriptions(cluster))  # the agent follows events
         cluster.node.lifecycle = Lifecycle.LOST_NAME
         cluster.node.notify(NameConflictLost("a", votes=0, voters=2), 0.0)
         await cluster.fire("wake-up")

@@ -25,7 +25,7 @@ async def register(one: TestAgent, **fields: Any) -> None:
 async def waiting_for(one: TestAgent, known: str, wait: str = "20s") -> asyncio.Task[Answer]:
     """Start a blocking query with this hash."""
     task = asyncio.create_task(one.get(f"{PATH}?hash={known}&wait={wait}"))
-    await eventually(lambda: one.agent.local._waiters)
+    await eventually(lambda: one.agent.local.waiting)
     return task
 
 
@@ -85,7 +85,7 @@ async def test_a_timeout_returns_the_unchanged_service(one: TestAgent) -> None:
     known = (await one.get(PATH)).headers[HASH]
     answer = await one.get(f"{PATH}?hash={known}&wait=10ms")
     assert (answer.status, answer.headers[HASH]) == (200, known)
-    assert not one.agent.local._waiters
+    assert not one.agent.local.waiting
 
 
 async def test_deregistration_ends_the_wait_with_404(one: TestAgent) -> None:

@@ -15,6 +15,7 @@ from agent.store.etcd.client import EtcdClient, EtcdError, encode, span
 from agent.store.watch import Topic
 from agent.store.writes import ConflictError, CreateSession, KeyOperation
 from gossip.errors import ConfigError
+from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.etcd import contents, leading, opened, put
 
@@ -84,7 +85,9 @@ async def test_a_busy_server_does_not_starve_another(a, b):
 
 async def test_a_leader_replaced_between_checking_and_sending_changes_nothing(etcd, a, b):
     async def pause(send):
-        await etcd.members[0].call("lease/revoke", {"ID": a.engine.election._lease})
+        await etcd.members[0].call(
+            "lease/revoke", {"ID": internals.election_lease(a.engine.election)}
+        )
         async with leading(b, "b"):
             return await send()
 

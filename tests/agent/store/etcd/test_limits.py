@@ -24,6 +24,7 @@ from agent.store.rules.draft import Draft
 from agent.store.sqlite import Loaded
 from agent.store.writes import CreateSession, EndSessions, KeyOperation, Txn
 from gossip.errors import GossipError
+from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.etcd import contents, etcd_cluster, leading, opened, put
 
@@ -33,7 +34,7 @@ LARGE = bytes(512 * 1024)
 
 async def fill(etcd, entries):
     client = EtcdClient(EtcdSettings(etcd.url()))
-    await transfer._write_etcd(client, Loaded(2, entries), lambda *_: None)
+    await internals.write_etcd(transfer)(client, Loaded(2, entries), lambda *_: None)
     await client.close()
 
 

@@ -77,6 +77,7 @@ async def eventually(
         if now() >= deadline:
             break
         await asyncio.sleep(every)
-    text = (what if isinstance(what, str) else what()) or getattr(condition, "__code__", condition)
+    place: object = getattr(condition, "__code__", condition)
+    text = (what if isinstance(what, str) else what()) or place
     reason = f" (last error: {error})" if error else ""
     raise TimeoutError(f"not within {within:g} s: {text}{reason}") from error

@@ -13,6 +13,7 @@ from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings
 from agent.version import BUILD
 from gossip.events import Member, MemberStatus
+from tests.support import internals
 from tests.support.agents import agent_config, eventually
 from tests.support.virtual_time import in_virtual_time
 
@@ -145,8 +146,8 @@ def test_s13_the_index_does_not_outgrow_the_pool() -> None:
         index.add("changes", f"id-{number}")
         index.add(f"gone-{number}", f"gone-{number}")
         del index.pool[f"gone-{number}"]
-    for stored in (index.ids._ids, index.ids._names):
-        assert len(stored._names) <= max(MIN_PURGE, 2 * len(index.pool)) + 1
+    for stored in (internals.known_ids(index.ids), internals.known_names(index.ids)):
+        assert len(internals.indexed_names(stored)) <= max(MIN_PURGE, 2 * len(index.pool)) + 1
     for number in range(40):
         assert index.add("another", f"id-{number}") is not None
 
@@ -282,11 +283,11 @@ def test_the_name_of_a_failed_member_is_free_after_the_reclaim_time(
             await pool.start()
         await web1.cluster.join(["{}:{}".format(*a.cluster.local_address)])
         await web1.stop()
-        await eventually(lambda: "web1" not in alive(a), seconds=60)
+        await eventually(lambda: "web1" not in alive(a), within=60)
         failed_at = clock()
 
         await newcomer.cluster.join(["{}:{}".format(*a.cluster.local_address)])
-        await eventually(lambda: "WEB1" in alive(a), seconds=120)
+        await eventually(lambda: "WEB1" in alive(a), within=120)
 
         assert clock() > failed_at + 30
         for pool in (a, newcomer):

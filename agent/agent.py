@@ -149,6 +149,7 @@ class Agent:
             rule=self._lan_rule,
             node_id=node_id,
             snapshot=config.snapshot_path("local"),
+            event_log=config.events_dir and config.events_dir / "log",
             keyring_file=config.keyring_path("local"),
             seeds=SeedSettings.of(config),
             give_up=self._give_up,

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from gossip.errors import (
         ConfigError,
         ConfigTypeError,
+        CursorError,
         GossipError,
         JoinError,
         LimitError,
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
     from gossip.events import (
         DeclaredFailed,
         Event,
+        EventsMissed,
         Gap,
         Member,
         MemberFailed,
@@ -63,8 +65,10 @@ __all__ = [
     "ConfigError",
     "ConfigTypeError",
     "Coordinate",
+    "CursorError",
     "DeclaredFailed",
     "Event",
+    "EventsMissed",
     "FiredEvent",
     "Gap",
     "GossipError",
@@ -107,6 +111,7 @@ _HOMES = {
     "gossip.errors": {
         "ConfigError",
         "ConfigTypeError",
+        "CursorError",
         "GossipError",
         "JoinError",
         "LimitError",

@@ -1,7 +1,7 @@
 """Cluster: a member of a gossip pool for asyncio applications.
 
 A cluster owns a `gossip.serf.node.Node` (the protocol logic), a `gossip.driver.Driver` (the network
-I/O) and the snapshot and keyring files. Application calls go to the node and wake the driver. The
+I/O) and the files of snapshot, event log and keyring. Application calls go to the node and wake the driver. The
 node's output goes to subscribers and waiting callers.
 """
 
@@ -17,20 +17,23 @@ from typing import TYPE_CHECKING, Self
 from gossip.api.admission import Admission
 from gossip.api.insight import PoolInsight
 from gossip.api.keys import KeyManager
+from gossip.api.publishing import Publisher
 from gossip.api.queries import QueryHandlers, QueryReplies
 from gossip.api.retry import Joiner
 from gossip.api.subscriptions import Subscription
 from gossip.arguments import checked_names, checked_payload, checked_tags, checked_text
 from gossip.config import Config
 from gossip.driver.driver import Driver
+from gossip.driver.event_log_file import EventLogWriter
 from gossip.driver.history import JoinHistory
 from gossip.driver.keyring_file import KeyringFile
 from gossip.driver.notices import NoticeLog
 from gossip.driver.own_address import OwnAddress
 from gossip.driver.snapshot_file import SnapshotWriter
 from gossip.errors import GossipError, LimitError, RecordError, config_error
-from gossip.events import MemberStatus, QueryReceived
+from gossip.events import EventsMissed, MemberStatus, QueryReceived, UserEvent
 from gossip.recording.recorder import Recorder
+from gossip.serf.event_log.log import EventLog
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
 from gossip.serf.outgoing_queries import Question
@@ -43,7 +46,8 @@ if TYPE_CHECKING:
     from types import TracebackType
 
     from gossip.api.queries import QueryHandler
-    from gossip.events import Admit
+    from gossip.events import Admit, Event
+    from gossip.serf.event_log.entries import Mark
     from gossip.serf.key_queries import KeyChange
 
 __all__ = ["Cluster", "Subscription"]
@@ -68,6 +72,8 @@ class Cluster(PoolInsight):
             function, called on the event loop. If it raises, the members are rejected.
         snapshot: file that stores members and clocks, in Serf's format. After a restart the node
             rejoins its pool and delivers the events that it missed, but not the earlier ones.
+        event_log: file that stores recent user events with their payloads. After a restart no event
+            is repeated, and cursors stay valid. None keeps the log in memory only.
         keyring_file: file that stores the keys, as in Serf and Consul. An existing file overrides
             the configured keys; a missing one is created from them. None keeps keys in memory only.
         rng: random choices; None seeds one from the system.
@@ -79,6 +85,7 @@ class Cluster(PoolInsight):
         *,
         admit: Admit | None = None,
         snapshot: Path | str | None = None,
+        event_log: Path | str | None = None,
         keyring_file: Path | str | None = None,
         rng: random.Random | None = None,
     ) -> None:
@@ -95,6 +102,9 @@ class Cluster(PoolInsight):
         self._snapshot_path = None if snapshot is None else Path(snapshot)
         self._snapshot: SnapshotWriter | None = None
         self._history = JoinHistory()
+        self._event_log_path = None if event_log is None else Path(event_log)
+        self._event_log: EventLogWriter | None = None
+        self._publisher = Publisher(self.feed, self._subscriptions)
         self._keyring_file = (
             KeyringFile(Path(keyring_file), self._clock, self._driver.wake)
             if keyring_file
@@ -152,6 +162,7 @@ class Cluster(PoolInsight):
                 )
                 self._snapshot.meter = self._meter
                 self._history = self._snapshot.history
+            event_log = await self._open_event_log()
             port = await self._driver.bind(machine, normal_ip(self.config.bind), self.config.port)
             if self._closed:
                 raise GossipError("the cluster was closed while it started")
@@ -177,12 +188,14 @@ class Cluster(PoolInsight):
                 keyring=keyring,
                 admit=admit,
                 snapshot=self._snapshot.snapshot if self._snapshot else None,
+                event_log=event_log,
                 save_keys=save_keys,
             )
         except BaseException:
             await self.close()
             raise
         self._history.resume(self._node)
+        self.feed.open(event_log)
         if self._recorder is not None:
             self._recorder.attach(self._node, self._clock())
         self.joiner.start(self._node, self._history, machine)
@@ -201,6 +214,11 @@ class Cluster(PoolInsight):
             await self._keyring_file.close()
         if self._node is not None:
             self._node.close_queries(self._clock())
+            self._publish_events(self._node)
+        if self._event_log is not None:
+            await self._event_log.close()
+        self._publisher.close()
+        self.feed.close()
         for subscription in list(self._subscriptions):
             subscription.close()
         self._close_changes()
@@ -329,7 +347,8 @@ class Cluster(PoolInsight):
     async def fire(self, name: str, payload: bytes = b"", *, coalesce: bool = True) -> int:
         """Fire a user event to every member, ourselves included; returns its Lamport time.
 
-        Callers wait when events are fired faster than the pool's event ring allows.
+        Callers wait when events are fired faster than the pool's event ring allows. With a log
+        file, the event is written before this returns, unless that takes over 0.25 s.
 
         Raises:
             LimitError: name and payload exceed the limit; nothing was sent.
@@ -344,8 +363,13 @@ class Cluster(PoolInsight):
                 await asyncio.sleep(pause)
             if self._snapshot is not None:
                 await self._snapshot.reserve()
-            ltime = self._usable().user_event(name, payload, self._clock(), coalesce=coalesce)
+            node, at = self._usable(), self._machine.wall()
+            ltime = node.user_event(name, payload, self._clock(), coalesce=coalesce, at=at)
         self._driver.wake()
+        if self._event_log is None:
+            self.feed.release(node.event_log.entries.mark)
+        else:
+            await self.feed.released(node.event_log.entries.mark)
         return ltime
 
     def query(
@@ -505,16 +529,41 @@ class Cluster(PoolInsight):
             self.config.replace(keys=keys)  # validates the keys against the other settings
         return Keyring(keys) if keys else None
 
+    async def _open_event_log(self) -> EventLog:
+        log = EventLog(self.config, self._machine.nonce())
+        if (path := self._event_log_path) is not None:
+            writer = EventLogWriter(path, log, self._stats, self._machine, self._release_events)
+            self._event_log = writer if await writer.open() else None
+        return log
+
+    def _release_events(self, mark: Mark) -> None:
+        self.feed.release(mark)
+        self._publisher.look()
+
+    def _publish_events(self, node: Node) -> None:
+        for event in node.take_events():
+            if isinstance(event, UserEvent | EventsMissed):
+                self._publisher.add(event, node.event_log.entries.mark)
+            else:
+                self._publish_event(event)
+        if self._event_log is None:
+            self.feed.release(node.event_log.entries.mark)
+        else:
+            self._event_log.look(node)
+        self._publisher.look()
+
+    def _publish_event(self, event: Event) -> None:
+        if change := getattr(event, "change", None):
+            self._publish_suspicions(change.number)
+        for subscription in self._subscriptions:
+            subscription.publish(event)
+        if isinstance(event, QueryReceived):
+            self._handlers.receive(event)
+
     def _publish(self, node: Node) -> None:
         """Deliver the node's output to subscribers, handlers and waiting callers."""
         has_changes = node.journal.number != self._published
-        for event in node.take_events():
-            if change := getattr(event, "change", None):
-                self._publish_suspicions(change.number)
-            for subscription in self._subscriptions:
-                subscription.publish(event)
-            if isinstance(event, QueryReceived):
-                self._handlers.receive(event)
+        self._publish_events(node)
         if has_changes:
             self._publish_suspicions(node.journal.number)
             self._journal_changes.check()

@@ -26,6 +26,7 @@ __all__ = ["Config"]
 
 MAX_USER_EVENT_SIZE = 9 * 1024  # Serf's hard ceiling; the default limit is far below
 MAX_RECORD_SIZE = 16 << 20
+MAX_EVENT_LOG_SIZE = 1 << 30
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -137,8 +138,13 @@ class Config:
     """Slots in the user event ring. Keep Serf's 512 on all nodes, or they disagree on which events
     are too old."""
     user_event_size_limit: int = 512
-    """Largest user event in bytes, before and after encoding. Events above about 1,300 bytes spread
-    only by push/pull."""
+    """Largest user event in bytes, before and after encoding. Events above about 1,300 bytes reach
+    Serf and Consul only by push/pull."""
+    event_retention: float = 3600.0
+    """How long delivered events are kept for members that missed them. With 0, no payload is
+    written to the event log's file."""
+    event_log_size: int = 16 << 20
+    """Most bytes of events kept. An event counts as its name and payload, plus 256."""
     query_buffer: int = 512
     """Slots of the query ring."""
     query_size_limit: int = 1024
@@ -307,6 +313,8 @@ _RANGES: dict[str, tuple[float, float]] = {
     "recent_intent_timeout": (0, _YEAR),
     "event_buffer": (1, 65536),
     "user_event_size_limit": (1, MAX_USER_EVENT_SIZE),
+    "event_retention": (0, _YEAR),
+    "event_log_size": (1024, MAX_EVENT_LOG_SIZE),
     "query_buffer": (1, 65536),
     "query_size_limit": (1, MAX_USER_EVENT_SIZE),
     "query_timeout_mult": (1, 1000),

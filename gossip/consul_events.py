@@ -43,6 +43,7 @@ __all__ = [
     "FiredEvent",
     "decode_event",
     "encode_event",
+    "fired_event",
     "is_for_us",
     "read_event",
     "select_event",
@@ -152,12 +153,18 @@ def select_event(received: UserEvent, node: str, services: Iterable[Service]) ->
         WireError: a Consul event is malformed.
         EventError: a filter does not compile.
     """
-    if not received.name.startswith(INTERNAL_PREFIX):
-        return serf_event(received.name, received.payload, received.ltime)
-    if not received.name.startswith(EVENT_PREFIX):
+    if received.name.startswith(INTERNAL_PREFIX) and not received.name.startswith(EVENT_PREFIX):
         return None
-    event = decode_event(received.payload, received.ltime)
-    return event if event.name != REMOTE_EXEC and is_for_us(event, node, services) else None
+    event = fired_event(received)
+    is_remote_exec = event.name == REMOTE_EXEC and received.name.startswith(EVENT_PREFIX)
+    return event if not is_remote_exec and is_for_us(event, node, services) else None
+
+
+def fired_event(received: UserEvent) -> FiredEvent:
+    """Decode a Consul or plain Serf event without applying its filters. Raise `WireError`."""
+    if received.name.startswith(EVENT_PREFIX):
+        return decode_event(received.payload, received.ltime)
+    return serf_event(received.name, received.payload, received.ltime)
 
 
 def serf_event(name: str, payload: bytes, ltime: int) -> FiredEvent:

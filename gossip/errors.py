@@ -10,6 +10,7 @@ if TYPE_CHECKING:
 __all__ = [
     "ConfigError",
     "ConfigTypeError",
+    "CursorError",
     "GossipError",
     "JoinError",
     "LimitError",
@@ -47,6 +48,10 @@ class ConfigError(GossipError, ValueError):
 
 class ConfigTypeError(ConfigError, TypeError):
     """A setting or tag is of the wrong type."""
+
+
+class CursorError(GossipError, ValueError):
+    """A text is not a cursor of an event log."""
 
 
 class RecordError(GossipError):

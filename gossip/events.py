@@ -17,6 +17,7 @@ __all__ = [
     "Admit",
     "DeclaredFailed",
     "Event",
+    "EventsMissed",
     "Gap",
     "Member",
     "MemberEvent",
@@ -127,9 +128,33 @@ class MemberReaped:
 
 @dataclass(slots=True, frozen=True)
 class Gap:
-    """Marks that `missed` events were dropped because the subscriber was too slow."""
+    """Marks that `missed` events were dropped because the subscriber was too slow.
+
+    In a reader of the log, 0 means that the number is unknown: the cursor is of another log, or
+    the file was lost or damaged. Only such a reader gets a `cursor`.
+    """
 
     missed: int
+    cursor: str | None = field(default=None, compare=False, repr=False, kw_only=True)
+
+
+@dataclass(slots=True, frozen=True)
+class EventsMissed:
+    """This member never got the events `first` to `last` of a run, and has given them up.
+
+    Only subscriptions that have `after` or name this class in `kinds` receive it.
+    """
+
+    origin: str
+    run: bytes
+    first: int
+    last: int
+    cursor: str | None = field(default=None, compare=False, repr=False, kw_only=True)
+
+    @property
+    def count(self) -> int:
+        """The number of events."""
+        return self.last - self.first + 1
 
 
 @dataclass(slots=True, frozen=True)
@@ -187,5 +212,5 @@ a merge (memberlist: merge_delegate.go). Each status is the one that the peer cl
 
 MemberEvent: TypeAlias = MemberJoined | MemberLeft | MemberFailed | MemberUpdated | MemberReaped
 Event: TypeAlias = MemberEvent | UserEvent | QueryReceived | NameConflictLost
-OptInEvent: TypeAlias = MemberSuspected | DeclaredFailed
+OptInEvent: TypeAlias = MemberSuspected | DeclaredFailed | EventsMissed
 """The events that a subscription receives only if it names them."""

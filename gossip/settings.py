@@ -55,6 +55,8 @@ class Settings(TypedDict, total=False):
     recent_intent_timeout: float
     event_buffer: int
     user_event_size_limit: int
+    event_retention: float
+    event_log_size: int
     query_buffer: int
     query_size_limit: int
     query_timeout_mult: int

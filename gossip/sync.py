@@ -35,12 +35,14 @@ if TYPE_CHECKING:
     from gossip.events import (
         Admit,
         Event,
+        EventsMissed,
         Gap,
         Member,
         MemberStatus,
         OptInEvent,
         QueryReceived,
         QueryReply,
+        UserEvent,
     )
     from gossip.swim.evidence import Change, Suspected
     from gossip.swim.evidence import Path as ProbePath
@@ -66,6 +68,7 @@ class SyncCluster:
         config: the pool's settings.
         admit: as for `gossip.Cluster`; called on the thread of the cluster.
         snapshot: as for `gossip.Cluster`.
+        event_log: as for `gossip.Cluster`.
         keyring_file: as for `gossip.Cluster`.
     """
 
@@ -75,9 +78,12 @@ class SyncCluster:
         *,
         admit: Admit | None = None,
         snapshot: Path | str | None = None,
+        event_log: Path | str | None = None,
         keyring_file: Path | str | None = None,
     ) -> None:
-        self._cluster = Cluster(config, admit=admit, snapshot=snapshot, keyring_file=keyring_file)
+        self._cluster = Cluster(
+            config, admit=admit, snapshot=snapshot, event_log=event_log, keyring_file=keyring_file
+        )
         self._lock = threading.Lock()  # prevents submitting work after the stop request
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
@@ -361,17 +367,30 @@ class SyncCluster:
         self, *, limit: int = ..., kinds: tuple[type[_Kind], ...]
     ) -> SyncSubscription[_Kind]: ...
 
+    @overload
+    def subscribe(self, *, after: str) -> SyncSubscription[UserEvent | EventsMissed]: ...
+
+    @overload
     def subscribe(
-        self, *, limit: int = 1024, kinds: tuple[type[Any], ...] | None = None
+        self, *, after: str, limit: int = ..., kinds: tuple[type[_Kind], ...]
+    ) -> SyncSubscription[_Kind | EventsMissed]: ...
+
+    def subscribe(
+        self,
+        *,
+        limit: int = 1024,
+        kinds: tuple[type[Any], ...] | None = None,
+        after: str | None = None,
     ) -> SyncSubscription[Any]:
         """Subscribe to member events, user events and queries; see `gossip.Cluster.subscribe`.
 
         With a snapshot, subscribe before `start`: the missed events may arrive before it returns.
         """
+        options: dict[str, Any] = {"limit": limit, "kinds": kinds, "after": after}
         with self._lock:
             if self._thread is None and not self._closed:
-                return SyncSubscription(self, self._cluster.subscribe(limit=limit, kinds=kinds))
-        return SyncSubscription(self, self._get(lambda c: c.subscribe(limit=limit, kinds=kinds)))
+                return SyncSubscription(self, self._cluster.subscribe(**options))
+        return SyncSubscription(self, self._get(lambda c: c.subscribe(**options)))
 
 
 class SyncSubscription(Generic[_Item]):

@@ -96,6 +96,8 @@ def _shared_values(
         "leave_propagate_delay": 3.0,
         "dead_node_reclaim_time": 30.0,
         "protocol_version": 4,
+        "event_retention": config.event_retention,
+        "event_log_size": config.event_log_size,
         "record_size": config.record_size,
         "min_queue_depth": 4096,
         "resolve_name_conflicts": False,

@@ -336,6 +336,19 @@ class AgentConfig:
     reconnect_timeout_wan: float = setting(
         72 * 3600.0, "Time until a failed WAN member is reaped, at least 8h.", reloadable=True
     )
+    event_retention: float = setting(
+        3600.0,
+        "How long user events are kept for members that missed them. With 0, no payload is written"
+        " to disk.",
+        flag="event-retention",
+        value="duration",
+    )
+    event_log_size: int = setting(
+        16 << 20,
+        "Most bytes of user events kept. An event counts as its size plus 256.",
+        flag="event-log-size",
+        value="bytes",
+    )
     record_size: int = setting(
         768 << 10, "Bytes of recent gossip kept per pool for `gossip record save`; 0 is off."
     )
@@ -688,6 +701,11 @@ class AgentConfig:
         if self.dev or not self.data_dir:
             return None
         return Path(self.data_dir) / "serf" / f"{pool}.snapshot"
+
+    @property
+    def events_dir(self) -> Path | None:
+        """The folder of the event log and its readers' cursors, if they are stored."""
+        return None if self.dev or not self.data_dir else Path(self.data_dir) / "events"
 
     def keyring_path(self, pool: str) -> Path | None:
         """Return the keyring file of pool ``local`` (LAN) or ``remote`` (WAN), if it has one.

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from gossip.api.subscriptions import Subscription
 from gossip.events import (
     Event,
+    EventsMissed,
     Gap,
     Member,
     MemberEvent,
@@ -88,7 +89,7 @@ class MergedEvents:
             early.close()
         self._source = cluster.subscribe(limit=BACKLOG, on_missed=on_missed)
         self._subscriptions: list[Subscription[Shown]] = []
-        self._ready: list[Event] = []
+        self._ready: list[Event | EventsMissed] = []
         self._loop = asyncio.get_running_loop()
         self._timers = Timers()
         self._timer: asyncio.TimerHandle | None = None
@@ -157,7 +158,7 @@ class MergedEvents:
         self._publish()
 
 
-def _joined(events: list[Event]) -> list[Shown]:
+def _joined(events: list[Event | EventsMissed]) -> list[Shown]:
     """Return user events and queries unchanged, then one record per kind of member change."""
     kinds: dict[type[MemberEvent], list[Member]] = {}
     shown: list[Shown] = []
@@ -165,7 +166,7 @@ def _joined(events: list[Event]) -> list[Shown]:
         match event:
             case UserEvent() | QueryReceived():
                 shown.append(event)
-            case NameConflictLost():
+            case NameConflictLost() | EventsMissed():
                 pass
             case _:
                 kinds.setdefault(type(event), []).append(event.member)

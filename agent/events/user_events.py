@@ -17,6 +17,7 @@ from gossip.consul_events import (
     VERSION,
     EventError,
     encode_event,
+    fired_event,
     select_event,
     serf_event,
 )
@@ -62,6 +63,7 @@ class UserEvents:
         self._node_name = node_name
         self._services = services
         self._firing = 0
+        cluster.feed.hides = self._hides
         self._newest = 0
         self._held: list[UserEvent] = []
 
@@ -114,20 +116,24 @@ class UserEvents:
         finally:
             self._firing -= 1
 
-    def receive(self, received: SerfEvent) -> None:
-        """Store a received event if it is meant for this agent."""
+    def _hides(self, received: SerfEvent) -> bool:
+        """Whether an event is internal, damaged or meant for other agents."""
         name = received.name
-        if name.startswith(INTERNAL_PREFIX) and not name.startswith(EVENT_PREFIX):
-            if name != NEW_LEADER:
-                log.warning("unknown internal event name=%s", Value(name))
-            return
+        if not name.startswith(INTERNAL_PREFIX):
+            return False
+        if not name.startswith(EVENT_PREFIX) and name != NEW_LEADER:
+            log.warning("unknown internal event name=%s", Value(name))
         try:
-            event = self.read(received)
+            return self.read(received) is None
         except (WireError, EventError) as error:
             log.warning("event dropped name=%s error=%s", Value(name), Value(error))
+            return True
+
+    def receive(self, received: SerfEvent) -> None:
+        """Store a received event if it is meant for this agent."""
+        if received.cursor is None:
             return
-        if event is None:
-            return
+        event = fired_event(received)
         if event.version > VERSION:
             log.warning(
                 "event has a newer version; some fields may be ignored version=%d", event.version

@@ -46,6 +46,7 @@ class Pool:
         rule: returns why a member may not join, or None.
         node_id: our node ID; empty if IDs need not be unique in this pool.
         snapshot: the file that persists members and clocks, if any.
+        event_log: the file that persists user events, if any.
         keyring_file: the file that persists the keys, if any. It overrides the configured key.
         seeds: the addresses to join.
         give_up: called after `SeedSettings.retry_max` failed attempts to join.
@@ -59,6 +60,7 @@ class Pool:
         rule: Callable[[Member], str | None],
         node_id: str = "",
         snapshot: Path | None = None,
+        event_log: Path | None = None,
         keyring_file: Path | None = None,
         seeds: SeedSettings,
         give_up: Callable[[], None],
@@ -67,7 +69,11 @@ class Pool:
         self.log = logging.getLogger(f"agent.{name}")
         self._rule = rule
         self.cluster = Cluster(
-            config, admit=self._admit, snapshot=snapshot, keyring_file=keyring_file
+            config,
+            admit=self._admit,
+            snapshot=snapshot,
+            event_log=event_log,
+            keyring_file=keyring_file,
         )
         self.cluster.log_stalls = name == "lan"  # both pools share one event loop
         self._identities = Identities(config.name, node_id, self.cluster.member, self._is_free)

@@ -90,6 +90,16 @@ class Subscription(Generic[_Item]):
     ) -> None:
         self.close()
 
+    @property
+    def is_filling(self) -> bool:
+        """Whether the queue is over half full."""
+        return 2 * len(self._items) > self._limit and not self._closed
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the next event would be dropped."""
+        return len(self._items) >= self._limit
+
     def close(self) -> None:
         """End the iteration after the queued events."""
         if not self._closed:
@@ -103,7 +113,7 @@ class Subscription(Generic[_Item]):
             return
         if self._kinds is None and isinstance(event, OptInEvent):
             return
-        if len(self._items) >= self._limit:
+        if self.is_full:
             self._missed += 1
             if self._on_missed is not None:
                 try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
+from gossip.api.event_feed import EventFeed, LogSubscription
 from gossip.api.own_failures import OwnFailures
 from gossip.api.subscriptions import Subscription
 from gossip.driver.stalls import StallLog
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from gossip.config import Config
-    from gossip.events import Event, Member, OptInEvent
+    from gossip.events import Event, EventsMissed, Member, OptInEvent, UserEvent
     from gossip.serf.coordinates import Coordinate
     from gossip.serf.node import Node
     from gossip.swim.evidence import Change, Path
@@ -47,6 +48,8 @@ class PoolView:
         self.config = config
         self.log_stalls = True
         """Whether to warn about stalls. One member per event loop is enough."""
+        self.feed = EventFeed()
+        """Reads the log of user events from a cursor."""
         self._stalls = StallLog(config.name)
         self._own_failures: OwnFailures | None = None
         self._stats: Counter[str] = Counter()  # the driver's counters; the node has its own
@@ -248,12 +251,26 @@ class PoolView:
         kinds: tuple[type[_Kind], ...],
     ) -> Subscription[_Kind]: ...
 
+    @overload
+    def subscribe(self, *, after: str) -> Subscription[UserEvent | EventsMissed]: ...
+
+    @overload
+    def subscribe(
+        self,
+        *,
+        after: str,
+        limit: int = ...,
+        on_missed: Callable[[], None] | None = ...,
+        kinds: tuple[type[_Kind], ...],
+    ) -> Subscription[_Kind | EventsMissed]: ...
+
     def subscribe(
         self,
         *,
         limit: int = 1024,
         on_missed: Callable[[], None] | None = None,
         kinds: tuple[type[Any], ...] | None = None,
+        after: str | None = None,
     ) -> Subscription[Any]:
         """Subscribe to member events, user events and queries until the cluster closes.
 
@@ -261,12 +278,22 @@ class PoolView:
             limit: events buffered for a slow consumer. A `Gap` reports any overflow.
             on_missed: called each time an event is dropped.
             kinds: event classes to deliver, or None for all. Others do not wake the consumer.
-                `MemberSuspected` and `DeclaredFailed` are delivered only if they are named here.
+                `MemberSuspected`, `DeclaredFailed` and `EventsMissed` must be named here.
+            after: read the log instead, after an entry's ``cursor``, from the oldest entry with
+                ``""``, or after the newest with ``"now"``. Its events are not coalesced, and
+                `EventsMissed` is always delivered. Other classes must be named in `kinds`.
 
         Raises:
             LimitError: `limit` is below 1.
+            CursorError: `after` is malformed.
         """
-        subscription = Subscription[Any](limit, self._subscriptions.remove, on_missed, kinds)
+        remove = self._subscriptions.remove
+        if after is None:
+            subscription = Subscription[Any](limit, remove, on_missed, kinds)
+        else:
+            subscription = LogSubscription(
+                self.feed, after, limit, remove, on_missed=on_missed, kinds=kinds
+            )
         self._subscriptions.append(subscription)
         if self._closed:
             subscription.close()

@@ -70,9 +70,14 @@ class JoinHistory:
                 self._alone_since = min(int(header[3]), snapshot.event_clock)
 
     def resume(self, node: Node) -> None:
-        """Let a new node accept the pool's events at the times that it used while it was alone."""
-        if self._alone_since is not None:
-            node.ring.min_time = min(node.ring.min_time, self._alone_since + 1)
+        """Let a new node accept the pool's events since its last contact.
+
+        These include the times that it used while it was alone.
+        """
+        if self._alone_since is not None and self._snapshot is not None:
+            node.user_events.resume_from(self._alone_since + 1)
+            if self._alone_since < self._snapshot.event_clock:
+                node.ring.min_time = min(node.ring.min_time, self._alone_since + 1)
 
     def look(self, node: Node) -> None:
         """Note the node's contact with other members, and the events that it skipped."""

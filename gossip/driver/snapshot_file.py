@@ -13,18 +13,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
 import logging
-import os
 from typing import TYPE_CHECKING
 
 from gossip.driver.history import JoinHistory
-from gossip.errors import ConfigError
 from gossip.serf.snapshot import OPENED, Snapshot
 from gossip.swim.meter import Meter
-from gossip.system.files import create_private, make_private_folder, sync_folder
+from gossip.system.locked_file import LockedFile
 from gossip.system.machine import Machine
-from gossip.system.ownership import problem_with, problem_with_file
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -34,7 +30,7 @@ if TYPE_CHECKING:
 
     from gossip.system.worker import Worker
 
-__all__ = ["SnapshotFile", "SnapshotWriter"]
+__all__ = ["SnapshotWriter"]
 
 logger = logging.getLogger(__name__)
 
@@ -48,120 +44,10 @@ CLOSE_TIMEOUT = 3.0
 """Seconds that closing waits for the disk."""
 MAX_SIZE = 64 * 1024 * 1024
 """Most bytes read, from the end of the file. Compaction keeps files far smaller."""
-_OPEN = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_APPEND
-_LOCK_ATTEMPTS = 8
-"""Attempts to lock a file that another node keeps replacing."""
-
-
-class SnapshotFile:
-    """A snapshot file, locked while open. All methods block on the disk.
-
-    A missing folder is created with mode 0700.
-
-    Raises:
-        ConfigError: from `open`, if the file is unusable, writable by others or in use.
-    """
-
-    def __init__(self, path: Path) -> None:
-        self._path = path
-        self._file = -1
-        self.size = 0
-        self.image_size = 0
-        """Size in bytes after the last rewrite."""
-
-    def open(self) -> bytes:
-        """Open and lock the file, and return its contents."""
-        try:
-            make_private_folder(self._path.parent)
-            if problem := problem_with_file(self._path, "snapshot"):
-                raise ConfigError(problem)
-            for _ in range(_LOCK_ATTEMPTS):
-                self._file = os.open(self._path, _OPEN, 0o600)
-                self._lock(self._file)
-                if self._is_in_place():
-                    break
-                self.close()
-            else:
-                raise OSError(0, "another program keeps replacing it")
-            # In a folder like /tmp, another user can create the file after the first check.
-            if problem := problem_with(self._path, "snapshot", file=self._file):
-                self.close()
-                raise ConfigError(problem)
-            self.size = os.fstat(self._file).st_size
-            return self._read()
-        except OSError as error:
-            self.close()
-            raise ConfigError(
-                f"cannot use snapshot {self._path}: {error.strerror or error}"
-            ) from error
-
-    def append(self, data: bytes, *, sync: bool) -> None:
-        """Write at the end; with `sync` it is on the disk when this returns.
-
-        Raises:
-            OSError: it failed, and a part may have been written.
-        """
-        _write(self._file, data)
-        self.size += len(data)
-        if sync:
-            os.fsync(self._file)
-
-    def rewrite(self, data: bytes) -> None:
-        """Replace the file atomically.
-
-        Raises:
-            OSError: the write failed. The file is never left partly written.
-        """
-        new_path = self._path.with_name(f"{self._path.name}.compact")
-        file = create_private(new_path)
-        try:
-            self._lock(file)  # before the rename, so that no other node locks it first
-            _write(file, data)
-            os.fsync(file)
-            new_path.replace(self._path)
-        except OSError:
-            os.close(file)
-            with contextlib.suppress(OSError):
-                new_path.unlink()
-            raise
-        if self._file >= 0:
-            os.close(self._file)
-        self._file = file
-        self.size = self.image_size = len(data)
-        sync_folder(self._path.parent)
-
-    def close(self) -> None:
-        """Close and unlock it; safe to call again."""
-        if self._file >= 0:
-            os.close(self._file)
-        self._file = -1
-
-    def _lock(self, file: int) -> None:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise OSError(0, "another node uses it") from None
-        except OSError:  # a file system without locks
-            logger.debug("%s cannot be locked", self._path)
-
-    def _is_in_place(self) -> bool:
-        """Whether the path still refers to the locked file."""
-        try:
-            return os.path.samestat(os.fstat(self._file), self._path.stat())
-        except FileNotFoundError:
-            return False
-
-    def _read(self) -> bytes:
-        at = max(0, self.size - MAX_SIZE)
-        parts = []
-        while data := os.pread(self._file, 1 << 20, at):
-            parts.append(data)
-            at += len(data)
-        return b"".join(parts)
 
 
 class SnapshotWriter:
-    """Keeps a `SnapshotFile` up to date with a `Snapshot`, on the running loop.
+    """Keeps a file up to date with a `Snapshot`, on the running loop.
 
     Create it with `open`. Call `look` whenever the snapshot may have changed.
 
@@ -175,7 +61,7 @@ class SnapshotWriter:
 
     def __init__(
         self,
-        file: SnapshotFile,
+        file: LockedFile,
         snapshot: Snapshot,
         history: JoinHistory,
         stats: Counter[str],
@@ -213,7 +99,7 @@ class SnapshotWriter:
         Raises:
             ConfigError: the file cannot be used, or another node uses it.
         """
-        file, history = SnapshotFile(path), JoinHistory()
+        file, history = LockedFile(path, "snapshot", MAX_SIZE), JoinHistory()
 
         def read() -> Snapshot:
             data = file.open()
@@ -343,9 +229,3 @@ class SnapshotWriter:
             logger.info("snapshot writes have recovered")
         self._failed = error is not None
         self.look()
-
-
-def _write(file: int, data: bytes) -> None:
-    view = memoryview(data)
-    while view:
-        view = view[os.write(file, view) :]

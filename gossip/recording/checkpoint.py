@@ -23,6 +23,7 @@ from types import BuiltinMethodType, FunctionType, MethodType
 from typing import TYPE_CHECKING, Any
 
 from gossip.errors import RecordError, UnfitRecordError
+from gossip.serf.event_log.entries import Entries
 from gossip.serf.node import Node
 from gossip.wire.keyring import Keyring
 from gossip.wire.packet import Secret
@@ -47,11 +48,14 @@ _CONTAINERS: dict[str, type] = {
 _KINDS = {kind: name for name, kind in _CONTAINERS.items()}
 _REPLACED: dict[str, Callable[[Any], object]] = {
     "Config.tags": dict,  # may be any mapping
+    "EventLog.entries": lambda entries: Entries(entries.start),  # only answers depend on them
     "Exchange._out": lambda _: bytearray(),
     "Exchange.reader": lambda _: None,  # steps hold whole messages
     "Journal._ring": lambda ring: deque(list(ring)[-KEPT_CHANGES:], ring.maxlen),
     "Outbox._notices": lambda _: [],
     "Outbox._packets": lambda _: [],
+    "RequestExchange._request": lambda _: b"",
+    "Runs.changed": lambda _: {},
     "SerfMember.view": lambda _: None,
     "Snapshot._pending": lambda _: [],
     "UserEvents._counted": lambda _: {},  # checksums would reveal short payloads

@@ -19,6 +19,7 @@ from gossip.wire.codec import pack_large, unpack
 from gossip.wire.keyring import decode_key, encode_key
 from gossip.wire.limits import STREAM_SLICE
 from gossip.wire.messages import Message, PushPull, UserMessage, decode_message
+from gossip.wire.pull import Announce, PullAnswer, PullRequest
 
 if TYPE_CHECKING:
     from gossip.recording.format import Effect, Step
@@ -34,6 +35,8 @@ _PUBLIC = {
     "NodeInfo.addr", "NodeInfo.meta", "NodeInfo.vsn", "Query.addr", "Query.filters",
     "PacketCodec.label_bytes", "PacketCodec.label_header",
     "StreamCodec.label_bytes", "StreamCodec.label_header", "PoolCoordinates._payload",
+    "EventLog._seed", "Runs.advertised", "Runs._remembered", "Runs._by_age", "Ordering.holes",
+    "Ordering._own_run", "UserEvent.run", "EventsMissed.run",
 }  # fmt: skip
 _INVALID = b"\xc1"
 """Neither a message type nor the start of a msgpack value."""
@@ -111,6 +114,12 @@ class Cleaner:
                 case serf.StateSync():
                     for _, events in message.events:
                         events[:] = [(name, self._payload(payload)) for name, payload in events]
+                    return message.encode()
+                case PullAnswer():
+                    for event in message.events:
+                        event.payload = self._payload(event.payload)
+                    return message.encode()
+                case PullRequest() | Announce():
                     return message.encode()
         except WireError:
             pass

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 __all__ = ["ADDRESS_INPUTS", "Effect", "Step", "packer", "read", "unpack_all", "write"]
 
 MAGIC = b"gossip record\n"
-VERSION = 2
+VERSION = 3
 """Raised when the layout of checkpoints or steps changes, not when the core does."""
 MAX_FILE = 64 << 20
 MAX_CONTENT = 192 << 20

@@ -52,7 +52,9 @@ _OTHER_INPUTS: dict[str, _Arguments] = {
     "join": lambda addresses, now, ignore_old=True: (now, addresses, ignore_old),
     "join_members": lambda peers, now, **_: (now, peers),
     "force_leave": lambda name, now, prune=False, **_: (now, name, prune),
-    "user_event": lambda name, payload, now, coalesce=True: (now, name, payload, coalesce),
+    "user_event": lambda name, payload, now, coalesce=True, at=0.0: (
+        now, name, payload, coalesce, at
+    ),
     "query": lambda q, now, **_: (
         now, q.name, q.payload, q.nodes, q.tags, q.request_ack, q.relay_factor, q.timeout
     ),

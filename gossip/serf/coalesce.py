@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from gossip.events import (
     Event,
+    EventsMissed,
     MemberEvent,
     MemberReaped,
     MemberUpdated,
@@ -41,7 +42,11 @@ class Coalescer:
     """
 
     def __init__(
-        self, period: float, quiescent: float, timers: Timers, deliver: Callable[[Event], None]
+        self,
+        period: float,
+        quiescent: float,
+        timers: Timers,
+        deliver: Callable[[Event | EventsMissed], None],
     ) -> None:
         self._period = period
         self._quiescent = quiescent
@@ -54,12 +59,12 @@ class Coalescer:
         self._quiet: Timer | None = None
         self._latest: Timer | None = None
 
-    def offer(self, event: Event, now: float) -> None:
+    def offer(self, event: Event | EventsMissed, now: float) -> None:
         """Buffer an event, or deliver it now if it cannot be merged."""
         match event:
             case UserEvent(coalesce=True):
                 self._buffer(event)
-            case UserEvent() | QueryReceived() | NameConflictLost():
+            case UserEvent() | EventsMissed() | QueryReceived() | NameConflictLost():
                 self._deliver(event)
                 return
             case _:

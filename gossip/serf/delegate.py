@@ -3,11 +3,13 @@
 * ``admit`` asks the application about new members.
 * ``notify_*`` dispatch member changes, name conflicts and Serf messages.
 * ``local_state`` and ``merge_remote_state`` exchange clocks, status times and recent events.
-* ``ack_payload`` supplies our network coordinate.
+* ``ack_payload`` supplies our network coordinate, and ``ack_digest`` the sum of our events.
+* ``answer_request`` serves the pulls of other members.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
@@ -16,12 +18,14 @@ from gossip.serf.coordinates import distance
 from gossip.serf.members import describe_member
 from gossip.swim.members import Status
 from gossip.wire.address import join_host_port
+from gossip.wire.pull import Announce, PullRequest
 from gossip.wire.serf import (
     JoinIntent,
     LeaveIntent,
     Query,
     QueryResponse,
     Relay,
+    SerfType,
     StateSync,
     UserEvent,
     decode_serf,
@@ -32,6 +36,7 @@ if TYPE_CHECKING:
 
     from gossip.events import Admit
     from gossip.serf.node import Node
+    from gossip.swim.exchange import Exchange
     from gossip.swim.members import NodeInfo, Record
     from gossip.wire.address import Address
 
@@ -112,8 +117,20 @@ class SerfDelegate:
                 node.queries.forward(message, sealed=sealed)
             case QueryResponse():
                 node.query_manager.receive(message, now, source=source, sealed=sealed)
+            case Announce():
+                node.user_events.pulls.see(message.sender, message.digest, now)
             case _:
                 node.stats["messages_unexpected_serf"] += 1
+
+    def answer_request(self, data: bytes, exchange: Exchange, now: float) -> bytes | None:
+        """Answer a pull."""
+        with suppress(WireError):  # `notify_message` counts it
+            if (
+                data[:1] == bytes((SerfType.PULL,))
+                and type(pull := decode_serf(data)) is PullRequest
+            ):
+                return self._node.user_events.answers.answer(pull, exchange, now)
+        return None
 
     def local_state(self, *, join: bool) -> bytes:  # noqa: ARG002 - both kinds carry the same
         """Clocks, status times and recent events, for a push/pull."""
@@ -125,6 +142,9 @@ class SerfDelegate:
             event_ltime=node.event_clock.time,
             events=node.ring.snapshot(),
             query_ltime=node.query_clock.time,
+            stamps=node.user_events.ring_stamps(node.local_time),
+            sender=node.config.name,
+            digest=node.event_log.runs.digest,
         ).encode()
 
     def merge_remote_state(self, data: bytes, now: float, *, join: bool, ignore_old: bool) -> None:
@@ -145,15 +165,23 @@ class SerfDelegate:
         )
         if all(seen <= 0 or node.witness(clock, seen - 1) for clock, seen in clocks):
             # A join that reached only this node is not counted.
-            if any(name != node.config.name for name in state.status_ltimes):
+            if has_peer := any(name != node.config.name for name in state.status_ltimes):
                 node.stats["states_merged"] += 1
             node.intents.merge(state, now)
-            node.user_events.merge(state, now, ignore_old=join and ignore_old)
+            node.user_events.merge(state, now, ignore_old=join and ignore_old, has_peer=has_peer)
 
     def ack_payload(self) -> bytes:
         """Our coordinate, or nothing."""
         coordinates = self._node.coordinates
         return coordinates.ack_payload() if coordinates else b""
+
+    def ack_digest(self) -> int:
+        """The digest of our heads."""
+        return self._node.event_log.runs.digest
+
+    def notify_digest(self, record: Record, digest: int, now: float) -> None:
+        """Pull from a member if it has events that we lack."""
+        self._node.user_events.pulls.see_ack(record.info.name, digest, now)
 
     def notify_ping_complete(self, record: Record, rtt: float, payload: bytes) -> None:
         """Update our coordinate from the round trip and the member's coordinate."""

@@ -20,6 +20,7 @@ from gossip.events import MemberStatus
 from gossip.serf.coalesce import Coalescer
 from gossip.serf.conflict import NameConflict
 from gossip.serf.delegate import SerfDelegate
+from gossip.serf.event_log.log import EventLog
 from gossip.serf.incoming_queries import Queries
 from gossip.serf.intents import Intents
 from gossip.serf.key_queries import KeyChange, KeyQueries
@@ -31,7 +32,7 @@ from gossip.serf.pool_coordinates import PoolCoordinates
 from gossip.serf.rejoin import Rejoin
 from gossip.serf.repair import PATIENCE, PATIENCE_TICKS, Requests
 from gossip.serf.ring import EventRing
-from gossip.serf.tags import encode_own_tags, is_our_kind
+from gossip.serf.tags import encode_own_tags, is_capable, is_our_kind
 from gossip.serf.upkeep import Upkeep
 from gossip.serf.user_events import UserEvents
 from gossip.serf.views import Views
@@ -48,7 +49,7 @@ if TYPE_CHECKING:
     from random import Random
 
     from gossip.config import Config
-    from gossip.events import Admit, Event, QueryReceived, QueryReply
+    from gossip.events import Admit, Event, EventsMissed, QueryReceived, QueryReply
     from gossip.serf.snapshot import Snapshot
     from gossip.swim.broadcast import TransmitQueue
     from gossip.swim.exchange import Exchange
@@ -93,6 +94,7 @@ class Node:
         admit: returns a reason to reject members, or None.
         snapshot: the previous run's state. The node resumes its clocks, rejoins its pool and
             records changes in it. None disables this.
+        event_log: the previous run's events, or an empty log. None makes one.
         save_keys: persists each keyring change, which takes effect on `KeyChange.saved`. None keeps
             keys in memory only.
         journal_size: status changes kept. 0 turns the journal and the meter off.
@@ -113,6 +115,7 @@ class Node:
         keyring: Keyring | None = None,
         admit: Admit | None = None,
         snapshot: Snapshot | None = None,
+        event_log: EventLog | None = None,
         save_keys: Callable[[KeyChange], None] | None = None,
         journal_size: int = JOURNAL_SIZE,
     ) -> None:
@@ -120,11 +123,12 @@ class Node:
         self.lifecycle = Lifecycle.ALIVE
         self.keyring = keyring
         self._local_clock = LocalClock(now)
-        self._events: list[Event] = []
+        self._events: list[Event | EventsMissed] = []
         self.member_clock = LamportClock(config.max_ltime_jump)
         self.event_clock = LamportClock(config.max_ltime_jump)
         self.query_clock = LamportClock(config.max_ltime_jump)
         self.ring = EventRing(config.event_buffer)
+        self.event_log = event_log or EventLog(config, new_nonce())
         vsn = own_versions(config.protocol_version)
         layers: dict[str, Any] = {
             "keyring": keyring,
@@ -148,7 +152,7 @@ class Node:
         )
         self.stats = self.membership.stats
         self.journal = self.membership.journal
-        emit: Callable[[Event, float], None] = self._emit
+        emit: Callable[[Event | EventsMissed, float], None] = self._emit
         if config.coalesce_period:
             emit = Coalescer(
                 config.coalesce_period,
@@ -185,6 +189,7 @@ class Node:
             self._resume(snapshot)
             self._rejoin = Rejoin(self, snapshot, rng, now)
         self.membership.start(now)
+        self._check_mark()
         Upkeep(self, rng, now)
 
     # Inputs
@@ -291,13 +296,15 @@ class Node:
         """Return the seconds to wait before firing, so that no node drops an event as too old."""
         return self.user_events.pause(self.enter(now))
 
-    def user_event(self, name: str, payload: bytes, now: float, *, coalesce: bool = True) -> int:
-        """Fire a user event; returns its Lamport time.
+    def user_event(
+        self, name: str, payload: bytes, now: float, *, coalesce: bool = True, at: float = 0.0
+    ) -> int:
+        """Fire a user event; returns its Lamport time. `at` is the Unix time, for display.
 
         Raises:
             LimitError: it is too large; the clock has not moved.
         """
-        return self.user_events.fire(name, payload, self.enter(now), coalesce=coalesce)
+        return self.user_events.fire(name, payload, self.enter(now), coalesce=coalesce, at=at)
 
     def query(
         self,
@@ -340,6 +347,7 @@ class Node:
             ConfigError: they do not fit; nothing was changed.
         """
         self.membership.update_meta(encode_own_tags(tags), self.enter(now))
+        self._check_mark()
 
     def set_reconnect_timeout(self, seconds: float, _now: float) -> None:
         """Change how long failed members are kept."""
@@ -385,7 +393,7 @@ class Node:
         """Lines for the operator's log."""
         return self.membership.take_notices()
 
-    def take_events(self) -> list[Event]:
+    def take_events(self) -> list[Event | EventsMissed]:
         """Return and clear the pending events, oldest first."""
         if not self._events:
             return []
@@ -398,6 +406,11 @@ class Node:
     def patience(self) -> float:
         """Return the seconds to wait for gossip before requesting missing state."""
         return PATIENCE if self.only_our_kind() else PATIENCE_TICKS * self.config.gossip_interval
+
+    @property
+    def local_time(self) -> float:
+        """The local time of the last input."""
+        return self._local_clock.now
 
     def driver_time(self, local: float) -> float:
         """The driver's time at a point of local time, if nothing stalls until then."""
@@ -452,7 +465,14 @@ class Node:
             self.stats["broadcasts_dropped"] += queue.prune(most, now)
         self.membership.dissemination.wake(now)
 
-    def _emit(self, event: Event, _now: float) -> None:
+    def _check_mark(self) -> None:
+        if not is_capable(self.membership.own.info.meta):
+            self.membership.notice(
+                "the tags are one byte too long to mark this member as one that keeps events;"
+                " other members will not fetch missed events from it"
+            )
+
+    def _emit(self, event: Event | EventsMissed, _now: float) -> None:
         self._events.append(event)
 
     def _resume(self, snapshot: Snapshot) -> None:
@@ -464,7 +484,11 @@ class Node:
         self.queries.min_time = snapshot.query_clock + 1
 
     def _record_and_emit(
-        self, snapshot: Snapshot, emit: Callable[[Event, float], None], event: Event, now: float
+        self,
+        snapshot: Snapshot,
+        emit: Callable[[Event | EventsMissed, float], None],
+        event: Event | EventsMissed,
+        now: float,
     ) -> None:
         """Record an event in the snapshot before coalescing or delivery."""
         if not snapshot.record(event):

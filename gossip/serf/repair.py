@@ -56,7 +56,8 @@ class Requests:
 class EventRepair:
     """Watches the event ring for gaps.
 
-    `patience` returns the seconds to wait before each request.
+    `patience` returns the seconds to wait before each request. `is_needed` is False while all live
+    members stamp their events: `gossip.serf.event_log.pulls` then finds the missing ones.
     """
 
     def __init__(
@@ -66,7 +67,10 @@ class EventRepair:
         timers: Timers,
         requests: Requests,
         patience: Callable[[], float],
+        *,
+        is_needed: Callable[[], bool],
     ) -> None:
+        self._is_needed = is_needed
         self._ring = ring
         self._clock = clock
         self._timers = timers
@@ -94,7 +98,12 @@ class EventRepair:
     def _look(self, asked: int, upto: int, now: float) -> None:
         self._watching = False
         hole = self._ring.first_hole(self._settled + 1, upto, self._clock.time)
-        if hole is not None and asked < MAX_REQUESTS and self._requests.ask(now):
+        if (
+            hole is not None
+            and asked < MAX_REQUESTS
+            and self._is_needed()
+            and self._requests.ask(now)
+        ):
             self._settled = hole - 1
             self._watch(now, asked=asked + 1, upto=upto)
             return

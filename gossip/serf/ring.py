@@ -1,4 +1,4 @@
-"""The ring of recent user events, which ensures that each is delivered once.
+"""The ring of recent user events, which ensures that each one without a stamp is delivered once.
 
 As in Serf, the slot is the Lamport time modulo the ring size. Push/pulls carry the whole ring,
 which recovers events that gossip missed. Several events may share a time. Events with equal time,
@@ -36,7 +36,9 @@ class EventRing:
 
     def __init__(self, size: int) -> None:
         self._size = size
-        self._slots: list[tuple[int, dict[tuple[str, bytes], None]] | None] = [None] * size
+        self._slots: list[tuple[int, dict[tuple[str, bytes], UserEvent | None]] | None] = [
+            None
+        ] * size
         self._count = 0
         self.min_time = 0
         """Earlier events are not delivered, because they predate our join or restart."""
@@ -49,17 +51,22 @@ class EventRing:
             return Verdict.TOO_OLD
         index = event.ltime % self._size
         slot = self._slots[index]
-        key = (event.name, event.payload)
+        key, kept = (event.name, event.payload), event if event.run else None
         if slot is None or slot[0] != event.ltime:
             self._count -= len(slot[1]) if slot is not None else 0
             slot = self._slots[index] = (event.ltime, {})
         elif key in slot[1]:
+            slot[1][key] = slot[1][key] or kept
             return Verdict.DUPLICATE
         if self._count >= MAX_BUFFERED_EVENTS:
             return Verdict.OVER_LIMIT
-        slot[1][key] = None
+        slot[1][key] = kept
         self._count += 1
         return Verdict.NEW
+
+    def accepts(self, ltime: int, clock: int) -> bool:
+        """Whether an event of this time is recent enough for the ring."""
+        return ltime >= max(self.min_time, clock - self._size)
 
     def first_hole(self, start: int, end: int, clock: int) -> int | None:
         """Return the first time from `start` to `end` that is in ring range but has no event."""
@@ -75,3 +82,10 @@ class EventRing:
     def snapshot(self) -> list[tuple[int, list[tuple[str, bytes]]]]:
         """All events held, by Lamport time, in slot order."""
         return [(slot[0], list(slot[1])) for slot in self._slots if slot is not None]
+
+    def stamped(self) -> Iterator[tuple[tuple[int, int], UserEvent]]:
+        """Yield the events that have a stamp, each after its Lamport time and index in the slot."""
+        for slot in filter(None, self._slots):
+            for index, event in enumerate(slot[1].values()):
+                if event is not None:
+                    yield (slot[0], index), event

@@ -40,7 +40,7 @@ from gossip.wire.serf import UserEvent
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from gossip.events import Event, Member
+    from gossip.events import Event, EventsMissed, Member
     from gossip.serf.lamport import LamportClock
     from gossip.wire.address import Address
 
@@ -219,7 +219,7 @@ class Snapshot:
         self._add(b"#reserved: %d" % self._reserved)
         return True
 
-    def record(self, event: Event) -> bool:
+    def record(self, event: Event | EventsMissed) -> bool:
         """Record an event. Return False if a member's name or address cannot be written."""
         self.closed = False
         match event:

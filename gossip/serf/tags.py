@@ -4,26 +4,32 @@ Tags are a msgpack map in the member's meta. Serf writes the shortest map header
 longest (``map 32``). Every decoder accepts it and peers forward it unchanged, so it identifies this
 library without a visible tag. `gossip.serf.leave` uses it to decide whether to wait for Serf
 agents.
+
+The byte `MARK` behind the map says that a member is *capable*: it stamps its events and answers
+pulls. Decoders ignore it, and it is left out if the tags fill the meta.
 """
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError, WireError
+from gossip.wire.codec import unpack
 from gossip.wire.limits import META_MAX
 from gossip.wire.values import decode_tags, encode_tags
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["encode_own_tags", "is_our_kind", "tags_of"]
+__all__ = ["encode_own_tags", "is_capable", "is_our_kind", "tags_of"]
 
 OUR_HEADER = b"\xff\xdf"
+MARK = b"\x01"
 FIXMAP_LIMIT = 16
 
 
-def encode_own_tags(tags: Mapping[str, str]) -> bytes:
+def encode_own_tags(tags: Mapping[str, str], *, marked: bool = True) -> bytes:
     """Encode our tags as member meta.
 
     Raises:
@@ -34,7 +40,7 @@ def encode_own_tags(tags: Mapping[str, str]) -> bytes:
     meta = OUR_HEADER + len(tags).to_bytes(4, "big") + plain[header:]
     if len(meta) > META_MAX:
         raise ConfigError(f"tags of {len(meta)} bytes, encoded, exceed the limit of {META_MAX}")
-    return meta
+    return meta + MARK if marked and len(meta) < META_MAX else meta
 
 
 def tags_of(meta: bytes) -> dict[str, str]:
@@ -48,3 +54,12 @@ def tags_of(meta: bytes) -> dict[str, str]:
 def is_our_kind(meta: bytes) -> bool:
     """Whether a member with this meta runs this software."""
     return meta[:2] == OUR_HEADER
+
+
+@lru_cache(maxsize=1024)
+def is_capable(meta: bytes) -> bool:
+    """Whether a member with this meta has the mark. A tag may end in the same byte."""
+    try:
+        return is_our_kind(meta) and unpack(meta[1:], "tags")[1].startswith(MARK)
+    except WireError:
+        return False

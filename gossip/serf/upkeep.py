@@ -53,6 +53,7 @@ class Upkeep:
         node = self._node
         node.intents.early.expire(now)
         node.members.reap(now)
+        node.event_log.trim(now)
         node.members.end_stuck_leaves(now, self._is_alive)
         node.membership.dissemination.resize(members=len(node.members))
 

@@ -1,45 +1,79 @@
-"""Fires user events and receives them by gossip and push/pull.
+"""Fires user events and receives them by gossip, push/pull and pull.
 
-Each event is delivered and rebroadcast once. `gossip.serf.ring` detects duplicates, `pacing` limits
-the rate and `repair` requests missed events.
+An event with a stamp is delivered by `gossip.serf.event_log.ordering`, once and in its sender's
+order. For one without, `gossip.serf.ring` detects duplicates and `repair` requests missed ones, as
+far as the ring reaches. Both kinds fill the ring, for the push/pulls of other software.
 """
 
 from __future__ import annotations
 
-from operator import attrgetter
+from operator import itemgetter
 from typing import TYPE_CHECKING
 from zlib import crc32
 
 from gossip.errors import LimitError
+from gossip.events import UserEvent
+from gossip.serf.event_log.answers import Answers
+from gossip.serf.event_log.ordering import Ordering, Outcome
+from gossip.serf.event_log.pulls import Pulls
+from gossip.serf.event_log.twins import Twins
 from gossip.serf.pacing import EventPacer
 from gossip.serf.repair import EventRepair
 from gossip.serf.ring import MAX_BUFFERED_EVENTS, Verdict
-from gossip.wire.serf import UserEvent
+from gossip.serf.tags import is_capable
+from gossip.swim.members import Status
+from gossip.wire.messages import UserMessage
+from gossip.wire.user_event import stamped
 
 if TYPE_CHECKING:
     from gossip.serf.node import Node
     from gossip.serf.repair import Requests
     from gossip.wire.address import Address
-    from gossip.wire.serf import StateSync
+    from gossip.wire.state import RingStamp, StateSync
+    from gossip.wire.user_event import Stamp
 
 __all__ = ["UserEvents"]
+
+SURELY_FITS = 256
+"""Bytes of name and payload that fit the smallest packet, with the longest label and origin."""
 
 
 class UserEvents:
     """The user events of a `Node`."""
 
-    # These have defaults in the class, because older flight records lack them.
-    skips_at_first_contact = False
-    join_deadline = 0.0
-
     def __init__(self, node: Node, requests: Requests) -> None:
         self._node = node
+        self._log = node.event_log
         self._queue = node.membership.dissemination.events
-        self._counted: dict[tuple[int, str, int, Verdict], None] = {}
+        self._counted: dict[tuple[int, str, int, str], None] = {}
+        self.skips_at_first_contact = False
+        self.join_deadline = 0.0
+        timers = node.membership.timers
+        self.pulls = Pulls(node, self, requests)
+        self.ordering = Ordering(node, self._deliver, self.pulls.look_soon)
+        self.answers = Answers(node, self.ordering)
+        self.twins = Twins(timers, self._deliver)
+        self._has_history = self._log.floor is not None
+        self._resume()
         self._pacer = EventPacer(node.event_clock, node.config.event_buffer)
         self._repair = EventRepair(
-            node.ring, node.event_clock, node.membership.timers, requests, node.patience
+            node.ring,
+            node.event_clock,
+            timers,
+            requests,
+            node.patience,
+            is_needed=self._has_plain_member,
         )
+
+    def _resume(self) -> None:
+        """Restore the ring and the twins from the log of the previous run."""
+        node, log = self._node, self._log
+        if log.highest and node.witness(node.event_clock, log.highest):
+            for _, entry in log.entries.retained:
+                if type(entry) is UserEvent:
+                    self.twins.is_repeat(entry)
+                    node.ring.offer(entry, node.event_clock.time)
+            node.ring.min_time = log.highest + 1
 
     def pause(self, now: float) -> float:
         """Return the seconds to wait before firing, so that no node drops an event as too old."""
@@ -47,28 +81,33 @@ class UserEvents:
             return 0.0
         return self._pacer.pause(now)
 
-    def fire(self, name: str, payload: bytes, now: float, *, coalesce: bool) -> int:
-        """Fire an event; returns its Lamport time.
+    def fire(self, name: str, payload: bytes, now: float, *, coalesce: bool, at: float) -> int:
+        """Fire an event at the Unix time `at`; returns its Lamport time.
 
         Raises:
             LimitError: it is too large; the clock has not moved.
         """
         node = self._node
-        event = UserEvent(node.event_clock.upcoming, name, payload, coalesce)
         limit = node.config.user_event_size_limit
         size = len(name.encode("utf-8", "surrogateescape")) + len(payload)
         if size > limit:
             raise LimitError(f"user event of {size} bytes exceeds the limit of {limit} bytes")
-        encoded = event.encode()
-        if len(encoded) > limit:
+        ltime = node.event_clock.upcoming
+        plain = UserEvent(ltime, name, payload, coalesce).encode()
+        if len(plain) > limit:
             raise LimitError(
-                f"user event of {len(encoded)} bytes, encoded, exceeds the limit of {limit} bytes"
+                f"user event of {len(plain)} bytes, encoded, exceeds the limit of {limit} bytes"
             )
         node.event_clock.increment()
-        if self._store(event, now):
-            node.notify(event, now)
-        node.broadcast(self._queue, encoded, None, now)
-        return event.ltime
+        stamp = self.ordering.next_stamp(round(at, 3), now)
+        event = stamped(ltime, name, payload, coalesce, stamp)
+        self._store(event, now)
+        self.ordering.offer(event, stamp, now, now, is_ours=True)
+        encoded = event.encode()
+        node.broadcast(self._queue, encoded if self._fits(encoded) else plain, None, now)
+        return ltime
+
+    # Receiving
 
     def receive(self, event: UserEvent, data: bytes, source: Address | None, now: float) -> None:
         """Deliver a gossiped event and rebroadcast its encoding `data`, if it is new."""
@@ -77,49 +116,148 @@ class UserEvents:
         if is_new_here and now < self.join_deadline:
             # A seed that was alone gossips its old events at once, which can overtake its answer.
             node.stats["events_before_join"] += 1
-        elif node.witness(node.event_clock, event.ltime) and self._store(event, now):
-            node.stats["events_received"] += 1
-            node.notify(event, now)
+            return
+        if stamp := event.stamp:
+            if self._offer(event, stamp, now, now) is not Outcome.ACCEPTED:
+                return
+        elif self._is_new(event, now) or self.twins.end_wait(event):
+            self._deliver(event, now)
+        else:
+            return
+        node.stats["events_received"] += 1
+        if node.ring.accepts(event.ltime, node.event_clock.time):
             node.broadcast(self._queue, data, source, now)
 
-    def merge(self, state: StateSync, now: float, *, ignore_old: bool) -> None:
+    def receive_pulled(self, event: UserEvent, stamp: Stamp, last_at: float, now: float) -> bool:
+        """Deliver or hold an event of a pull. Return False if there was no room for it."""
+        outcome = self._offer(event, stamp, last_at, now)
+        self._node.stats["events_pulled"] += outcome is Outcome.ACCEPTED
+        return outcome is not Outcome.OVER_LIMIT
+
+    def merge(self, state: StateSync, now: float, *, ignore_old: bool, has_peer: bool) -> None:
         """Deliver a peer's recent events in Lamport order, without rebroadcasting them.
 
-        `ignore_old` skips the events fired before this exchange.
+        `ignore_old` skips the events fired before this exchange. `has_peer` is False if the state
+        is our own, after a join that reached only this node.
         """
         node = self._node
-        if ignore_old or (self.skips_at_first_contact and node.stats["states_merged"] == 1):
+        is_first = self.skips_at_first_contact and node.stats["states_merged"] == 1
+        if (ignore_old or is_first) and not self._has_history:
             self.forget_before(state.event_ltime)
-        new = []
-        for ltime, events in state.events:  # in the order of the peer's slots
-            for name, payload in events:
-                event = UserEvent(ltime, name, payload, coalesce=False)
-                if node.witness(node.event_clock, ltime) and self._store(event, now):
-                    new.append(event)
-        for event in sorted(new, key=attrgetter("ltime")):
-            node.notify(event, now)
+            if has_peer and state.event_ltime > (self._log.floor or 0):
+                self._set_floor(node.ring.min_time)
+        elif has_peer and self._log.floor is None:
+            # After an upgrade, the snapshot tells which events were handled already.
+            replay_from = max(state.event_ltime - node.config.event_buffer, 0)
+            self._set_floor(node.ring.min_time if node.ring.min_time > 1 else replay_from)
+        stripped = []
+        for ltime, events in sorted(state.events, key=itemgetter(0)):
+            for index, (name, payload) in enumerate(events):
+                if found := state.stamps.get((ltime, index)):
+                    stamp, age, coalesce = found
+                    self._offer(
+                        stamped(ltime, name, payload, coalesce, stamp), stamp, now - age, now
+                    )
+                elif self._is_new(event := UserEvent(ltime, name, payload, coalesce=False), now):
+                    stripped.append(event)
+        self._take_stripped(stripped, now)
+        if state.sender:
+            self.pulls.see(state.sender, state.digest, now)
+
+    def _take_stripped(self, events: list[UserEvent], now: float) -> None:
+        take = self._deliver
+        if events and self.pulls.has_peer():
+            take = self.twins.wait
+            self.pulls.look_soon(now)
+        for event in events:
+            take(event, now)
+
+    def ring_stamps(self, now: float) -> dict[tuple[int, int], RingStamp]:
+        """Return the stamps for our push/pull.
+
+        A quiet pool's ring outlives the heads. The stamp of a forgotten run would bring it back.
+        """
+        advertised, holes, stamps = self._log.runs.advertised, self.ordering.holes, {}
+        for place, event in self._node.ring.stamped():
+            if (stamp := event.stamp) and (run := holes.get(stamp[0]) or advertised.get(stamp[0])):
+                stamps[place] = stamp, max(int(now - run.last_at), 0), event.coalesce
+        return stamps
+
+    # Where this member's events begin
 
     def forget_before(self, ltime: int) -> None:
-        """Ignore events before this time."""
+        """Ignore events without a stamp before this time."""
         ring = self._node.ring
         ring.min_time = max(ring.min_time, ltime)
         self._repair.forget_before(ltime)
 
-    def _store(self, event: UserEvent, now: float) -> bool:
-        """Offer an event to the ring. Return whether it is new and must be delivered."""
+    def resume_from(self, ltime: int) -> None:
+        """Declare that this member was in the pool before, and lacks the events from this time on."""
+        if self._log.floor is None:
+            self._set_floor(ltime)
+
+    def _set_floor(self, ltime: int) -> None:
+        self._log.floor = ltime
+        self._log.settled = ltime <= 1  # nothing is below it
+
+    # Delivering
+
+    def _offer(self, event: UserEvent, stamp: Stamp, last_at: float, now: float) -> Outcome:
+        outcome = Outcome.DUPLICATE
+        if stamp[1] > self._log.runs.head(stamp[0]):
+            if not self._node.witness(self._node.event_clock, event.ltime):
+                return Outcome.BEFORE_START
+            self._store(event, now)
+            self.twins.end_wait(event)
+            self.ordering.hear(stamp[0], stamp[1])
+            outcome = self.ordering.offer(event, stamp, last_at, now)
+        if outcome is not Outcome.ACCEPTED:
+            self._count(event, outcome.value)
+        return outcome
+
+    def _is_new(self, event: UserEvent, now: float) -> bool:
+        """Whether an event without a stamp must be delivered."""
+        if not self._node.witness(self._node.event_clock, event.ltime):
+            return False
+        verdict = self._store(event, now)
+        if verdict is not Verdict.NEW:
+            self._count(event, verdict.value)
+        return verdict is Verdict.NEW
+
+    def _store(self, event: UserEvent, now: float) -> Verdict:
         verdict = self._node.ring.offer(event, self._node.event_clock.time)
         if verdict is Verdict.NEW:
             self._repair.received(event.ltime, now)
-            self._node.membership.meter.count_event(event.name)
-            return True
-        self._count(event, verdict)
-        return False
+            self.pulls.event_at = now
+        return verdict
 
-    def _count(self, event: UserEvent, verdict: Verdict) -> None:
+    def _deliver(self, event: UserEvent, now: float) -> None:
+        node = self._node
+        is_repeat = self.twins.is_repeat(event)
+        self._log.add(event, now, hidden=is_repeat)
+        if not is_repeat:
+            node.membership.meter.count_event(event.name)
+            node.notify(event, now)
+        is_small = len(event.name) + len(event.payload) <= SURELY_FITS
+        if not is_small and event.run and not self._fits(event.encode()):
+            self.pulls.announce(now)
+
+    def _fits(self, encoded: bytes) -> bool:
+        return self._node.membership.broadcast_fits(UserMessage(encoded).encode())
+
+    def _has_plain_member(self) -> bool:
+        """Whether a live member fires events without a stamp, which no pull can fetch."""
+        return not all(
+            is_capable(record.info.meta)
+            for record in self._node.membership.table
+            if record.status <= Status.SUSPECT
+        )
+
+    def _count(self, event: UserEvent, verdict: str) -> None:
         """Count an undelivered event only once, although every push/pull repeats it."""
         key = (event.ltime, event.name, crc32(event.payload), verdict)  # payloads are long
         if key not in self._counted:
-            self._node.stats[f"events_{verdict.value}"] += 1
+            self._node.stats[f"events_{verdict}"] += 1
             self._counted[key] = None
             if len(self._counted) > MAX_BUFFERED_EVENTS:
                 del self._counted[next(iter(self._counted))]

@@ -50,6 +50,11 @@ class LocalClock:
         self._last = local
         return local, 0.0
 
+    @property
+    def now(self) -> float:
+        """The local time of the last input."""
+        return self._last
+
     def driver_time(self, local: float) -> float:
         """The driver's time at which local time will be `local`, if nothing stalls.
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from gossip.swim.exchange import Exchange
     from gossip.swim.members import NodeInfo, Record
     from gossip.wire.address import Address
 
@@ -43,6 +44,9 @@ class Delegate(Protocol):
         `source` is None when it came over TCP; `sealed` tells whether it was encrypted on its way.
         """
 
+    def answer_request(self, data: bytes, exchange: Exchange, now: float) -> bytes | None:
+        """Return the answer to a user message from TCP. With None, it goes to `notify_message`."""
+
     def local_state(self, *, join: bool) -> bytes:
         """Our part of a push/pull."""
 
@@ -51,6 +55,12 @@ class Delegate(Protocol):
 
     def ack_payload(self) -> bytes:
         """Return the payload for our acks."""
+
+    def ack_digest(self) -> int:
+        """Return the digest for our acks, or 0."""
+
+    def notify_digest(self, record: Record, digest: int, now: float) -> None:
+        """The ack to our probe carried a digest."""
 
     def notify_ping_complete(self, record: Record, rtt: float, payload: bytes) -> None:
         """A direct ping was answered in time, `rtt` seconds later."""

@@ -1,8 +1,11 @@
-"""State machines for TCP exchanges: push/pull, fallback ping and user message.
+"""State machines for TCP exchanges: push/pull, fallback ping, user message and request.
 
     dialer:    connecting --connected--> sent --answer--> done
     acceptor:  reading --push/pull, ping--> answered, done
                        --user message----> done
+                       --request---------> answered --the peer closes--> done
+
+A request is our extension: a user message that is answered with another.
 
 The driver connects the exchanges from `Membership.take_dials`, moves bytes and calls
 `handle_timeout` after `deadline`. Failures set `done` and `error` instead of raising. Compressed
@@ -24,7 +27,7 @@ if TYPE_CHECKING:
     from gossip.swim.membership import Membership
     from gossip.wire.address import Address
 
-__all__ = ["Exchange", "InboundExchange", "PingExchange", "PushPullExchange"]
+__all__ = ["Exchange", "InboundExchange", "PingExchange", "PushPullExchange", "RequestExchange"]
 
 TIMED_OUT = "timed out"
 
@@ -143,6 +146,10 @@ class Exchange:
     def _send(self, message: bytes) -> None:
         self._out += self._membership.stream_codec.encode(message, dialer=self.dialer)
 
+    def _send_bulk(self, payload: bytes) -> None:
+        message, codec = UserMessage(payload).encode_stream(), self._membership.stream_codec
+        self._out += codec.encode(message, dialer=self.dialer, may_compress=False)
+
     def _renew(self, now: float) -> None:
         self._deadline = now + self._membership.config.tcp_timeout
 
@@ -236,6 +243,44 @@ class PingExchange(Exchange):
                 self._fail("the answer is not an ack of our ping", now)
 
 
+class RequestExchange(Exchange):
+    """An outgoing request of the layer above.
+
+    Attributes:
+        heard_at: the local time of the start, or of the last bytes from the peer.
+    """
+
+    def __init__(
+        self, membership: Membership, address: Address, request: bytes, now: float
+    ) -> None:
+        super().__init__(membership, address, now + membership.config.tcp_timeout)
+        self.heard_at = now
+        self._request = request
+        self._answer = b""
+
+    def connected(self, now: float) -> None:
+        """Send the request."""
+        super().connected(now)
+        self._send_bulk(self._request)
+        self._request = b""
+
+    def take_answer(self) -> bytes:
+        """Return and forget the answer."""
+        answer, self._answer = self._answer, b""
+        return answer
+
+    def _advance(self, now: float) -> None:
+        self.heard_at = now
+        super()._advance(now)
+
+    def _handle(self, message: Message, now: float) -> None:
+        if isinstance(message, UserMessage):
+            self._answer = message.payload
+            self._finish(now)
+        else:
+            self._fail(f"unexpected answer of type {type(message).__name__}", now)
+
+
 class InboundExchange(Exchange):
     """An exchange opened by a peer.
 
@@ -253,6 +298,13 @@ class InboundExchange(Exchange):
     ) -> None:
         super().__init__(membership, address, deadline)
         self._spoke = spoke
+        self._answered = False
+
+    def receive_eof(self, now: float) -> None:
+        """The peer will send nothing more, and so has read our answer if it got one."""
+        if self._answered and not self.done:
+            self._finish(self._membership.enter(now))
+        super().receive_eof(now)
 
     def receive_data(self, data: bytes, now: float) -> None:
         """Process received bytes."""
@@ -284,6 +336,11 @@ class InboundExchange(Exchange):
                 membership.examiner.drop(message.source_node)
                 self._send(Ack(message.seq_no).encode())
             case UserMessage():
+                if answer := membership.delegate.answer_request(message.payload, self, now):
+                    self._answered = True
+                    self._send_bulk(answer)
+                    self._renew(now)
+                    return
                 sealed = self.reader.sealed
                 membership.delegate.notify_message(message.payload, None, now, sealed=sealed)
             case ErrorReply(error):

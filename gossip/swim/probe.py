@@ -270,6 +270,8 @@ class Prober:
                 membership.delegate.notify_ping_complete(
                     probe.record, max(now - probe.started_at, 0.0), ack.payload
                 )
+            if ack.digest:
+                membership.delegate.notify_digest(probe.record, ack.digest, now)
             self._note_path(probe, Path.RELAYED if relayed else Path.DIRECT, now)
             self._succeed(probe, now)
         elif not (

@@ -50,7 +50,8 @@ class Responder:
         if membership.examiner.running:
             membership.examiner.drop(ping.source_node)  # NAT may hide its address
         reply_to = _reply_address(ping.source_addr, ping.source_port, source)
-        ack = Ack(ping.seq_no, membership.delegate.ack_payload()).encode()
+        delegate = membership.delegate
+        ack = Ack(ping.seq_no, delegate.ack_payload(), delegate.ack_digest()).encode()
         # Piggyback only for real members, or an impostor could use up the transmissions.
         piggyback = source == reply_to and membership.dissemination.pending
         member = membership.member_at(ping.source_node, source) if piggyback else None

@@ -30,6 +30,10 @@ class Machine:
         """The monotonic clock, seconds."""
         return time.monotonic()
 
+    def wall(self) -> float:
+        """The Unix time."""
+        return time.time()
+
     def dice(self) -> random.Random:
         """Return a new random number generator."""
         return random.Random()

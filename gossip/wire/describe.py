@@ -69,6 +69,7 @@ _SERF_NAMES: Final = {
     SerfType.KEY_REQUEST: "keyRequest",
     SerfType.KEY_RESPONSE: "keyResponse",
     SerfType.RELAY: "relay",
+    SerfType.PULL: "pull",
 }
 
 

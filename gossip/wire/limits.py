@@ -22,6 +22,8 @@ __all__ = [
     "NESTING_MAX",
     "PACKET_DECOMPRESSED_MAX",
     "PACKET_MAX",
+    "PULL_EVENTS_MAX",
+    "PULL_RUNS_MAX",
     "PUSH_PULL_NODES_MAX",
     "RECORD_MAX",
     "STREAM_COMPRESSED_MAX",
@@ -80,6 +82,10 @@ LIST_MAX: Final = 512
 level)."""
 EVENTS_MAX: Final = 65_536
 """Slots, and events in all of them, in one Serf state (ours: Serf's ring has 512 slots)."""
+PULL_RUNS_MAX: Final = 16_384
+"""Runs in one pull or its answer (ours: a member remembers no more)."""
+PULL_EVENTS_MAX: Final = 4096
+"""Events in the answer to a pull (ours: it ends after 1 MiB, and each counts for 256 bytes)."""
 FILTER_NODES_MAX: Final = 65_536
 """Node names in one filter of a query (ours; a packet cannot hold more)."""
 KEY_SIZES: Final = (16, 24, 32)

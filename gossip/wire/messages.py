@@ -25,6 +25,7 @@ from gossip.wire.codec import (
     text,
     u16,
     u32,
+    u64,
 )
 from gossip.wire.push_pull import NodeState, PushPull, PushPullNode
 
@@ -140,14 +141,21 @@ def _source(message: Ping | IndirectPing) -> dict[str, object]:
 
 @dataclass(slots=True)
 class Ack:
-    """Answer to a ping; Serf's payload is a network coordinate."""
+    """Answer to a ping; Serf's payload is a network coordinate.
+
+    `digest` is our extension, which memberlist ignores. It sums up the sender's user events.
+    """
 
     seq_no: int
     payload: bytes = b""
+    digest: int = 0
 
     def encode(self) -> bytes:
         """Write the message with its type byte."""
-        return b"\x02" + pack({"Payload": self.payload or None, "SeqNo": self.seq_no})
+        fields = {"Payload": self.payload or None, "SeqNo": self.seq_no}
+        if self.digest:
+            fields["G"] = self.digest
+        return b"\x02" + pack(fields)
 
 
 @dataclass(slots=True)
@@ -283,7 +291,7 @@ def _indirect_ping_from(f: Fields) -> IndirectPing:
 
 def ack_from(f: Fields) -> Ack:
     """Read the map of an ack."""
-    return Ack(u32(f, b"SeqNo"), raw(f, b"Payload"))
+    return Ack(u32(f, b"SeqNo"), raw(f, b"Payload"), u64(f, b"G"))
 
 
 def _nack_from(f: Fields) -> Nack:

@@ -30,7 +30,9 @@ from gossip.wire.codec import (
 )
 from gossip.wire.limits import U32_MAX
 from gossip.wire.messages import field_error, read_fields
+from gossip.wire.pull import PullMessage, decode_pull
 from gossip.wire.state import StateSync, decode_state
+from gossip.wire.user_event import UserEvent, user_event_from
 from gossip.wire.values import decode_tags, encode_tags, text_map
 
 if TYPE_CHECKING:
@@ -70,6 +72,8 @@ class SerfType(IntEnum):
     KEY_REQUEST = 7
     KEY_RESPONSE = 8
     RELAY = 9
+    PULL = 64
+    """Ours; see `gossip.wire.pull`."""
 
 
 class QueryFlag(IntEnum):
@@ -102,27 +106,6 @@ class JoinIntent:
     def encode(self) -> bytes:
         """Write the message with its Serf type byte."""
         return b"\x01" + pack({"LTime": self.ltime, "Node": self.node})
-
-
-@dataclass(slots=True)
-class UserEvent:
-    """An application's message to all members; `coalesce` allows merging same-named ones."""
-
-    ltime: int
-    name: str
-    payload: bytes
-    coalesce: bool
-
-    def encode(self) -> bytes:
-        """Write the message with its Serf type byte."""
-        return b"\x03" + pack(
-            {
-                "CC": self.coalesce,
-                "LTime": self.ltime,
-                "Name": self.name,
-                "Payload": self.payload or None,
-            }
-        )
 
 
 @dataclass(slots=True)
@@ -290,6 +273,7 @@ SerfMessage: TypeAlias = (
     | KeyRequest
     | KeyResponse
     | Relay
+    | PullMessage
 )
 
 
@@ -299,10 +283,6 @@ def _leave_from(f: Fields) -> LeaveIntent:
 
 def _join_from(f: Fields) -> JoinIntent:
     return JoinIntent(u64(f, b"LTime"), name(f, b"Node"))
-
-
-def _user_event_from(f: Fields) -> UserEvent:
-    return UserEvent(u64(f, b"LTime"), text(f, b"Name"), raw(f, b"Payload"), boolean(f, b"CC"))
 
 
 def _query_from(f: Fields) -> Query:
@@ -371,7 +351,7 @@ def _list(f: Fields, key: bytes) -> list[Any]:
 _READERS: Final[dict[int, tuple[str, Callable[[Fields], SerfMessage]]]] = {
     SerfType.LEAVE.value: ("leave", _leave_from),
     SerfType.JOIN.value: ("join", _join_from),
-    SerfType.USER_EVENT.value: ("userEvent", _user_event_from),
+    SerfType.USER_EVENT.value: ("userEvent", user_event_from),
     SerfType.QUERY.value: ("query", _query_from),
     SerfType.QUERY_RESPONSE.value: ("queryResponse", _query_response_from),
     SerfType.KEY_REQUEST.value: ("keyRequest", _key_request_from),
@@ -396,10 +376,10 @@ def decode_serf(data: bytes) -> SerfMessage:
         if data[1:2] == b"\xc0":
             return ConflictResponse(None)
         return ConflictResponse(read_fields(_member_from, data[1:], "conflictResponse"))
-    if kind not in {SerfType.PUSH_PULL, SerfType.RELAY}:
+    if kind not in _DECODERS:
         raise WireError(f"Serf message type {kind} is unknown", layer="serf")
     try:
-        return (decode_state if kind == SerfType.PUSH_PULL else _decode_relay)(data[1:])
+        return _DECODERS[kind](data[1:])
     except WireError as error:
         error.offset += 1
         raise
@@ -420,3 +400,10 @@ def _decode_relay(body: bytes) -> Relay:
         )
     except FieldError as error:
         raise field_error(error, "relay", 0) from None
+
+
+_DECODERS: Final[dict[int, Callable[[bytes], SerfMessage]]] = {
+    SerfType.PUSH_PULL.value: decode_state,
+    SerfType.RELAY.value: _decode_relay,
+    SerfType.PULL.value: decode_pull,
+}

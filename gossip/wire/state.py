@@ -6,13 +6,28 @@ being decoded in one go; see `codec.StateScanner`.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import TypeAlias
 
-from gossip.wire.codec import FieldError, StateScanner, decode_text, pack_large, raw, text, u64
+from gossip.wire.codec import (
+    FieldError,
+    Fields,
+    StateScanner,
+    decode_text,
+    name,
+    pack_large,
+    raw,
+    text,
+    u64,
+)
 from gossip.wire.limits import EVENTS_MAX, NAME_MAX, PUSH_PULL_NODES_MAX
 from gossip.wire.messages import field_error
+from gossip.wire.user_event import Stamp, read_stamp, write_stamp
 
-__all__ = ["StateSync", "decode_state"]
+__all__ = ["RingStamp", "StateSync", "decode_state"]
+
+RingStamp: TypeAlias = tuple[Stamp, int, bool]
+"""An event's stamp, the seconds since the last event of its run, and its coalesce flag."""
 
 
 @dataclass(slots=True)
@@ -21,6 +36,9 @@ class StateSync:
 
     `events` holds the filled slots of the event buffer, each a Lamport time with its events as
     (name, payload).
+
+    The rest is our extension, under the keys ``G``. `stamps` are found by Lamport time and index in
+    the slot. `digest` sums up the events of `sender`.
     """
 
     ltime: int
@@ -29,6 +47,9 @@ class StateSync:
     event_ltime: int
     events: list[tuple[int, list[tuple[str, bytes]]]]
     query_ltime: int
+    stamps: dict[tuple[int, int], RingStamp] = field(default_factory=dict)
+    sender: str = ""
+    digest: int = 0
 
     def encode(self, *, slots: int = 0) -> bytes:
         """Write the message with its Serf type byte.
@@ -39,7 +60,7 @@ class StateSync:
         """
         entries: list[dict[str, object] | None] = [
             {
-                "Events": [{"Name": name, "Payload": payload or None} for name, payload in events],
+                "Events": [self._event(ltime, index, *one) for index, one in enumerate(events)],
                 "LTime": ltime,
             }
             for ltime, events in self.events
@@ -49,16 +70,23 @@ class StateSync:
             for (ltime, _), entry in zip(self.events, entries, strict=True):
                 ring[ltime % slots] = entry
             entries = ring
-        return b"\x02" + pack_large(
-            {
-                "EventLTime": self.event_ltime,
-                "Events": entries,
-                "LTime": self.ltime,
-                "LeftMembers": self.left_members,
-                "QueryLTime": self.query_ltime,
-                "StatusLTimes": self.status_ltimes,
-            }
-        )
+        fields = {
+            "EventLTime": self.event_ltime,
+            "Events": entries,
+            "LTime": self.ltime,
+            "LeftMembers": self.left_members,
+            "QueryLTime": self.query_ltime,
+            "StatusLTimes": self.status_ltimes,
+        }
+        if self.sender:
+            fields["G"] = {"Digest": self.digest, "From": self.sender}
+        return b"\x02" + pack_large(fields)
+
+    def _event(self, ltime: int, index: int, event_name: str, payload: bytes) -> dict[str, object]:
+        fields: dict[str, object] = {"Name": event_name, "Payload": payload or None}
+        if found := self.stamps.get((ltime, index)):
+            fields["G"] = [*write_stamp(found[0]), *found[1:]]
+        return fields
 
 
 def decode_state(body: bytes) -> StateSync:
@@ -87,7 +115,9 @@ def decode_state(body: bytes) -> StateSync:
                         decode_text(item, b"LeftMembers") for item in names if _is_name(item)
                     ]
                 case b"Events":
-                    state.events = _slots(scanner)
+                    state.events = _slots(scanner, state.stamps)
+                case b"G":
+                    state.sender, state.digest = _sender(scanner.value())
                 case _:
                     scanner.skip()
     except FieldError as error:
@@ -98,6 +128,10 @@ def decode_state(body: bytes) -> StateSync:
 def _is_name(value: object) -> bool:
     """Whether a name is within the limit. Longer ones are skipped; see `PushPull`."""
     return type(value) is not bytes or len(value) <= NAME_MAX
+
+
+def _sender(value: object) -> tuple[str, int]:
+    return (name(value, b"From"), u64(value, b"Digest")) if type(value) is dict else ("", 0)
 
 
 def _clock(scanner: StateScanner) -> int:
@@ -120,7 +154,9 @@ def _status_ltimes(scanner: StateScanner) -> dict[str, int]:
         raise FieldError(b"StatusLTimes", error.reason) from None
 
 
-def _slots(scanner: StateScanner) -> list[tuple[int, list[tuple[str, bytes]]]]:
+def _slots(
+    scanner: StateScanner, stamps: dict[tuple[int, int], RingStamp]
+) -> list[tuple[int, list[tuple[str, bytes]]]]:
     slots = []
     left = scanner.array_header(EVENTS_MAX)
     allowed = EVENTS_MAX
@@ -128,14 +164,17 @@ def _slots(scanner: StateScanner) -> list[tuple[int, list[tuple[str, bytes]]]]:
         if nils := scanner.skip_nils(left):
             left -= nils
             continue
-        slot = _slot(scanner, allowed)
-        slots.append(slot)
-        allowed -= len(slot[1])
+        ltime, events = _slot(scanner, allowed)
+        slots.append((ltime, [(text(one, b"Name"), raw(one, b"Payload")) for one in events]))
+        for index, event in enumerate(events):
+            if found := _ring_stamp(event.get(b"G")):
+                stamps[ltime, index] = found
+        allowed -= len(events)
         left -= 1
     return slots
 
 
-def _slot(scanner: StateScanner, allowed: int) -> tuple[int, list[tuple[str, bytes]]]:
+def _slot(scanner: StateScanner, allowed: int) -> tuple[int, list[Fields]]:
     ltime, events = 0, []
     for _ in range(scanner.map_header()):
         match scanner.value():
@@ -149,7 +188,14 @@ def _slot(scanner: StateScanner, allowed: int) -> tuple[int, list[tuple[str, byt
     return ltime, events
 
 
-def _slot_event(value: object) -> tuple[str, bytes]:
+def _slot_event(value: object) -> Fields:
     if type(value) is not dict:
         raise FieldError(b"Events", f"{type(value).__name__} is not a map")
-    return text(value, b"Name"), raw(value, b"Payload")
+    return value
+
+
+def _ring_stamp(value: object) -> RingStamp | None:
+    match value:
+        case [_, _, _, _, int(age), bool(coalesce), *_] if age >= 0:
+            return (stamp := read_stamp(value)) and (stamp, age, coalesce)
+    return None

@@ -50,17 +50,18 @@ _HEADER_SIZE: Final = 5  # type byte and length in front of an envelope
 class StreamCodec(LayerSettings):
     """Wraps stream messages; the arguments are those of `LayerSettings`."""
 
-    def encode(self, message: bytes, *, dialer: bool) -> bytes:
+    def encode(self, message: bytes, *, dialer: bool, may_compress: bool = True) -> bytes:
         """Wrap one encoded message for a stream.
 
         Args:
             message: type byte first; a user message in its stream form.
             dialer: whether we opened the connection; only the dialer's side carries the label.
+            may_compress: False for users' payloads in bulk. LZW takes 0.5 s per random MiB.
 
         Raises:
             LimitError: the encrypted message exceeds the 20 MiB that peers accept.
         """
-        if self.compress:
+        if self.compress and may_compress:
             message = compressed(message)
         if self.encrypts:
             length = len(message) + ENCRYPTION_OVERHEAD

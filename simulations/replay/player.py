@@ -92,8 +92,8 @@ class Player:
                 node.join(addresses, now, ignore_old=ignore_old)
             case "force_leave", [member, prune]:
                 node.force_leave(member, now, prune=prune, on_sent=ignore)
-            case "user_event", [event, payload, coalesce]:
-                node.user_event(event, payload, now, coalesce=coalesce)
+            case "user_event", [event, payload, coalesce, at]:
+                node.user_event(event, payload, now, coalesce=coalesce, at=at)
             case "query", _:
                 node.query(Question(*values), now, on_reply=ignore, on_closed=ignore)
             case "close_query", [ltime, query_id]:

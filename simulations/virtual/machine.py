@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, cast
 from gossip.system.machine import Machine
 from gossip.system.worker import Worker
 from gossip.wire.address import normal_ip
+from simulations.world.disk import EPOCH
 
 if TYPE_CHECKING:
     import asyncio
@@ -115,6 +116,10 @@ class VirtualMachine(Machine):
     def clock(self) -> float:
         """The loop's time."""
         return self._loop.time()
+
+    def wall(self) -> float:
+        """The Unix time in a world that began at `EPOCH`."""
+        return EPOCH + self._loop.time()
 
     def dice(self) -> random.Random:
         """Return the machine's seeded random generator."""

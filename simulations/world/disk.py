@@ -1,4 +1,4 @@
-"""A simulated disk that stores a node's snapshot and can fill up or be corrupted."""
+"""A simulated disk that stores a node's snapshot and event log, and can fill up or be corrupted."""
 
 from __future__ import annotations
 
@@ -6,21 +6,28 @@ from typing import TYPE_CHECKING
 
 from gossip.driver.history import JoinHistory
 from gossip.driver.snapshot_file import FLUSH_INTERVAL, RETRY_INTERVAL
+from gossip.serf.event_log.stored import StoredLog
 from gossip.serf.snapshot import Snapshot
 
 if TYPE_CHECKING:
     from random import Random
 
+    from gossip.serf.event_log.log import EventLog
+    from gossip.serf.node import Node
     from simulations.world.world import World
 
-__all__ = ["Disk", "damaged"]
+__all__ = ["EPOCH", "Disk", "damaged"]
+
+EPOCH = 1_800_000_000.0
+"""The Unix time at virtual time 0."""
 
 
 class Disk:
-    """Keeps a snapshot's file as `gossip.driver.snapshot_file` does; it outlives the process.
+    """Keeps a node's files as `gossip.driver` does; it outlives the process.
 
     Attributes:
-        data: the file.
+        data: the snapshot.
+        events: the event log. Its writes take no time.
         full: nothing can be written.
         sound: no byte of it was ever damaged, and no write failed.
         history: that of the process that has the file open.
@@ -28,6 +35,9 @@ class Disk:
 
     def __init__(self) -> None:
         self.data = b""
+        self.events = bytearray()
+        self._stored: StoredLog | None = None
+        self._events_whole = True
         self.full = False
         self.sound = True
         self.history = JoinHistory()
@@ -44,6 +54,28 @@ class Disk:
         self._whole = True
         self._booked = False
         return self._snapshot
+
+    def open_events(self, log: EventLog, now: float, wall: float) -> None:
+        """Fill a new log from the file left by the previous process."""
+        self._stored = StoredLog(log)
+        if self.events:
+            self._stored.load(bytes(self.events), now, wall)
+        self._events_whole = self._stored.damaged or not self.events
+
+    def write_events(self, node: Node, wall: float) -> None:
+        """Write the changes of the event log."""
+        stored, now = self._stored, node.local_time
+        if stored is None:
+            return
+        if self.full:
+            self._events_whole |= stored.unsaved
+        elif self._events_whole or stored.must_be_rewritten(
+            len(self.events), node.config.event_retention, now
+        ):
+            self._events_whole = False
+            self.events = bytearray(stored.image(now, wall)())
+        elif stored.unsaved:
+            self.events += stored.take(now, wall)()
 
     def look(self, world: World) -> None:
         """Schedule a write if the snapshot has unsaved changes."""

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from gossip.config import Config
 from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply
+from gossip.serf.event_log.log import EventLog
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
 from gossip.serf.outgoing_queries import Question
@@ -22,6 +23,7 @@ from gossip.swim.journal import JOURNAL_SIZE
 from gossip.wire.address import parse_ip
 from simulations.world.chains import NOTHING
 from simulations.world.connections import dial
+from simulations.world.disk import EPOCH
 from simulations.world.host import Host
 from simulations.world.network import Network, Weather
 
@@ -153,12 +155,15 @@ class World:
         self._lives[name] += 1
         life = self._lives[name]
         rng = random.Random(f"{self.seed} {name} {life}")
+        config = self.profile(name, **(self.settings | settings))
+        event_log = EventLog(config, f"{self.seed} {life}".encode())
         if disk is not None:
             snapshot = disk.open()
+            disk.open_events(event_log, self.now, EPOCH + self.now)
         if len(self._journaling) < self.journals:
             self._journaling.add(name)
         node = Node(
-            self.profile(name, **(self.settings | settings)),
+            config,
             parse_ip(ip),
             port,
             rng=rng,
@@ -168,6 +173,7 @@ class World:
             keyring=keyring,
             admit=admit,
             snapshot=snapshot,
+            event_log=event_log,
         )
         host = Host(node, (ip, port), life, pool)
         host.disk = disk
@@ -263,7 +269,9 @@ class World:
 
     def fire(self, host: Host, name: str, payload: bytes = b"", **options: Any) -> int:
         """Have a node fire a user event; returns its Lamport time."""
-        ltime = host.node.user_event(name, payload, self.time_of(host), **options)
+        ltime = host.node.user_event(
+            name, payload, self.time_of(host), at=EPOCH + self.now, **options
+        )
         self.note("fire", host.name, text=f"{name} at {ltime}")
         if self.watch is not None:
             self.watch.fired(host, ltime, name, payload)
@@ -396,6 +404,7 @@ class World:
         if host.disk is not None:
             host.disk.history.look(node)
             host.disk.look(self)
+            host.disk.write_events(node, EPOCH + self.now)
         lifecycle = node.lifecycle
         if lifecycle is Lifecycle.LEFT or lifecycle is Lifecycle.LOST_NAME:
             self.kill(host)

@@ -108,6 +108,15 @@ class Recorder:
     def ack_payload(self) -> bytes:
         return self.payload
 
+    def answer_request(self, data: bytes, exchange: Exchange, now: float) -> bytes | None:
+        return None
+
+    def ack_digest(self) -> int:
+        return 0
+
+    def notify_digest(self, record: Record, digest: int, now: float) -> None:
+        self.calls.append(("digest", record.info.name))
+
     def notify_ping_complete(self, record: Record, rtt: float, payload: bytes) -> None:
         self.rtts.append((record.info.name, rtt, payload))
 

@@ -17,10 +17,12 @@ import pytest
 
 from gossip import Cluster, Config, ConfigError, MemberStatus, UserEvent
 from gossip.driver import snapshot_file
-from gossip.driver.snapshot_file import FLUSH_INTERVAL, SnapshotFile, SnapshotWriter
+from gossip.driver.snapshot_file import FLUSH_INTERVAL, SnapshotWriter
 from gossip.events import Member, MemberJoined
 from gossip.serf.lamport import LamportClock
 from gossip.serf.snapshot import MIN_COMPACT_SIZE, Snapshot
+from gossip.system import locked_file
+from gossip.system.locked_file import LockedFile
 from tests.support import internals
 from tests.support.driver import address, alive, until, until_alive
 
@@ -193,7 +195,7 @@ def test_a_file_that_another_user_made_at_the_last_moment_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = tmp_path / "snapshot"
-    look = snapshot_file.problem_with_file
+    look = locked_file.problem_with_file
 
     def and_then_plant(path: Path, what: str) -> str | None:
         problem = look(path, what)
@@ -201,18 +203,17 @@ def test_a_file_that_another_user_made_at_the_last_moment_is_refused(
         path.chmod(0o666)
         return problem
 
-    monkeypatch.setattr(snapshot_file, "problem_with_file", and_then_plant)
+    monkeypatch.setattr(locked_file, "problem_with_file", and_then_plant)
     with pytest.raises(ConfigError, match=r"snapshot .* has mode 0666"):
-        SnapshotFile(path).open()
+        LockedFile(path, "snapshot").open()
 
 
 def test_of_a_huge_file_only_the_end_is_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(snapshot_file, "MAX_SIZE", 100)
     path = tmp_path / "snapshot"
     path.write_bytes(b"x" * 50 + b"y" * 100)
-    file = SnapshotFile(path)
+    file = LockedFile(path, "snapshot", 100)
 
     assert file.open() == b"y" * 100
     file.close()
@@ -555,6 +556,6 @@ def _flip(data: bytes, at: int) -> bytes:
 
 def test_a_snapshot_replaced_at_every_attempt_to_lock_it_is_refused(tmp_path, monkeypatch):
     path = tmp_path / "snapshot"
-    monkeypatch.setattr(snapshot_file.fcntl, "flock", lambda *_: path.unlink())
+    monkeypatch.setattr(locked_file.fcntl, "flock", lambda *_: path.unlink())
     with pytest.raises(ConfigError, match="another program keeps replacing it"):
-        SnapshotFile(path).open()
+        LockedFile(path, "snapshot").open()

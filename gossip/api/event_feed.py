@@ -1,0 +1,209 @@
+"""Reads a member's event log from a cursor. Every reader that can resume is built on this."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from typing import TYPE_CHECKING, Any
+
+from gossip.api.subscriptions import Subscription
+from gossip.arguments import checked_text
+from gossip.errors import GossipError
+from gossip.events import EventsMissed, UserEvent
+from gossip.serf.event_log.entries import check_cursor
+from gossip.system.waiters import Waiters
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from gossip.serf.event_log.entries import Entries, Entry, Mark
+    from gossip.serf.event_log.log import EventLog
+
+__all__ = ["NOW", "EventFeed", "LogSubscription"]
+
+logger = logging.getLogger(__name__)
+
+NOW = "now"
+"""Stands for the cursor after the newest entry. An empty text stands for the one before the oldest."""
+PAGE = 256
+"""Entries that a subscription reads before it lets other tasks run."""
+
+
+class EventFeed:
+    """The entries of a cluster's log: `UserEvent`, `EventsMissed` and `Gap`, each with a cursor.
+
+    Attributes:
+        hides: set before the cluster starts. It is asked once about each event, and True keeps the
+            event from all readers of the log. Other members can still fetch it.
+        listeners: set whenever there are new entries.
+    """
+
+    def __init__(self) -> None:
+        self.hides: Callable[[UserEvent], bool] | None = None
+        self.listeners: set[asyncio.Event] = set()
+        self._entries: Entries | None = None
+        self._start = 0
+        self._released: Mark = 0, 0
+        self._waiters: Waiters[None] = Waiters()
+        self._closed = False
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the cluster has started."""
+        return self._entries is not None
+
+    @property
+    def start(self) -> str:
+        """The cursor after the entries of earlier starts."""
+        return self._log.cursor(self._start)
+
+    @property
+    def end(self) -> str:
+        """The cursor after the newest entry."""
+        return self._log.cursor(self._until)
+
+    def position(self, cursor: str) -> int | None:
+        """Return the number of entries before a cursor, or None if it is not of this log.
+
+        Raises:
+            CursorError: it is malformed.
+        """
+        return self._log.position(cursor)
+
+    def read(self, after: str = "", limit: int = 1000) -> list[Entry]:
+        """Return the entries after a cursor, or from the oldest. A `Gap` comes first if some are gone.
+
+        Raises:
+            CursorError: it is malformed.
+        """
+        return self._log.read(after, self._until, limit)
+
+    async def wait(self, after: str = "", seconds: float | None = None) -> bool:
+        """Wait until `read` has something. Return False after `seconds`, or if the cluster closes."""
+        await self._waiters.until(None, lambda: self._closed or bool(self.read(after, 1)), seconds)
+        return bool(self.read(after, 1))
+
+    @property
+    def _log(self) -> Entries:
+        if self._entries is None:
+            raise GossipError("the cluster has not been started")
+        return self._entries
+
+    @property
+    def _until(self) -> int:
+        return max(self._released[1], self._log.first)
+
+    # Called by the cluster
+
+    def open(self, log: EventLog) -> None:
+        """Begin to show a log."""
+        self._entries = log.entries
+        self._start = log.entries.end
+        if self.hides is not None:
+            log.hides = self._hides
+        self.release(log.entries.mark)
+
+    def _hides(self, event: UserEvent) -> bool:
+        try:
+            return self.hides is not None and self.hides(event)
+        except Exception:  # it runs inside the protocol
+            logger.exception("the function that hides events failed")
+            return False
+
+    def release(self, mark: Mark) -> None:
+        """Show the entries up to a mark."""
+        if mark > self._released:
+            self._released = mark
+            self._waiters.wake(None)
+            for listener in self.listeners:
+                listener.set()
+
+    def has_released(self, mark: Mark) -> bool:
+        """Whether the entries up to a mark are shown."""
+        return mark <= self._released
+
+    async def released(self, mark: Mark) -> None:
+        """Wait until the entries up to a mark are shown."""
+        while mark > self._released and not self._closed:
+            await self._waiters.wait(None)
+
+    def close(self) -> None:
+        """End all waits."""
+        self._closed = True
+        self._waiters.wake(None)
+
+
+class LogSubscription(Subscription[Any]):
+    """A subscription that takes user events from the log, after a cursor.
+
+    It needs no queue for them, so a slow consumer loses only what expires. Other classes in `kinds`
+    are queued as usual.
+
+    Raises:
+        CursorError: `after` is malformed.
+    """
+
+    def __init__(
+        self,
+        feed: EventFeed,
+        after: str,
+        limit: int,
+        on_close: Callable[[Subscription[Any]], None],
+        *,
+        on_missed: Callable[[], None] | None,
+        kinds: tuple[type[Any], ...] | None,
+    ) -> None:
+        super().__init__(limit, on_close, on_missed, kinds or (UserEvent,))
+        if checked_text("after", after) not in {"", NOW}:
+            check_cursor(after)
+        self._feed = feed
+        self._after = feed.end if after == NOW and feed.is_open else after
+        self._last: int | None = None  # the position at which it was closed
+        self._page: deque[Entry] = deque()
+        self._is_behind = False
+        feed.listeners.add(self._ready)
+
+    async def __anext__(self) -> Any:
+        while not (self._items or self._missed):
+            if self._is_behind and not self._page and not self._closed:
+                await asyncio.sleep(0)
+            self._ready.clear()
+            if not self._page:
+                self._read()
+            while self._page:
+                entry = self._page.popleft()
+                if not isinstance(entry, UserEvent) or isinstance(entry, self._kinds or ()):
+                    return entry
+            if self._closed and not self._is_behind:
+                break
+            if not (self._is_behind or self._items):
+                await self._ready.wait()
+        return await super().__anext__()
+
+    def _read(self) -> None:
+        feed = self._feed
+        if not feed.is_open:
+            return
+        if self._after == NOW:
+            self._after = feed.start
+        page = feed.read(self._after, PAGE)
+        if self._last is not None:
+            page = [one for one in page if (feed.position(one.cursor or "") or 0) <= self._last]
+        self._is_behind = len(page) == PAGE
+        if page:
+            self._page += page
+            self._after = page[-1].cursor or ""
+
+    def close(self) -> None:
+        """End the iteration after the entries that the log has now."""
+        feed = self._feed
+        if not self._closed:
+            self._last = feed.position(feed.end) if feed.is_open else -1
+            feed.listeners.discard(self._ready)
+        super().close()
+
+    def publish(self, event: Any) -> None:
+        """Queue an event that is not in the log."""
+        if not isinstance(event, UserEvent | EventsMissed):
+            super().publish(event)

@@ -1,0 +1,95 @@
+"""Passes user events to the subscriptions, once the log has released them.
+
+A member that returns may get thousands of events at once. They are published in slices, so that
+they do not overflow the queues, which would also drop member events.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from typing import TYPE_CHECKING, Any
+
+from gossip.events import EventsMissed
+
+if TYPE_CHECKING:
+    from gossip.api.event_feed import EventFeed
+    from gossip.api.subscriptions import Subscription
+    from gossip.events import UserEvent
+    from gossip.serf.event_log.entries import Mark
+
+__all__ = ["Publisher"]
+
+logger = logging.getLogger(__name__)
+
+SLICE = 256
+MAX_WAIT = 0.25
+"""Seconds that the next slice waits for subscriptions that are over half full."""
+LOOK_INTERVAL = 0.002
+MAX_BACKLOG = 65536
+"""Events that may wait for slow subscriptions. Beyond this, nobody is waited for."""
+LINES_PER_SECOND = 10
+"""Most warnings about missed events."""
+
+
+class Publisher:
+    """The user events and notices on their way to `subscriptions`, a list that may change."""
+
+    def __init__(self, feed: EventFeed, subscriptions: list[Subscription[Any]]) -> None:
+        self._feed = feed
+        self._subscriptions = subscriptions
+        self._backlog: deque[tuple[Mark, UserEvent | EventsMissed]] = deque()
+        self._next: asyncio.Handle | None = None
+        self._stuck: list[Subscription[Any]] = []
+        self._second_ends = 0.0
+        self._lines = 0
+
+    def add(self, event: UserEvent | EventsMissed, mark: Mark) -> None:
+        """Queue an event until the feed has released this mark."""
+        self._backlog.append((mark, event))
+
+    def look(self) -> None:
+        """Publish a slice of the released events, unless the last one is still being read."""
+        if self._backlog and self._next is None and self._publish(SLICE) == SLICE:
+            loop = asyncio.get_running_loop()
+            self._stuck = [one for one in self._stuck if one.is_filling]
+            self._next = loop.call_soon(self._after_slice, loop.time() + MAX_WAIT)
+
+    def close(self) -> None:
+        """Publish the rest at once."""
+        if self._next is not None:
+            self._next.cancel()
+        self._publish(len(self._backlog))
+
+    def _after_slice(self, deadline: float) -> None:
+        loop = asyncio.get_running_loop()
+        filling = [one for one in self._subscriptions if one.is_filling and one not in self._stuck]
+        if filling and len(self._backlog) < MAX_BACKLOG:
+            if loop.time() < deadline:
+                self._next = loop.call_later(LOOK_INTERVAL, self._after_slice, deadline)
+                return
+            self._stuck += (one for one in filling if one.is_full)  # it has lost events anyway
+        self._next = None
+        self.look()
+
+    def _publish(self, limit: int) -> int:
+        backlog = self._backlog
+        for count in range(limit):
+            if not backlog or not self._feed.has_released(backlog[0][0]):
+                return count
+            _, event = backlog.popleft()
+            if isinstance(event, EventsMissed):
+                self._warn(event)
+            for subscription in self._subscriptions:
+                subscription.publish(event)
+        return limit
+
+    def _warn(self, notice: EventsMissed) -> None:
+        if (now := asyncio.get_running_loop().time()) >= self._second_ends:
+            self._second_ends, self._lines = now + 1.0, 0
+        self._lines += 1
+        if self._lines <= LINES_PER_SECOND:
+            is_word = notice.origin.isprintable() and not set(notice.origin) & set(' "=')
+            origin = notice.origin if is_word else repr(notice.origin)
+            logger.warning("events missed origin=%s count=%d", origin, notice.count)

@@ -1,0 +1,218 @@
+"""Writes the event log to disk in a background thread, before its entries are shown.
+
+One write is in flight at a time, and takes all entries that came during the one before. An entry is
+*released* to readers when its write has ended, or after `MAX_DELAY`. While the disk fails or hangs,
+the log goes on in memory. After an error the whole file is rewritten, since it may end in half a
+frame.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from typing import TYPE_CHECKING
+
+from gossip.errors import ConfigError
+from gossip.serf.event_log.stored import NewerFormatError, StoredLog
+from gossip.system.locked_file import InUseError, LockedFile
+
+if TYPE_CHECKING:
+    from collections import Counter
+    from collections.abc import Callable
+    from pathlib import Path
+
+    from gossip.serf.event_log.entries import Mark
+    from gossip.serf.event_log.log import EventLog
+    from gossip.serf.node import Node
+    from gossip.system.machine import Machine
+
+__all__ = ["EventLogWriter"]
+
+logger = logging.getLogger(__name__)
+
+MAX_DELAY = 0.25
+"""Seconds that an entry waits for the disk at most."""
+SLOW = 1.0
+"""Seconds after which an unfinished write is logged."""
+FIRST_RETRY, LAST_RETRY = 1.0, 8.0
+"""The pause after an error doubles between these many seconds."""
+CLOSE_TIMEOUT = 3.0
+"""Seconds that closing waits for the disk."""
+
+
+class EventLogWriter:
+    """Keeps a file up to date with a node's log. Call `look` after the node's inputs.
+
+    Args:
+        path: the file.
+        log: a new log, which `open` fills.
+        stats: counts ``event_log_writes``, ``event_log_rewrites`` and ``event_log_errors``.
+        machine: supplies the clocks and the thread.
+        release: called with the mark up to which entries may be shown.
+    """
+
+    def __init__(
+        self,
+        path: Path,
+        log: EventLog,
+        stats: Counter[str],
+        machine: Machine,
+        release: Callable[[Mark], None],
+    ) -> None:
+        self._path = path
+        self._file = LockedFile(path, "event log")
+        self._stored = StoredLog(log)
+        self._entries = log.entries
+        self._stats = stats
+        self._machine = machine
+        self._release = release
+        self._loop = asyncio.get_running_loop()
+        self._idle = asyncio.Event()
+        self._idle.set()
+        self._node: Node | None = None
+        self._whole = True
+        self._released = self._writing = log.entries.mark
+        self._began_at = self._retry_at = self._pause = 0.0
+        self._deadlines: tuple[float, float] | None = None  # of the write in flight, and the next
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_late = self._is_logged = self._closing = False
+
+    async def open(self) -> bool:
+        """Load the file. Return False if it must be left alone; the log is then in memory only.
+
+        Raises:
+            ConfigError: another node uses the file.
+        """
+        reading = asyncio.ensure_future(asyncio.to_thread(self._load))
+        try:
+            is_usable = await asyncio.shield(reading)
+        except asyncio.CancelledError:
+            reading.add_done_callback(lambda _: self._file.close())
+            raise
+        if is_usable:
+            self._worker = self._machine.worker("event log")
+            self._released = self._entries.mark
+        return is_usable
+
+    def _load(self) -> bool:
+        existed = True
+        try:
+            with contextlib.suppress(OSError):  # opening reports it
+                existed = self._path.exists()
+            data = self._file.open()
+            if existed:
+                self._stored.load(data, self._machine.clock(), self._machine.wall())
+        except InUseError:
+            raise
+        except (ConfigError, NewerFormatError) as error:
+            self._file.close()
+            self._stats["event_log_errors"] += 1
+            logger.warning("event log %s is not used; events stay in memory: %s", self._path, error)
+            return not existed  # a new file may become possible, as when a full disk is cleared
+        if self._stored.damaged:
+            logger.warning(
+                "event log %s is damaged: readers get a gap, and events may repeat", self._path
+            )
+        self._whole = self._stored.damaged or not existed
+        if not existed:  # spares a first start the sync of a rewrite
+            with contextlib.suppress(OSError):  # the rewrite reports it
+                image = self._stored.image(self._machine.clock(), self._machine.wall())
+                self._file.append(image(), sync=False)
+                self._whole = False
+        return True
+
+    def look(self, node: Node) -> None:
+        """Write what has changed, unless a write is in flight."""
+        self._node = node
+        if self._idle.is_set() and not self._closing and self._loop.time() >= self._retry_at:
+            self._write_if_needed(node)
+        if not self._idle.is_set() and self._loop.time() - self._began_at >= SLOW:
+            self._report("the event log's disk is slow; events do not wait for it")
+        if self._entries.mark > self._released:
+            if self._pause or self._is_late:
+                self._release_until(self._entries.mark)
+            else:
+                self._set_deadline()
+
+    async def close(self) -> None:
+        """Write the rest and close the file, waiting at most `CLOSE_TIMEOUT` for the disk."""
+        if self._closing:
+            return
+        self._closing = True
+        try:
+            async with asyncio.timeout(CLOSE_TIMEOUT):
+                await self._idle.wait()
+                if self._node is not None:
+                    self._write_if_needed(self._node)
+                await self._idle.wait()
+                self._submit(self._file.close)
+                await self._idle.wait()
+        except TimeoutError:
+            logger.warning("timed out writing the event log; recent events may repeat")
+        finally:  # also after cancellation or a timeout
+            self._worker.end(self._file.close)
+            self._release_until(self._entries.mark)
+
+    def _write_if_needed(self, node: Node) -> None:
+        stored, file, now = self._stored, self._file, node.local_time
+        if self._whole or stored.must_be_rewritten(file.size, node.config.event_retention, now):
+            encode = stored.image(now, self._machine.wall())
+            self._stats["event_log_rewrites"] += 1
+            self._submit(lambda: file.rewrite(encode()))
+            self._whole = False
+        elif stored.unsaved:
+            encode = stored.take(now, self._machine.wall())
+            self._stats["event_log_writes"] += 1
+            self._submit(lambda: file.append(encode(), sync=False))
+
+    def _submit(self, work: Callable[[], None]) -> None:
+        self._idle.clear()
+        self._writing, self._began_at = self._entries.mark, self._loop.time()
+        self._worker.submit(work, self._done)
+
+    def _done(self, error: OSError | None) -> None:
+        self._idle.set()
+        self._is_late = False
+        if error is not None:
+            self._whole = True
+            self._pause = min(2 * self._pause or FIRST_RETRY, LAST_RETRY)
+            self._retry_at = self._loop.time() + self._pause
+            self._stats["event_log_errors"] += 1
+            self._report(f"the event log cannot be written, trying again: {error}")
+        elif not self._closing:
+            if self._is_logged:
+                logger.info("event log writes have recovered")
+            self._pause, self._is_logged = 0.0, False
+        self._release_until(self._writing)
+        if self._node is not None:
+            self.look(self._node)
+
+    def _report(self, problem: str) -> None:
+        if not self._is_logged:
+            self._is_logged = True
+            logger.warning("%s", problem)
+
+    # Releasing
+
+    def _set_deadline(self) -> None:
+        """Limit the wait of the unreleased entries, which may span two writes."""
+        due = self._loop.time() + MAX_DELAY
+        first, second = self._deadlines or (due, 0.0)
+        self._deadlines = first, second or (due if self._entries.mark > self._writing else 0.0)
+        self._timer = self._timer or self._loop.call_at(first, self._on_deadline)
+
+    def _on_deadline(self) -> None:
+        self._timer = None
+        self._is_late = not self._idle.is_set()
+        self._release_until(self._entries.mark)
+
+    def _release_until(self, mark: Mark) -> None:
+        if mark <= self._released:
+            return
+        self._released = mark
+        if self._timer is not None:
+            self._timer.cancel()
+        rest = self._deadlines[1] if self._deadlines and mark < self._entries.mark else 0.0
+        self._timer, self._deadlines = None, (rest, 0.0) if rest else None
+        self._release(mark)

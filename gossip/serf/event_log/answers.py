@@ -1,0 +1,135 @@
+"""Answers the pulls of other members from the log."""
+
+from __future__ import annotations
+
+from itertools import chain
+from operator import attrgetter
+from typing import TYPE_CHECKING
+
+from gossip.events import UserEvent
+from gossip.serf.event_log.entries import size_of
+from gossip.wire.limits import PULL_RUNS_MAX, U32_MAX
+from gossip.wire.pull import PullAnswer, RunState
+
+if TYPE_CHECKING:
+    from gossip.serf.event_log.ordering import Ordering
+    from gossip.serf.node import Node
+    from gossip.swim.exchange import Exchange
+    from gossip.wire.pull import PullRequest
+
+__all__ = ["Answers"]
+
+ANSWER_SIZE = 1 << 20
+"""Bytes of events after which an answer ends, counted as in the log."""
+LARGE_ANSWER = 64 * 1024
+"""Bytes above which an answer does not fit the socket's buffer, and so takes time to send."""
+MAX_SENDING = 4
+"""Large answers that are sent at a time."""
+
+
+class Answers:
+    """The answering side of one node's pulls."""
+
+    def __init__(self, node: Node, ordering: Ordering) -> None:
+        self._node = node
+        self._ordering = ordering
+        self._sending = 0
+
+    def answer(self, request: PullRequest, exchange: Exchange, now: float) -> bytes | None:
+        """Return the encoded answer, or None if the request is meant for another node."""
+        node, log = self._node, self._node.event_log
+        if request.to != node.config.name:
+            node.stats["pulls_for_another_name"] += 1
+            return None
+        for run, head in request.heads.items():
+            self._ordering.hear(run, head)
+        log.trim(now)
+        runs = self._ahead(request.heads, now)
+        events = self._events(request, runs)
+        answer = PullAnswer(list(runs.values()), digest=log.runs.digest, settled=log.settled)
+        size = 0
+        for event in events:
+            if size >= ANSWER_SIZE:
+                answer.more = True
+                break
+            size += size_of(event)
+            answer.events.append(event)
+        if size > LARGE_ANSWER:
+            if self._sending >= MAX_SENDING:
+                node.stats["pulls_refused"] += 1
+                return PullAnswer(busy=True).encode()
+            self._sending += 1
+            exchange.on_done(self._sent)
+        node.stats["pulls_answered"] += 1
+        return answer.encode()
+
+    def _sent(self, _exchange: Exchange, _now: float) -> None:
+        self._sending -= 1
+
+    def _ahead(self, heads: dict[bytes, int], now: float) -> dict[bytes, RunState]:
+        """Return the runs in which we know more than the asker."""
+        runs, found = self._node.event_log.runs, {}
+        for ident, run in runs.advertised.items():
+            if run.head > heads.get(ident, 0):
+                age = _age(run.last_at, now)
+                found[ident] = RunState(ident, run.origin, run.head, run.expired, 0, age)
+        for ident, hole in self._ordering.holes.items():
+            if hole.known > heads.get(ident, 0) and (ident in found or len(found) < PULL_RUNS_MAX):
+                expired = state.expired if (state := found.get(ident)) else 0
+                age = _age(hole.last_at, now)
+                found[ident] = RunState(ident, hole.origin, hole.known, expired, 0, age)
+        return found
+
+    def _events(self, request: PullRequest, runs: dict[bytes, RunState]) -> list[UserEvent]:
+        """Return the events that the asker lacks. For a newcomer, also set where its runs start."""
+        after = {ident: request.heads.get(ident, 0) for ident in runs}
+        held = [self._ordering.held(ident) for ident in runs if ident in self._ordering.holes]
+        events = [
+            event
+            for event in chain(self._in_ring(after, runs), self._in_log(after, runs), *held)
+            if (event.seq or 0) > after[event.run or b""]
+        ]
+        if not request.floor:
+            return events
+        heads = self._node.event_log.runs
+        starts = {ident: heads.head(ident) for ident in runs if not after[ident]}
+        firsts: dict[bytes, int] = {}
+        for event in events:
+            ident, seq = event.run or b"", event.seq or 0
+            if ident in starts and event.ltime < request.floor:
+                starts[ident] = max(starts[ident], seq)
+            elif ident in starts:
+                firsts.setdefault(ident, seq)
+        for ident, start in starts.items():
+            runs[ident].start = min(start, firsts.get(ident, start + 1) - 1)
+        return [e for e in events if (e.seq or 0) > runs[e.run or b""].start]
+
+    def _in_ring(self, after: dict[bytes, int], runs: dict[bytes, RunState]) -> list[UserEvent]:
+        """Return the expired events that the ring still has. A short retention depends on them."""
+        if all(state.expired <= after[ident] for ident, state in runs.items()):
+            return []
+        expired = (
+            event
+            for _, event in self._node.ring.stamped()
+            if (state := runs.get(event.run or b"")) and (event.seq or 0) <= state.expired
+        )
+        return sorted(expired, key=attrgetter("ltime"))
+
+    def _in_log(self, after: dict[bytes, int], runs: dict[bytes, RunState]) -> list[UserEvent]:
+        """Return the retained events of these runs. The search goes back only as far as needed."""
+        heads = self._node.event_log.runs
+        last_known = {ident: max(after[ident], state.expired) for ident, state in runs.items()}
+        wanted = {ident: seq for ident, seq in last_known.items() if heads.head(ident) > seq}
+        found: list[UserEvent] = []
+        for _, entry in reversed(self._node.event_log.entries.retained):
+            if not wanted:
+                break
+            if type(entry) is UserEvent and (ident := entry.run) in wanted:
+                found.append(entry)
+                if (entry.seq or 0) <= wanted[ident] + 1:
+                    del wanted[ident]
+        return found[::-1]
+
+
+def _age(last_at: float, now: float) -> int:
+    return min(max(round((now - last_at) * 1000), 0), U32_MAX)

@@ -1,0 +1,133 @@
+"""The delivered events and notices, in order, and the cursors that point between them.
+
+An entry is *retained* until it is older than the retention or the log is full. Only retained
+entries are on disk and given to other members. Local readers also find the newest `LINGERING`.
+A *hidden* event is retained for other members, but has no position and no cursor.
+
+A cursor is ``START-POSITION``: the ID of the process start that issued it, and the number of
+entries before it. The log knows where each start ended. A cursor from another log, or from a part
+that was lost, is therefore recognized, and never points at other entries.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from typing import TYPE_CHECKING, TypeAlias
+
+from gossip.errors import CursorError
+from gossip.events import EventsMissed, Gap, UserEvent
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+__all__ = ["MAX_STARTS", "Entries", "Entry", "Mark", "check_cursor", "size_of"]
+
+OVERHEAD = 256
+"""Bytes that an entry counts for, besides its name and payload."""
+LINGERING = 4096
+MAX_STARTS = 1024
+"""Earlier starts whose cursors stay valid."""
+_CURSOR = re.compile("([0-9a-f]{16})-(0|[1-9][0-9]{0,18})")
+
+Entry: TypeAlias = UserEvent | EventsMissed | Gap
+"""A `Gap` in the log marks where a damaged file ended."""
+Mark: TypeAlias = tuple[int, int]
+"""`Entries.appended` and `Entries.end` at one moment."""
+
+
+def size_of(entry: Entry) -> int:
+    """Return the bytes that an entry counts for."""
+    if type(entry) is UserEvent:
+        return OVERHEAD + len(entry.name) + len(entry.payload)
+    return OVERHEAD
+
+
+def check_cursor(cursor: str) -> tuple[str, int]:
+    """Return the start and the position of a cursor, or raise `CursorError`."""
+    if not (found := _CURSOR.fullmatch(cursor)):
+        raise CursorError(f"{cursor[:60]!r} is not a cursor")
+    return found[1], int(found[2])
+
+
+class Entries:
+    """The entries of one member. `start` is the ID of this process start.
+
+    Attributes:
+        retained: each entry with the local time of its delivery; read only.
+        size: the bytes that the retained entries count for.
+        appended: the number of entries ever retained, hidden ones too.
+        first: the position before the oldest entry that readers find.
+        end: the position after the newest.
+        starts: where the earlier starts ended, oldest first.
+    """
+
+    def __init__(self, start: str) -> None:
+        self.start = start
+        self.starts: dict[str, int] = {}
+        self.retained: deque[tuple[float, Entry]] = deque()
+        self.size = self.appended = 0
+        self.first = self.end = 0
+        self._visible: deque[Entry] = deque()
+        self._lingering = self._lingering_size = 0
+
+    @property
+    def mark(self) -> Mark:
+        """How far the log has come."""
+        return self.appended, self.end
+
+    def cursor(self, position: int) -> str:
+        """Return a cursor for a position."""
+        return f"{self.start}-{position}"
+
+    def append(self, entry: Entry, now: float) -> None:
+        """Add an entry. Unless it is hidden, it must have the cursor for ``end + 1``."""
+        self.retained.append((now, entry))
+        self.size += size_of(entry)
+        self.appended += 1
+        if entry.cursor is not None:
+            self._visible.append(entry)
+            self.end += 1
+
+    def trim(self, oldest: float, room: int) -> Iterator[Entry]:
+        """Drop what was delivered until `oldest` or exceeds `room` bytes. Yield what expires."""
+        retained = self.retained
+        while retained and (retained[0][0] <= oldest or self.size > room):
+            _, entry = retained.popleft()
+            size = size_of(entry)
+            self.size -= size
+            if entry.cursor is not None:
+                self._lingering += 1
+                self._lingering_size += size
+            yield entry
+        while self._lingering and (
+            len(self._visible) > LINGERING or self.size + self._lingering_size > room
+        ):
+            self._lingering -= 1
+            self._lingering_size -= size_of(self._visible.popleft())
+            self.first += 1
+
+    def position(self, cursor: str) -> int | None:
+        """Return the position of a cursor, or None if it does not belong to this log.
+
+        Raises:
+            CursorError: it is malformed.
+        """
+        start, position = check_cursor(cursor)
+        end = self.end if start == self.start else self.starts.get(start, -1)
+        return position if position <= end else None
+
+    def read(self, after: str, until: int, limit: int) -> list[Entry]:
+        """Return up to `limit` entries from a cursor to a position. "" is the oldest entry.
+
+        A `Gap` comes first if entries after the cursor are gone.
+        """
+        position = self.position(after) if after else self.first
+        found: list[Entry] = []
+        if position is None or position < self.first:
+            missed = 0 if position is None else self.first - position
+            position = self.first
+            found.append(Gap(missed, cursor=self.cursor(position)))
+        until = min(until, position + limit - len(found))
+        found += (self._visible[at - self.first] for at in range(position, until))
+        return found

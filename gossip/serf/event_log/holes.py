@@ -1,0 +1,84 @@
+"""A run in which this member knows of events that it lacks, and the rule for giving them up."""
+
+from __future__ import annotations
+
+from typing import TypeAlias
+
+__all__ = ["ANSWERS", "Held", "Hole"]
+
+ANSWERS = 3
+"""Members that must have answered without an event before it is given up."""
+PATIENCE = 30.0
+"""Seconds after which those answers suffice, although nobody says that the event has expired."""
+MAX_WAIT = 60.0
+"""Seconds after which an event is given up without answers. TCP may be blocked."""
+GRAIN = 0.25
+"""Numbers that are noticed within this many seconds share one age."""
+MAX_ANSWERED = 16
+"""Answers kept per hole, besides the origin's."""
+
+Held: TypeAlias = tuple[int, str, bytes, bool, float]
+"""Lamport time, name, payload, coalesce flag and Unix time of an event."""
+
+
+class Hole:
+    """The part of a run after its head.
+
+    Attributes:
+        known: the highest number heard of.
+        last_at: the local time of that event.
+        held: the events that wait for earlier ones, by number.
+        expired: the highest number that any member says it has dropped.
+        answered: by member, the number up to which it has sent all that it has.
+        moved_at: when a pull last moved the head.
+        origin_asked_at: when the origin was last asked, or None.
+    """
+
+    def __init__(self, origin: str, now: float) -> None:
+        self.origin = origin
+        self.known = self.expired = 0
+        self.last_at = self.moved_at = now
+        self.held: dict[int, Held] = {}
+        self.answered: dict[str, int] = {}
+        self.origin_asked_at: float | None = None
+        self._noticed: list[tuple[int, float]] = []  # since when the numbers up to each are known
+
+    def notice(self, seq: int, last_at: float, now: float) -> None:
+        """Note that the run has reached this number."""
+        if seq > self.known:
+            self.known, self.last_at = seq, last_at
+            if self._noticed and now - self._noticed[-1][1] < GRAIN:
+                now = self._noticed.pop()[1]
+            self._noticed.append((seq, now))
+
+    def passed(self, head: int) -> None:
+        """Forget what the head has passed. It must be below `known`."""
+        while self._noticed[0][0] <= head:
+            del self._noticed[0]
+
+    @property
+    def since(self) -> float:
+        """When the first missing event was noticed."""
+        return self._noticed[0][1]
+
+    def note_answer(self, member: str, upto: int) -> None:
+        """Note that a member has sent all that it has up to this number."""
+        self.answered[member] = max(upto, self.answered.pop(member, 0))
+        if len(self.answered) > MAX_ANSWERED:
+            del self.answered[next(name for name in self.answered if name != self.origin)]
+
+    def lost_until(self, needed: int, now: float, *, origin_lives: bool) -> int:
+        """Return the number up to which missing events are given up now.
+
+        `needed` is the number of members that must have answered, or 0 if none is alive.
+        """
+        forced = self._known_for(MAX_WAIT, now) if now - self.moved_at >= MAX_WAIT else 0
+        if not 0 < needed <= len(self.answered):
+            return forced
+        lacking = sorted(self.answered.values())[-needed]
+        if origin_lives:
+            lacking = min(lacking, self.answered.get(self.origin, 0))
+        return max(forced, min(lacking, max(self.expired, self._known_for(PATIENCE, now))))
+
+    def _known_for(self, seconds: float, now: float) -> int:
+        return max((seq for seq, at in self._noticed if now - at >= seconds), default=0)

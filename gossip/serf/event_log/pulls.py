@@ -1,0 +1,295 @@
+"""Fetches missing events from other members over TCP, and decides when to give them up.
+
+A pull has one of these causes:
+
+* A member shows a digest that we do not know. We ask that member.
+* A run has a hole, or a stripped event waits for its twin. We ask random members, then the origin.
+* We are a newcomer, and need to know where our runs start.
+
+An idle pool has none of them, and this module then has no timer.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from math import inf
+from typing import TYPE_CHECKING
+
+from gossip.errors import WireError
+from gossip.serf.event_log.holes import ANSWERS
+from gossip.serf.tags import is_capable
+from gossip.swim.exchange import RequestExchange
+from gossip.swim.members import Status
+from gossip.wire.messages import UserMessage
+from gossip.wire.pull import Announce, PullAnswer, PullRequest
+from gossip.wire.serf import decode_serf
+
+if TYPE_CHECKING:
+    from gossip.serf.event_log.holes import Hole
+    from gossip.serf.node import Node
+    from gossip.serf.repair import Requests
+    from gossip.serf.user_events import UserEvents
+    from gossip.swim.exchange import Exchange
+    from gossip.swim.members import Record
+    from gossip.swim.timers import Timer
+
+__all__ = ["Pulls"]
+
+PATIENCE = 0.25
+"""Seconds for gossip to deliver an event before it is pulled, and between the first pulls."""
+EAGER_FOR = 2.0
+"""Age of a hole from which pulls follow each other at `SLOW_INTERVAL`."""
+SLOW_INTERVAL = 1.0
+MIN_INTERVAL = 0.1
+"""Seconds between the starts of two pulls, unless the first has more to fetch."""
+SILENCE = 2.0
+"""Seconds without a byte after which a second pull may start beside a running one."""
+QUIET = 1.0
+BUSY_INTERVAL = 5.0
+"""While events flow, digests differ all the time. An ack then causes a pull only this often, or
+after `QUIET` seconds without an event."""
+RUNS_PER_SECOND = 500
+"""`BUSY_INTERVAL` grows by a second for this many runs, because a request lists them all."""
+SETTLE_TIMEOUT = 60.0
+"""Seconds that a newcomer waits for the answer of a settled member."""
+MAX_SOURCES = 16
+"""Members that wait to be asked because of their digest."""
+ANNOUNCE_TO = 3
+
+
+class Pulls:
+    """The asking side of one node's pulls.
+
+    Attributes:
+        event_at: when the last event arrived.
+    """
+
+    def __init__(self, node: Node, events: UserEvents, requests: Requests) -> None:
+        self._node = node
+        self._events = events
+        self._requests = requests
+        self._log = node.event_log
+        self._sources: dict[str, int] = {}
+        self._running: list[RequestExchange] = []
+        self._timer: Timer | None = None
+        self._last_asked = ""
+        self._started_at = self.event_at = -inf
+        self._settling_since: float | None = None
+        self._announcing = False
+
+    # Causes
+
+    def look_soon(self, now: float) -> None:
+        """Check for missing events once gossip has had its time."""
+        self._look_at(now + PATIENCE)
+
+    def see_ack(self, member: str, digest: int, now: float) -> None:
+        """Note the digest in a member's ack."""
+        if not self._log.runs.covers(digest):
+            check = partial(self._check_ack, member, digest)
+            self._node.membership.timers.call_at(now + PATIENCE, check)
+
+    def _check_ack(self, member: str, digest: int, now: float) -> None:
+        interval = BUSY_INTERVAL + len(self._log.runs) / RUNS_PER_SECOND
+        if now - self.event_at >= QUIET or now - self._started_at >= interval:
+            self.see(member, digest, now)
+
+    def see(self, member: str, digest: int, now: float) -> None:
+        """Pull from a member as soon as possible, if its digest shows something new."""
+        is_useful = not self._log.settled or not self._log.runs.covers(digest)
+        if is_useful and self._capable(member):
+            self._sources[member] = digest
+            if len(self._sources) > MAX_SOURCES:
+                del self._sources[next(iter(self._sources))]
+            self._look_at(now)
+
+    def announce(self, now: float) -> None:
+        """Have a few members pull from us, because gossip cannot carry our last event."""
+        if not self._announcing:
+            self._announcing = True
+            self._node.membership.timers.call_at(now, self._announce)
+
+    def _announce(self, _now: float) -> None:
+        self._announcing = False
+        membership = self._node.membership
+        message = UserMessage(Announce(self._node.config.name, self._log.runs.digest).encode())
+        for record in membership.table.choose(ANNOUNCE_TO, self._is_capable):
+            membership.send_to(record, [message.encode()])
+
+    # Members
+
+    def has_peer(self) -> bool:
+        """Whether a live member can answer a pull."""
+        return any(map(self._is_capable, self._node.membership.table))
+
+    def _is_capable(self, record: Record) -> bool:
+        return (
+            record.status <= Status.SUSPECT
+            and record is not self._node.membership.own
+            and is_capable(record.info.meta)
+        )
+
+    def _capable(self, name: str) -> Record | None:
+        record = self._node.membership.table.get(name)
+        return record if record is not None and self._is_capable(record) else None
+
+    # Deciding
+
+    def _look_at(self, at: float) -> None:
+        if self._timer is None or at < self._timer.at:
+            timers = self._node.membership.timers
+            timers.cancel(self._timer)
+            self._timer = timers.call_at(at, self._look)
+
+    def _look(self, now: float) -> None:
+        """Give up what is lost, start a pull if one is due, and schedule the next look."""
+        self._timer = None
+        log = self._log
+        if self._settling_since is not None and now - self._settling_since >= SETTLE_TIMEOUT:
+            log.settled = True
+        if log.settled:
+            self._settling_since = None
+            self._sources = {n: d for n, d in self._sources.items() if not log.runs.covers(d)}
+        self._give_up(now)
+        if (due := max(self._next_due(now), self._free_at(now))) <= now:
+            self._begin(now)
+            due = max(self._next_due(now), self._free_at(now))
+        if self._events.ordering.holes:
+            due = min(due, now + SLOW_INTERVAL)
+        if due < inf:
+            self._look_at(due)
+
+    def _free_at(self, now: float) -> float:
+        """Return the earliest time for another pull. The end of a pull causes a look anyway."""
+        if len(self._running) > 1:
+            return inf
+        if self._running:
+            return self._running[0].heard_at + SILENCE
+        return max(now, self._started_at + MIN_INTERVAL)
+
+    def _next_due(self, now: float) -> float:
+        if self._sources:
+            return now
+        ages = [self._events.twins.waiting_since, self._settling_since]
+        ages += (hole.since for hole in self._events.ordering.holes.values())
+        waiting = [since for since in ages if since is not None]
+        if not waiting:
+            return inf
+        origin = self._origin_to_ask()
+        is_eager = now - max(waiting) < EAGER_FOR or (origin and origin.origin_asked_at is None)
+        interval = PATIENCE if is_eager else SLOW_INTERVAL
+        return max(min(waiting) + PATIENCE, self._started_at + interval)
+
+    def _answered(self, run: bytes, hole: Hole) -> set[str]:
+        """Return the members that lack the first missing event of a run."""
+        head = self._log.runs.head(run)
+        return {name for name, upto in hole.answered.items() if upto > head}
+
+    def _origin_to_ask(self) -> Hole | None:
+        """Return a hole whose origin must answer next: the one that was asked longest ago."""
+        holes = [
+            hole
+            for run, hole in self._events.ordering.holes.items()
+            if len(answered := self._answered(run, hole)) >= ANSWERS - 1
+            and hole.origin not in answered
+            and hole.origin != self._last_asked  # if it cannot answer, others get their turn
+            and self._capable(hole.origin)
+        ]
+        return min(holes, key=lambda hole: hole.origin_asked_at or -inf, default=None)
+
+    def _choose(self, now: float) -> Record | None:
+        while self._sources:
+            if record := self._capable(self._sources.popitem()[0]):
+                return record
+        if hole := self._origin_to_ask():
+            hole.origin_asked_at = now
+            return self._capable(hole.origin)
+        holes = self._events.ordering.holes.items()
+        oldest = min(holes, key=lambda item: item[1].since, default=None)
+        answered = self._answered(*oldest) if oldest else set()
+        choose = self._node.membership.table.choose
+        found = choose(1, lambda r: r.info.name not in answered and self._is_capable(r))
+        return next(iter(found or choose(1, self._is_capable)), None)
+
+    def _give_up(self, now: float) -> None:
+        ordering = self._events.ordering
+        if not ordering.holes:
+            return
+        peers = filter(self._is_capable, self._node.membership.table)
+        needed = sum(1 for _ in zip(range(ANSWERS), peers, strict=False))
+        for run, hole in list(ordering.holes.items()):
+            until = hole.lost_until(needed, now, origin_lives=bool(self._capable(hole.origin)))
+            if until > self._log.runs.head(run):
+                ordering.give_up(run, until, now)
+
+    # One pull
+
+    def _begin(self, now: float) -> None:
+        self._started_at = now
+        if self._log.floor is None:  # only a push/pull tells which events came before us
+            self._sources.clear()
+            self._requests.ask(now)
+        elif record := self._choose(now):
+            self._pull(record, now)
+
+    def _pull(self, record: Record, now: float) -> None:
+        log, membership, name = self._log, self._node.membership, record.info.name
+        if membership.leaving:
+            return
+        if not log.settled and self._settling_since is None:
+            self._settling_since = now
+        floor = 0 if log.settled else log.floor or 0
+        request = PullRequest(name, {ident: run.head for ident, run in log.runs}, floor)
+        exchange = RequestExchange(membership, record.info.address, request.encode(), now)
+        exchange.on_done(partial(self._ended, name, floor))
+        self._running.append(exchange)
+        self._started_at, self._last_asked = now, name
+        self._node.stats["pulls"] += 1
+        membership.dial(exchange)
+
+    def _ended(self, member: str, floor: int, exchange: Exchange, now: float) -> None:
+        assert isinstance(exchange, RequestExchange)  # noqa: S101 - see _pull
+        self._running.remove(exchange)
+        try:
+            answer = decode_serf(exchange.take_answer()) if exchange.error is None else None
+        except WireError as error:
+            self._node.stats[f"messages_refused_{error.layer}"] += 1
+            answer = None
+        if not isinstance(answer, PullAnswer) or answer.busy:
+            self._node.stats["pulls_failed"] += 1
+        elif floor in {0, self._log.floor}:  # a later join may have raised the floor
+            moved = self._apply(member, answer, now, is_newcomer=floor > 0)
+            if moved and answer.more and not self._running and (record := self._capable(member)):
+                self._pull(record, now)
+        self._look_at(now)
+
+    def _apply(self, member: str, answer: PullAnswer, now: float, *, is_newcomer: bool) -> bool:
+        """Deliver the events of an answer, and note what it lacks. Return whether a head moved."""
+        log, ordering = self._log, self._events.ordering
+        updates = log.runs.updates
+        heads = {state.run: log.runs.head(state.run) for state in answer.runs}
+        last_at = {state.run: now - state.age / 1000 for state in answer.runs}
+        for state in answer.runs:
+            ordering.hear(state.run, state.known)
+            hole = ordering.expect(state.run, state.origin, state.known, last_at[state.run], now)
+            if hole is not None:
+                hole.expired = max(hole.expired, state.expired)
+                if is_newcomer and not log.runs.head(state.run):
+                    ordering.start_after(state.run, state.start, now)
+        log.settled |= is_newcomer and answer.settled
+        sent = {state.run: state.expired for state in answer.runs}
+        dropped: dict[bytes, int] = {}
+        for event in answer.events:
+            if (stamp := event.stamp) and (run := stamp[0]) in last_at:
+                sent[run] = max(sent[run], stamp[1])
+                if not self._events.receive_pulled(event, stamp, last_at[run], now):
+                    dropped.setdefault(run, stamp[1])
+        for run, hole in ordering.holes.items():
+            upto = sent[run] if answer.more and run in sent else hole.known
+            hole.note_answer(member, min(upto, dropped.get(run, upto + 1) - 1))
+            if log.runs.head(run) > heads.get(run, hole.known):
+                hole.moved_at = now
+        if not answer.more:
+            log.runs.note_digest(answer.digest)
+        log.trim(now)
+        return log.runs.updates != updates

@@ -1,0 +1,134 @@
+"""How far this member has come in each *run*, a series of numbered events from one process.
+
+A run's *head* is the highest number that was delivered or reported as missed. The *digest* sums up
+the heads, so that two members can compare them with 8 bytes (as in Scuttlebutt).
+
+    advertised --ADVERTISED_FOR, or MAX_ADVERTISED younger runs--> remembered --as much again--> gone
+
+Only advertised runs are in the digest and offered to others. They are remembered for twice as
+long, because a member that forgot a run would fetch it again from one that still advertises it.
+"""
+
+from __future__ import annotations
+
+from hashlib import blake2b
+from heapq import heappop, heappush, heapreplace
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+__all__ = ["ADVERTISED_FOR", "MAX_ADVERTISED", "Run", "Runs"]
+
+ADVERTISED_FOR = 72 * 3600.0
+"""Seconds after a run's last event for which members are told that they missed it."""
+MAX_ADVERTISED = 8192
+KNOWN_DIGESTS = 1024
+"""Digests kept that need no pull."""
+
+
+class Run(NamedTuple):
+    """The state of one run. It is a tuple because a flight record can hold only so many objects.
+
+    Attributes:
+        expired: the highest number that the log has dropped.
+        last_at: the local time of the run's last event.
+    """
+
+    origin: str
+    head: int
+    expired: int
+    last_at: float
+
+
+class Runs:
+    """The runs that this member knows, by their IDs.
+
+    Attributes:
+        advertised: read only.
+        changed: the runs that the log file lacks. It is cleared by whoever writes the file.
+        updates: counts the times that a run became younger.
+    """
+
+    def __init__(self) -> None:
+        self.advertised: dict[bytes, Run] = {}
+        self.changed: dict[bytes, None] = {}
+        self.digest = 0
+        self.updates = 0
+        self._remembered: dict[bytes, Run] = {}  # oldest first
+        self._by_age: list[tuple[float, bytes]] = []  # a heap; a run may be younger than its entry
+        self._known_digests: dict[int, None] = {}
+
+    def __len__(self) -> int:
+        return len(self.advertised) + len(self._remembered)
+
+    def __iter__(self) -> Iterator[tuple[bytes, Run]]:
+        yield from self._remembered.items()
+        yield from self.advertised.items()
+
+    def get(self, ident: bytes) -> Run | None:
+        """Return a run, whether advertised or only remembered."""
+        return self.advertised.get(ident) or self._remembered.get(ident)
+
+    def head(self, ident: bytes) -> int:
+        """Return a run's head, or 0."""
+        run = self.advertised.get(ident) or self._remembered.get(ident)
+        return run.head if run else 0
+
+    def advance(self, ident: bytes, origin: str, head: int, last_at: float) -> None:
+        """Move a run's head. Call `trim` afterwards."""
+        expired = 0
+        if run := self.advertised.get(ident):
+            self.digest ^= _hash(ident, run.head)
+        else:
+            run = self._remembered.pop(ident, None)
+            heappush(self._by_age, (last_at, ident))
+        if run:
+            origin, expired, last_at = run.origin, run.expired, max(last_at, run.last_at)
+        self.advertised[ident] = Run(origin, head, expired, last_at)
+        self.changed[ident] = None
+        self.updates += 1
+        self.digest ^= _hash(ident, head)
+        self.note_digest(self.digest)
+
+    def expire(self, ident: bytes, seq: int) -> None:
+        """Note that the log has dropped an event."""
+        runs = self.advertised if ident in self.advertised else self._remembered
+        if (run := runs.get(ident)) and seq > run.expired:
+            runs[ident] = Run(run.origin, run.head, seq, run.last_at)
+            self.changed[ident] = None
+
+    def trim(self, now: float) -> None:
+        """Stop advertising old runs, and forget very old ones."""
+        heap, oldest = self._by_age, now - ADVERTISED_FOR
+        while heap and (heap[0][0] <= oldest or len(heap) > MAX_ADVERTISED):
+            at, ident = heap[0]
+            run = self.advertised[ident]
+            if run.last_at > at:
+                heapreplace(heap, (run.last_at, ident))
+                continue
+            heappop(heap)
+            self._remembered[ident] = self.advertised.pop(ident)
+            self.digest ^= _hash(ident, run.head)
+            self.note_digest(self.digest)
+        while self._remembered:
+            ident, run = next(iter(self._remembered.items()))
+            if run.last_at > oldest - ADVERTISED_FOR and len(self._remembered) <= MAX_ADVERTISED:
+                break
+            del self._remembered[ident]
+            self.changed.pop(ident, None)
+
+    def note_digest(self, digest: int) -> None:
+        """Remember a digest that was ours, or whose events we have pulled completely."""
+        known = self._known_digests
+        known[digest] = None
+        if len(known) > KNOWN_DIGESTS:
+            del known[next(iter(known))]
+
+    def covers(self, digest: int) -> bool:
+        """Whether a member with this digest has nothing that we lack."""
+        return digest in {0, self.digest} or digest in self._known_digests
+
+
+def _hash(ident: bytes, head: int) -> int:
+    return int.from_bytes(blake2b(ident + head.to_bytes(8), digest_size=8).digest())

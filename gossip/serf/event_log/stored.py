@@ -1,0 +1,261 @@
+"""The file format of the event log. This module does no I/O.
+
+    MAGIC | frame | frame | ...          frame = length(4) | CRC-32(4) | msgpack map
+
+Each write appends one frame. A rewritten file begins with a frame that has all heads, so damage
+further on never causes a repeat of the events in it. Reading stops at the first bad frame.
+
+    version   1, in the first frame        starts    [[ID, end]] of earlier process starts
+    start     the ID of this one           total     where the rewritten part ends
+    clock     [log time, Unix time]        state     [floor, settled, highest Lamport time]
+    runs      [[ID, origin, head, expired, log time of its last event]]
+    entries   [[kind, log time, ...]]      end       the position after them
+
+*Log time* is in seconds and continues across restarts. The Unix time only measures the downtime.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from enum import IntEnum
+from itertools import islice
+from struct import Struct
+from typing import TYPE_CHECKING, Any
+from zlib import crc32
+
+import msgpack
+
+from gossip.events import EventsMissed, Gap, UserEvent
+from gossip.serf.event_log.entries import MAX_STARTS
+from gossip.serf.event_log.runs import ADVERTISED_FOR
+from gossip.wire.user_event import stamped
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
+
+    from gossip.serf.event_log.entries import Entry
+    from gossip.serf.event_log.log import EventLog
+    from gossip.serf.event_log.runs import Run
+
+__all__ = ["NewerFormatError", "StoredLog"]
+
+MAGIC = b"gossip events\n"
+VERSION = 1
+FRAME_ENTRIES = 64
+"""Entries per frame of a rewritten file."""
+SLACK = 128 * 1024
+"""Bytes by which a file may exceed twice its useful content before it is rewritten."""
+BYTES_PER_RUN = 320
+"""The most that a run takes in the file."""
+_HEADER = Struct(">II")
+
+
+class NewerFormatError(Exception):
+    """A later release wrote the file."""
+
+
+class _Kind(IntEnum):
+    EVENT = 0
+    HIDDEN = 1
+    MISSED = 2
+    GAP = 3
+
+
+class StoredLog:
+    """Turns the changes of an `EventLog` into bytes for its file, and loads such a file.
+
+    `now` is the node's time and `wall` the Unix time. `take` and `image` return a function that does
+    the encoding and may run in any thread.
+
+    Attributes:
+        damaged: `load` found a bad frame, or the file was cut off.
+    """
+
+    def __init__(self, log: EventLog) -> None:
+        self.log = log
+        self.damaged = False
+        self._shift = 0.0  # the node's time minus the log's
+        self._appended = 0
+        self._state: tuple[int | None, bool, int] | None = None
+        self._expired = 0  # entries that had expired at the last rewrite
+        self._rewritten_at: float | None = None
+
+    # Writing
+
+    @property
+    def unsaved(self) -> bool:
+        """Whether there is something to write."""
+        log = self.log
+        return (
+            log.entries.appended != self._appended
+            or bool(log.runs.changed)
+            or self._state != (log.floor, log.settled, log.highest)
+        )
+
+    def must_be_rewritten(self, size: int, retention: float, now: float) -> bool:
+        """Whether a file of `size` bytes is mostly expired, or has kept expired entries too long."""
+        entries = self.log.entries
+        if size > 2 * (entries.size + BYTES_PER_RUN * len(self.log.runs)) + SLACK:
+            return True
+        if entries.appended - len(entries.retained) == self._expired:
+            return False
+        # With a retention of 0, only a file of an earlier start holds entries.
+        return self._rewritten_at is None or 0 < retention <= now - self._rewritten_at
+
+    def take(self, now: float, wall: float) -> Callable[[], bytes]:
+        """Take the changes since the last call, to append them."""
+        entries, runs = self.log.entries, self.log.runs
+        new = list(islice(reversed(entries.retained), entries.appended - self._appended))[::-1]
+        changed = [(ident, run) for ident in runs.changed if (run := runs.get(ident))]
+        head, end = self._head(changed, now, wall), entries.end
+        return lambda: _frame(head | {"entries": self._rows(new), "end": end})
+
+    def image(self, now: float, wall: float) -> Callable[[], bytes]:
+        """Take the whole log, to replace the file."""
+        entries = self.log.entries
+        retained, total = list(entries.retained), entries.end
+        head = self._head(self.log.runs, now, wall)
+        head |= {"version": VERSION, "starts": list(entries.starts.items()), "total": total}
+        self._expired, self._rewritten_at = entries.appended - len(retained), now
+
+        def encode() -> bytes:
+            end = total - sum(entry.cursor is not None for _, entry in retained)
+            frames = [MAGIC, _frame(head | {"end": end})]
+            for at in range(0, len(retained), FRAME_ENTRIES):
+                part = retained[at : at + FRAME_ENTRIES]
+                end += sum(entry.cursor is not None for _, entry in part)
+                frames.append(_frame({"entries": self._rows(part), "end": end}))
+            return b"".join(frames)
+
+        return encode
+
+    def _head(self, runs: Iterable[tuple[bytes, Run]], now: float, wall: float) -> dict[str, Any]:
+        """Return the keys other than the entries, and mark everything as saved."""
+        log = self.log
+        self._state = log.floor, log.settled, log.highest
+        self._appended = log.entries.appended
+        rows = [(ident, *run[:3], run.last_at - self._shift) for ident, run in runs]
+        log.runs.changed.clear()
+        clock = now - self._shift, wall
+        return {"start": log.entries.start, "clock": clock, "state": self._state, "runs": rows}
+
+    def _rows(self, entries: list[tuple[float, Entry]]) -> list[tuple[object, ...]]:
+        return [_row(entry, at - self._shift) for at, entry in entries]
+
+    # Reading
+
+    def load(self, data: bytes, now: float, wall: float) -> None:
+        """Fill a new log from a file, as far as it is intact.
+
+        Raises:
+            NewerFormatError: nothing was loaded.
+        """
+        content = _Content()
+        try:
+            for frame in _frames(data):
+                content.add(frame)
+        except (ValueError, TypeError, KeyError):
+            self.damaged = True
+        self.damaged |= content.end < content.total
+        if content.clock is not None:
+            then, wall_then = content.clock
+            # Limited, so that a clock that was set wrong cannot erase the heads.
+            self._shift = now - then - min(max(wall - wall_then, 0.0), ADVERTISED_FOR)
+            self._restore(content, now)
+        self.log.trim(now)
+
+    def _restore(self, content: _Content, now: float) -> None:
+        log, entries, shift = self.log, self.log.entries, self._shift
+        log.floor, log.settled, log.highest = content.state
+        for ident, (origin, head, expired, last_at) in content.runs.items():
+            log.runs.advance(ident, origin, head, last_at + shift)
+            log.runs.expire(ident, expired)
+        starts = [(start, min(end, content.end)) for start, end in content.starts.items()]
+        entries.starts = dict(starts[-MAX_STARTS:])
+        visible = sum(shown for _, _, shown in content.entries)
+        entries.first = entries.end = content.end - visible
+        issuers, start, end = iter(entries.starts.items()), "", -1
+        for at, entry, shown in content.entries:
+            while shown and end <= entries.end:  # an entry keeps the cursor that it had
+                start, end = next(issuers, (entries.start, content.end))
+            cursor = f"{start}-{entries.end + 1}" if shown else None
+            if isinstance(entry, UserEvent):
+                entry.cursor = cursor
+                entries.append(entry, at + shift)
+            else:
+                entries.append(replace(entry, cursor=cursor), at + shift)
+        log.runs.changed.clear()
+        self._appended = entries.appended
+        self._expired -= content.dropped
+        if self.damaged:
+            entries.append(Gap(0, cursor=entries.cursor(entries.end + 1)), now)
+
+
+class _Content:
+    """The sum of a file's frames."""
+
+    def __init__(self) -> None:
+        self.clock: tuple[float, float] | None = None
+        self.state: tuple[int | None, bool, int] = None, False, 0
+        self.starts: dict[str, int] = {}
+        self.runs: dict[bytes, tuple[str, int, int, float]] = {}
+        self.entries: list[tuple[float, Entry, bool]] = []
+        self.end = self.total = self.dropped = 0
+        self._start = ""
+
+    def add(self, frame: dict[str, Any]) -> None:
+        if self.clock is None and frame["version"] != VERSION:
+            raise NewerFormatError(f"it has format {frame['version']!r:.20}, not {VERSION}")
+        entries = [_entry(*row) for row in frame.get("entries", ())]
+        if frame["end"] - sum(shown for _, _, shown in entries) != self.end:
+            self.dropped += len(self.entries)
+            self.entries.clear()  # later ones expired before they were written
+        self.entries += entries
+        self.end, self.total = frame["end"], frame.get("total", self.total)
+        self.clock, self.state = frame.get("clock", self.clock), frame.get("state", self.state)
+        self.runs.update((row[0], row[1:]) for row in frame.get("runs", ()))
+        self.starts.update(frame.get("starts", ()))
+        self._start = frame.get("start", self._start)
+        self.starts[self._start] = self.end
+
+
+def _frame(fields: dict[str, Any]) -> bytes:
+    body: bytes = msgpack.packb(fields, unicode_errors="surrogateescape")
+    return _HEADER.pack(len(body), crc32(body)) + body
+
+
+def _frames(data: bytes) -> Iterator[dict[str, Any]]:
+    """Yield the frames. Raise ValueError at the first bad one."""
+    view, at = memoryview(data), len(MAGIC)
+    if not data.startswith(MAGIC) or len(data) == at:
+        raise ValueError("no header")
+    while at < len(data):
+        size, checksum = _HEADER.unpack(data[at : at + _HEADER.size].ljust(_HEADER.size, b"\0"))
+        at += _HEADER.size + size
+        if at > len(data) or crc32(body := view[at - size : at]) != checksum:
+            raise ValueError("bad frame")
+        yield msgpack.unpackb(body, use_list=False, unicode_errors="surrogateescape")
+
+
+def _row(entry: Entry, at: float) -> tuple[object, ...]:
+    match entry:
+        case UserEvent():
+            kind = _Kind.HIDDEN if entry.cursor is None else _Kind.EVENT
+            return kind, at, entry.ltime, entry.name, entry.payload, entry.coalesce, entry.stamp
+        case EventsMissed():
+            return _Kind.MISSED, at, entry.origin, entry.run, entry.first, entry.last
+        case Gap():
+            return _Kind.GAP, at
+
+
+def _entry(kind: int, at: float, *values: Any) -> tuple[float, Entry, bool]:
+    """Return the time, the entry and whether readers see it."""
+    match kind:
+        case _Kind.EVENT | _Kind.HIDDEN:
+            event = stamped(*values) if values[4] else UserEvent(*values[:4])
+            return at, event, kind == _Kind.EVENT
+        case _Kind.MISSED:
+            return at, EventsMissed(*values), True
+        case _Kind.GAP:
+            return at, Gap(0), True
+    raise ValueError("unknown entry")

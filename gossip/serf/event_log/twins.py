@@ -1,0 +1,79 @@
+"""Keeps an event from being delivered twice: once with its stamp, and once without.
+
+Serf, Consul and release 0.2.0 strip the stamp from their push/pulls. Such a copy cannot be told
+from an event that they fired. It therefore waits, while a pull looks for its stamped *twin*: the
+event with the same Lamport time, name and payload. A twin that comes later is logged as hidden.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, TypeAlias
+
+from gossip.events import UserEvent
+from gossip.serf.ring import MAX_BUFFERED_EVENTS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from gossip.swim.timers import Timers
+
+__all__ = ["MAX_TWINS", "Twins"]
+
+WAIT = 5.0
+"""Seconds that an event without a stamp from a push/pull waits for its twin."""
+MAX_TWINS = 16384
+"""Delivered events without a stamp that are remembered."""
+
+_Key: TypeAlias = tuple[int, str, bytes]
+
+
+class Twins:
+    """The events without a stamp that wait or were delivered. `deliver` gets those that waited."""
+
+    def __init__(self, timers: Timers, deliver: Callable[[UserEvent, float], None]) -> None:
+        self._timers = timers
+        self._deliver = deliver
+        self._delivered: dict[_Key, None] = {}
+        self._waiting: dict[_Key, float] = {}  # since when
+        self._is_timed = False
+
+    @property
+    def waiting_since(self) -> float | None:
+        """When the oldest waiting event arrived."""
+        return next(iter(self._waiting.values()), None)
+
+    def wait(self, event: UserEvent, now: float) -> None:
+        """Deliver an event later, unless its twin arrives."""
+        if len(self._waiting) >= MAX_BUFFERED_EVENTS:
+            self._deliver(event, now)
+            return
+        self._waiting[event.ltime, event.name, event.payload] = now
+        if not self._is_timed:
+            self._is_timed = True
+            self._timers.call_at(now + WAIT, self._release)
+
+    def end_wait(self, event: UserEvent) -> bool:
+        """Drop the waiting copy of an event. Return whether there was one."""
+        key = event.ltime, event.name, event.payload
+        return bool(self._waiting) and self._waiting.pop(key, None) is not None
+
+    def is_repeat(self, event: UserEvent) -> bool:
+        """Note the delivery of an event. Return whether it was delivered before without its stamp."""
+        key, delivered = (event.ltime, event.name, event.payload), self._delivered
+        if event.run is None:
+            delivered[key] = None
+            if len(delivered) > MAX_TWINS:
+                del delivered[next(iter(delivered))]
+        elif delivered and key in delivered:
+            del delivered[key]  # a second one is from another sender
+            return True
+        return False
+
+    def _release(self, now: float) -> None:
+        for key in sorted(key for key, since in self._waiting.items() if since + WAIT <= now):
+            del self._waiting[key]
+            self._deliver(UserEvent(*key, coalesce=False), now)
+        since = self.waiting_since
+        self._is_timed = since is not None
+        if since is not None:
+            self._timers.call_at(since + WAIT, self._release)

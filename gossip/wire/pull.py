@@ -1,0 +1,220 @@
+"""The messages with which members of ours fetch each other's events: Serf type 64, then a kind.
+
+A request and its answer are user messages on one TCP connection. An announcement is a datagram.
+Other software logs a warning for this type, so it goes only to members with the mark of
+`gossip.serf.tags`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import IntEnum
+from struct import Struct
+from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
+
+from gossip.errors import WireError
+from gossip.wire.codec import (
+    FieldError,
+    Fields,
+    StateScanner,
+    boolean,
+    name,
+    pack,
+    pack_large,
+    raw,
+    u32,
+    u64,
+    uint,
+)
+from gossip.wire.limits import PULL_EVENTS_MAX, PULL_RUNS_MAX
+from gossip.wire.messages import field_error, read_fields
+from gossip.wire.user_event import (
+    RUN_SIZE,
+    SEQ_MAX,
+    UserEvent,
+    read_stamp,
+    stamped,
+    write_stamp,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = [
+    "Announce",
+    "PullAnswer",
+    "PullKind",
+    "PullMessage",
+    "PullRequest",
+    "RunState",
+    "decode_pull",
+]
+
+_HEAD: Final = Struct(f">{RUN_SIZE}sQ")
+_Row = TypeVar("_Row")
+
+
+class PullKind(IntEnum):
+    """The byte after the Serf type."""
+
+    REQUEST = 0
+    ANSWER = 1
+    ANNOUNCE = 2
+
+
+@dataclass(slots=True)
+class PullRequest:
+    """Asks the member `to` for the events after `heads`, the last number delivered per run.
+
+    A newcomer sends its `floor`: it does not want events with earlier Lamport times. Others send 0.
+    """
+
+    to: str
+    heads: dict[bytes, int]
+    floor: int = 0
+
+    def encode(self) -> bytes:
+        """Write the message with its Serf type byte."""
+        heads = b"".join(_HEAD.pack(*head) for head in self.heads.items())
+        return b"\x40\x00" + pack_large({"Floor": self.floor, "Heads": heads, "To": self.to})
+
+
+@dataclass(slots=True)
+class RunState:
+    """What the answering member knows about a run in which the asker is behind.
+
+    Attributes:
+        known: the highest number that it has heard of.
+        expired: the highest number that it has had and dropped.
+        start: the last number before a newcomer's floor.
+        age: milliseconds since the run's last event.
+    """
+
+    run: bytes
+    origin: str
+    known: int
+    expired: int
+    start: int
+    age: int
+
+
+@dataclass(slots=True)
+class PullAnswer:
+    """The events that the asker lacks, oldest first.
+
+    Attributes:
+        digest: of the answering member's heads.
+        settled: that member is no newcomer itself.
+        more: the events were cut off at the size limit.
+        busy: it sends too many answers already; the rest is empty.
+    """
+
+    runs: list[RunState] = field(default_factory=list)
+    events: list[UserEvent] = field(default_factory=list)
+    digest: int = 0
+    settled: bool = False
+    more: bool = False
+    busy: bool = False
+
+    def encode(self) -> bytes:
+        """Write the message with its Serf type byte."""
+        return b"\x40\x01" + pack_large(
+            {
+                "Busy": self.busy,
+                "Digest": self.digest,
+                "Events": [
+                    [*write_stamp(stamp), event.ltime, event.name, event.payload, event.coalesce]
+                    for event in self.events
+                    if (stamp := event.stamp)
+                ],
+                "More": self.more,
+                "Runs": [[r.run, r.origin, r.known, r.expired, r.start, r.age] for r in self.runs],
+                "Settled": self.settled,
+            }
+        )
+
+
+@dataclass(slots=True)
+class Announce:
+    """The sender has an event that is too large for gossip. `digest` is that of its heads."""
+
+    sender: str
+    digest: int
+
+    def encode(self) -> bytes:
+        """Write the message with its Serf type byte."""
+        return b"\x40\x02" + pack({"Digest": self.digest, "From": self.sender})
+
+
+PullMessage: TypeAlias = PullRequest | PullAnswer | Announce
+
+
+def decode_pull(data: bytes) -> PullMessage:
+    """Decode what follows the Serf type byte.
+
+    Raises:
+        WireError: it is malformed or beyond the limits.
+    """
+    match data[0] if data else None:
+        case PullKind.REQUEST:
+            return read_fields(_request_from, data[1:], "pullRequest")
+        case PullKind.ANNOUNCE:
+            return read_fields(_announce_from, data[1:], "announce")
+        case PullKind.ANSWER:
+            scanner = StateScanner(data[1:], "pullAnswer")
+            try:
+                return _answer_from(scanner)
+            except FieldError as error:
+                raise field_error(error, "pullAnswer", scanner.offset + 1) from None
+    raise WireError("the kind of a message of type 64 is unknown", layer="serf")
+
+
+def _request_from(f: Fields) -> PullRequest:
+    heads = raw(f, b"Heads")
+    if len(heads) % _HEAD.size or len(heads) > PULL_RUNS_MAX * _HEAD.size:
+        raise FieldError(b"Heads", f"it is no list of at most {PULL_RUNS_MAX} heads")
+    return PullRequest(name(f, b"To"), dict(_HEAD.iter_unpack(heads)), u64(f, b"Floor"))
+
+
+def _announce_from(f: Fields) -> Announce:
+    return Announce(name(f, b"From"), u64(f, b"Digest"))
+
+
+def _answer_from(scanner: StateScanner) -> PullAnswer:
+    answer, f = PullAnswer(), {}
+    for _ in range(scanner.map_header()):
+        match scanner.value():
+            case b"Runs":
+                answer.runs = _rows(scanner, PULL_RUNS_MAX, _run_from)
+            case b"Events":
+                answer.events = _rows(scanner, PULL_EVENTS_MAX, _event_from)
+            case b"Busy" | b"Digest" | b"More" | b"Settled" as key:
+                f[key] = scanner.value()
+            case _:
+                scanner.skip()
+    answer.digest, answer.settled = u64(f, b"Digest"), boolean(f, b"Settled")
+    answer.more, answer.busy = boolean(f, b"More"), boolean(f, b"Busy")
+    return answer
+
+
+def _rows(scanner: StateScanner, limit: int, read: Callable[[object], _Row]) -> list[_Row]:
+    return [read(scanner.value()) for _ in range(scanner.array_header(limit))]
+
+
+def _run_from(row: object) -> RunState:
+    keys = b"Run", b"Origin", b"Known", b"Expired", b"Start", b"Age"
+    f = dict(zip(keys, row, strict=False)) if type(row) is list else {}
+    if len(run := raw(f, b"Run")) != RUN_SIZE:
+        raise FieldError(b"Runs", f"a run does not have {RUN_SIZE} bytes")
+    known = uint(f, b"Known", SEQ_MAX)
+    expired, start = uint(f, b"Expired", known), uint(f, b"Start", known)
+    return RunState(run, name(f, b"Origin"), known, expired, start, u32(f, b"Age"))
+
+
+def _event_from(row: object) -> UserEvent:
+    match row:
+        case [_, _, _, _, int(ltime), bytes(text), bytes(payload), bool(coalesce), *_]:
+            if (stamp := read_stamp(row)) and type(ltime) is int and ltime >= 0:
+                name = text.decode("utf-8", "surrogateescape")
+                return stamped(ltime, name, payload, coalesce, stamp)
+    raise FieldError(b"Events", "an event is malformed")

@@ -1,0 +1,111 @@
+"""A user event and its *stamp*, our extension that identifies it and gives its place in order.
+
+The stamp is the key ``G``: ``[run, seq, milliseconds since 1970, origin]``. Serf and Consul forward
+it with a gossiped event, but strip it from their push/pulls.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Final, TypeAlias
+
+from gossip.wire.codec import Fields, boolean, pack, raw, text, u64
+from gossip.wire.limits import NAME_MAX
+
+__all__ = [
+    "RUN_SIZE",
+    "SEQ_MAX",
+    "Stamp",
+    "UserEvent",
+    "read_stamp",
+    "stamped",
+    "user_event_from",
+    "write_stamp",
+]
+
+RUN_SIZE: Final = 8
+SEQ_MAX: Final = 2**63 - 1
+MILLISECONDS_MAX: Final = 253_402_300_799_000
+"""The end of the year 9999, after which a time cannot be shown."""
+
+Stamp: TypeAlias = tuple[bytes, int, float, str]
+"""Run, number, Unix time and origin."""
+
+
+@dataclass(slots=True)
+class UserEvent:
+    """An application's message to all members; `coalesce` allows merging same-named ones.
+
+    The other fields are None for an event from Serf, Consul or release 0.2.0, except `cursor`.
+    """
+
+    ltime: int
+    name: str
+    payload: bytes
+    coalesce: bool
+    origin: str | None = field(default=None, compare=False, repr=False, kw_only=True)
+    """The name of the member that fired it."""
+    run: bytes | None = field(default=None, compare=False, repr=False, kw_only=True)
+    """Identifies a series of the origin's events. Each start of its process begins a new one."""
+    seq: int | None = field(default=None, compare=False, repr=False, kw_only=True)
+    """Its number in the run, from 1."""
+    fired_at: float | None = field(default=None, compare=False, repr=False, kw_only=True)
+    """The Unix time on the origin's clock, for display."""
+    cursor: str | None = field(default=None, compare=False, repr=False, kw_only=True)
+    """Its place in this member's log. None if the log hides it from readers."""
+
+    @property
+    def stamp(self) -> Stamp | None:
+        """The fields that the origin added, if any."""
+        if self.run is None:
+            return None
+        return self.run, self.seq or 0, self.fired_at or 0.0, self.origin or ""
+
+    def encode(self, *, with_stamp: bool = True) -> bytes:
+        """Write the message with its Serf type byte."""
+        fields: dict[str, object] = {
+            "CC": self.coalesce,
+            "LTime": self.ltime,
+            "Name": self.name,
+            "Payload": self.payload or None,
+        }
+        if with_stamp and (stamp := self.stamp):
+            fields["G"] = write_stamp(stamp)
+        return b"\x03" + pack(fields)
+
+
+def stamped(ltime: int, name: str, payload: bytes, coalesce: bool, stamp: Stamp) -> UserEvent:  # noqa: FBT001 - as in the class
+    """Create an event with a stamp."""
+    run, seq, fired_at, origin = stamp
+    return UserEvent(
+        ltime, name, payload, coalesce, origin=origin, run=run, seq=seq, fired_at=fired_at
+    )
+
+
+def write_stamp(stamp: Stamp) -> list[object]:
+    """Return a stamp's value on the wire."""
+    run, seq, fired_at, origin = stamp
+    return [run, seq, min(max(round(fired_at * 1000), 0), MILLISECONDS_MAX), origin]
+
+
+def read_stamp(value: object) -> Stamp | None:
+    """Read the first four items of a list. Anything else is no stamp, and is ignored as by Serf."""
+    if type(value) is not list or len(value) < 4:
+        return None
+    run, seq, milliseconds, origin = value[:4]
+    if (
+        type(run) is bytes and len(run) == RUN_SIZE
+        and type(seq) is int and 0 < seq <= SEQ_MAX
+        and type(milliseconds) is int and 0 <= milliseconds <= MILLISECONDS_MAX
+        and type(origin) is bytes and len(origin) <= NAME_MAX
+    ):  # fmt: skip
+        return run, seq, milliseconds / 1000, origin.decode("utf-8", "surrogateescape")
+    return None
+
+
+def user_event_from(f: Fields) -> UserEvent:
+    """Read the map of a user event."""
+    event = UserEvent(u64(f, b"LTime"), text(f, b"Name"), raw(f, b"Payload"), boolean(f, b"CC"))
+    if stamp := read_stamp(f.get(b"G")):
+        event.run, event.seq, event.fired_at, event.origin = stamp
+    return event

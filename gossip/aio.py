@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-import time
 from operator import index
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
@@ -497,7 +496,7 @@ class Cluster(PoolInsight):
             return await asyncio.to_thread(
                 export,
                 self._recorder.chunks(),
-                epoch=time.time() - self._clock(),
+                epoch=self._machine.wall() - self._clock(),
                 paused=self._recorder.paused,
                 payloads=payloads,
                 anonymous=anonymous,

@@ -22,6 +22,8 @@ FIRST_RELEASE = "0.2.0 (commit 37a7845)"
 """The first release with a recorder."""
 _UNNAMED = {1: "0.2.0 in development (commit 8ca5b27)", 2: FIRST_RELEASE}
 """The releases whose headers name none, by format. Both call themselves 0.1.0."""
+_SAME_STEPS = {2, VERSION}
+"""The formats in which a step that we cannot read is damaged."""
 
 
 class Record:
@@ -50,7 +52,7 @@ class Record:
                 case _:
                     raise _damaged("it lacks a header or a checkpoint")
         except RecordError as error:
-            if self.version == VERSION:
+            if self.version in _SAME_STEPS:
                 raise
             raise RecordError(
                 f"the record has format {self.version}, and cannot be read like format {VERSION}"
@@ -80,9 +82,9 @@ class Record:
     def _step(self, value: object, before: float) -> Step:
         match value:
             case str(name), int(number), (int() | float(), *_) as values, tuple(effects), *more:
-                if not more or self.version != VERSION:
+                if not more or self.version not in _SAME_STEPS:
                     return name, number, (*values, *more), effects
-        if self.version == VERSION:
+        if self.version in _SAME_STEPS:
             raise _damaged("a step is malformed")
         return "?", 0, (before, value), ()
 

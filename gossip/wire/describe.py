@@ -15,6 +15,7 @@ a body. Keys of the encryption queries are shown as they are: this is a debuggin
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
 from gossip.errors import WireError
@@ -24,8 +25,10 @@ from gossip.wire.keyring import Keyring
 from gossip.wire.limits import EVENTS_MAX, PUSH_PULL_NODES_MAX
 from gossip.wire.messages import MessageType, UserMessage, decode_message
 from gossip.wire.packet import PacketCodec
+from gossip.wire.pull import Announce, PullAnswer, PullMessage, PullRequest
 from gossip.wire.serf import Query, QueryResponse, Relay, SerfMessage, SerfType, decode_serf
 from gossip.wire.stream import StreamCodec, StreamReader
+from gossip.wire.user_event import Stamp, read_stamp
 from gossip.wire.values import (
     NodeFilter,
     decode_coordinate,
@@ -69,7 +72,6 @@ _SERF_NAMES: Final = {
     SerfType.KEY_REQUEST: "keyRequest",
     SerfType.KEY_RESPONSE: "keyResponse",
     SerfType.RELAY: "relay",
-    SerfType.PULL: "pull",
 }
 
 
@@ -160,6 +162,8 @@ def _stream_message(data: bytes) -> dict[str, Any]:
 
 def _serf(data: bytes) -> dict[str, Any]:
     message = decode_serf(data)
+    if isinstance(message, PullRequest | PullAnswer | Announce):
+        return {"serf_type": data[0], **_pull(message)}
     described: dict[str, Any] = {"serf_type": data[0], "serf_name": _SERF_NAMES[SerfType(data[0])]}
     if data[0] == SerfType.PUSH_PULL:
         return described | {"body": _state(StateScanner(data[1:], "pushPull"))}
@@ -170,6 +174,38 @@ def _serf(data: bytes) -> dict[str, Any]:
         return described | {"body": _plain(header), "relayed": relayed}
     value, _ = unpack(data[1:], described["serf_name"])
     return described | {"body": _plain(value)} | _extras(message)
+
+
+def _pull(message: PullMessage) -> dict[str, Any]:
+    """Describe a message of ours, with names for the items of its rows."""
+    body: dict[str, Any]
+    match message:
+        case PullRequest():
+            heads = {run.hex(): head for run, head in message.heads.items()}
+            name, body = "pullRequest", {"To": message.to, "Floor": message.floor, "Heads": heads}
+        case Announce():
+            name, body = "announce", {"From": message.sender, "Digest": message.digest}
+        case PullAnswer():
+            name = "pullAnswer"
+            body = {"Busy": message.busy, "Digest": message.digest}
+            body |= {"More": message.more, "Settled": message.settled}
+            body["Runs"] = [
+                {key.capitalize(): value for key, value in asdict(run).items()}
+                | {"Run": run.run.hex()}
+                for run in message.runs
+            ]
+            body["Events"] = [
+                {"CC": e.coalesce, "LTime": e.ltime, "Name": e.name, "Payload": e.payload.hex()}
+                | {"G": _stamp(stamp)}
+                for e in message.events
+                if (stamp := e.stamp)
+            ]
+    return {"serf_name": name, "body": body}
+
+
+def _stamp(stamp: Stamp) -> dict[str, Any]:
+    run, seq, fired_at, origin = stamp
+    return {"Run": run.hex(), "Seq": seq, "FiredAt": fired_at, "Origin": origin}
 
 
 def _extras(message: SerfMessage) -> dict[str, Any]:
@@ -250,6 +286,8 @@ def _plain(value: Any, key: str = "", depth: int = _DEPTH_MAX) -> Any:
         return "..."
     if isinstance(value, dict):
         return {_text(name): _plain(item, _text(name), depth - 1) for name, item in value.items()}
+    if key == "G" and (stamp := read_stamp(value)):  # a push/pull adds two items
+        return _stamp(stamp) | dict(zip(("Age", "CC"), _plain(value[4:], "", 1), strict=False))
     if isinstance(value, list):
         if key in BINARY_FIELDS - {"Filters"}:
             with suppress(ValueError, TypeError):

@@ -13,9 +13,14 @@ from gossip.config import Config
 from gossip.errors import WireError
 from gossip.events import MemberFailed, MemberJoined, MemberStatus
 from gossip.serf.coordinates import ORIGIN
+from gossip.serf.event_log.log import EventLog
+from gossip.serf.event_log.pulls import MIN_INTERVAL
+from gossip.serf.event_log.stored import StoredLog
 from gossip.serf.members import describe_member
 from gossip.serf.node import Node
 from gossip.serf.snapshot import Snapshot
+from gossip.serf.tags import encode_own_tags
+from gossip.swim.exchange import RequestExchange
 from gossip.swim.members import NodeInfo
 from gossip.swim.membership import own_versions
 from gossip.wire.address import parse_ip
@@ -35,6 +40,7 @@ from gossip.wire.messages import (
     decode_message,
 )
 from gossip.wire.packet import LayerSettings, PacketCodec
+from gossip.wire.pull import Announce, PullAnswer, PullRequest, RunState
 from gossip.wire.serf import (
     JoinIntent,
     KeyRequest,
@@ -45,9 +51,9 @@ from gossip.wire.serf import (
     StateSync,
     UserEvent,
     decode_serf,
-    encode_tags,
 )
 from gossip.wire.stream import StreamCodec
+from gossip.wire.user_event import stamped
 from gossip.wire.values import (
     NodeFilter,
     TagFilter,
@@ -63,7 +69,7 @@ if TYPE_CHECKING:
 
 __all__ = ["NAMES", "targets"]
 
-NAMES = ("packet", "compound", "message", "lzw", "sealed", "stream", "snapshot")
+NAMES = ("packet", "compound", "message", "lzw", "sealed", "stream", "snapshot", "pull", "events")
 
 LIFE = 500
 """The number of inputs after which a node is replaced."""
@@ -75,7 +81,8 @@ EXPANDED = 64 * 1024
 OURS, FIRST, SECOND = parse_ip("10.0.0.1"), parse_ip("10.0.0.2"), parse_ip("10.0.0.3")
 PORT = 7946
 VSN = own_versions(5)
-META = encode_tags({"role": "web", "dc": "east"})
+META = encode_own_tags({"role": "web", "dc": "east"})
+RUN = b"some run"
 SOURCE = ("10.0.0.2", PORT)
 
 
@@ -126,12 +133,34 @@ class FuzzedNode:
         self._drain()
         return exchange.error is not None or self._refusals() > before
 
-    def _pass(self) -> int:
+    def answer(self, data: bytes) -> bool:
+        """Make the node pull, and feed the answer. Return whether it was rejected."""
+        before = self._pass(2 * MIN_INTERVAL)
+        node, stream = self.node, UserMessage(data).encode_stream()
+        node.user_events.resume_from(2)
+        record = node.membership.table.get("ann")  # it answers no probe, so it must refute
+        alive = Alive(record.incarnation + 1 if record else 1, "ann", FIRST, PORT, META, VSN)
+        node.receive_packet(alive.encode(), SOURCE, self.now)
+        node.receive_packet(
+            UserMessage(Announce("ann", self._fed).encode()).encode(), SOURCE, self.now
+        )
+        node.handle_timeout(self.now)
+        for exchange in node.take_dials():
+            if isinstance(exchange, RequestExchange):
+                exchange.connected(self.now)
+                exchange.receive_data(stream, self.now)
+            exchange.receive_eof(self.now)
+        self._drain()
+        return self._refusals() > before
+
+    def _pass(self, seconds: float = STEP) -> int:
         """Advance time and return the number of rejections so far."""
         self._fed += 1
         if self._fed % LIFE == 0:
             self._begin()
-        self.now += STEP
+        self.now += seconds
+        while (due := self.node.next_timeout() or self.now) < self.now:  # or it would be a stall
+            self.node.handle_timeout(due)
         self.node.handle_timeout(self.now)
         return self._refusals()
 
@@ -160,6 +189,8 @@ def targets() -> list[Target]:
         Target("sealed", packets + _sealed(packets), _sealing(sealed)),
         Target("stream", _streams(), FuzzedNode().stream),
         Target("snapshot", _snapshots(), _replay),
+        Target("pull", [answer.encode() for answer in _answers()], FuzzedNode().answer),
+        Target("events", _event_logs(), _load),
     ]
 
 
@@ -213,7 +244,41 @@ def _replay(data: bytes) -> bool:
     return skipped > 0
 
 
+def _load(data: bytes) -> bool:
+    stored, again = (StoredLog(EventLog(Config.lan("me"), bytes([n]))) for n in range(2))
+    stored.load(data, 0.0, 0.0)
+    again.load(stored.image(0.0, 0.0)(), 0.0, 0.0)
+    if again.damaged or again.log.entries.retained != stored.log.entries.retained:
+        raise AssertionError("the event log does not survive a round trip")
+    return stored.damaged
+
+
 # Corpora
+
+
+def _stamped(seq: int) -> UserEvent:
+    return stamped(2 + seq, "deploy", b"v%d" % seq, True, (RUN, seq, 1.5, "ann"))  # noqa: FBT003 - as on the wire
+
+
+def _answers() -> list[PullAnswer]:
+    state = RunState(RUN, "ann", 9, 2, 1, 500)
+    return [
+        PullAnswer([state], [_stamped(seq) for seq in (3, 4, 7)], 77, settled=True, more=True),
+        PullAnswer([state, RunState(b"an other", "bob", 4, 4, 0, 0)], [_stamped(1)], 78),
+        PullAnswer(busy=True),
+    ]
+
+
+def _event_logs() -> list[bytes]:
+    log = EventLog(Config.lan("me"), b"")
+    stored = StoredLog(log)
+    files = [stored.image(0.0, 0.0)()]
+    for seq in range(1, 4):
+        log.runs.advance(RUN, "ann", seq, 0.0)
+        log.add(_stamped(seq), 0.0, hidden=seq == 2)
+        log.add_notice("bob", b"an other", seq, seq, 0.0)
+        files.append(files[-1] + stored.take(0.0, 0.0)())
+    return [*files, stored.image(0.0, 0.0)()]
 
 
 def _messages() -> list[Ack | Alive | Dead | IndirectPing | Nack | Ping | Suspect | UserMessage]:
@@ -223,6 +288,9 @@ def _messages() -> list[Ack | Alive | Dead | IndirectPing | Nack | Ping | Suspec
     event = UserEvent(3, "deploy", b"v2", coalesce=True)
     serf = (
         event,
+        _stamped(1),
+        _stamped(3),
+        Announce("ann", 5),
         JoinIntent(4, "bob"),
         LeaveIntent(5, "ann", prune=True),
         Query(6, 7, *ann, filters, 1, 2, 10**10, "uptime", b"x"),
@@ -234,7 +302,7 @@ def _messages() -> list[Ack | Alive | Dead | IndirectPing | Nack | Ping | Suspec
     return [
         Ping(1, "me", *ann),
         IndirectPing(2, SECOND, PORT, "bob", True, *ann),  # noqa: FBT003 - as on the wire
-        Ack(1, coordinate),
+        Ack(1, coordinate, 5),
         Nack(2),
         Suspect(1, "me", "ann"),
         Suspect(1, "bob", "ann"),
@@ -254,6 +322,7 @@ def _values() -> list[bytes]:
         NodeFilter(["me", "ann"]).encode(),
         TagFilter("role", "^w").encode(),
         _sync().encode(),
+        _answers()[0].encode(),
         *(m.payload for m in _messages() if isinstance(m, UserMessage)),
     ]
 
@@ -282,7 +351,8 @@ def _sealed(packets: list[bytes]) -> list[bytes]:
 
 def _sync() -> StateSync:
     events = [(3, [("deploy", b"v2")]), (4, [("a", b""), ("b", b"x" * 40)])]
-    return StateSync(9, {"ann": 3, "bob": 4, "new": 5}, ["bob"], 5, events, 6)
+    stamps = {(4, 0): ((RUN, 2, 1.5, "ann"), 10, False)}
+    return StateSync(9, {"ann": 3, "bob": 4, "new": 5}, ["bob"], 5, events, 6, stamps, "ann", 5)
 
 
 def _streams() -> list[bytes]:
@@ -298,6 +368,8 @@ def _streams() -> list[bytes]:
         PushPull(join=False, nodes=[], user_state=b"").encode(),
         Ping(1, "me", FIRST, PORT, "ann").encode(),
         UserMessage(UserEvent(3, "deploy", b"v2", coalesce=True).encode()).encode_stream(),
+        UserMessage(PullRequest("me", {RUN: 1}).encode()).encode_stream(),
+        UserMessage(PullRequest("me", {}, 4).encode()).encode_stream(),
     ]
     bare = StreamCodec(new_nonce=lambda: bytes(12))
     squeezing = StreamCodec(compress=True, new_nonce=lambda: bytes(12))

@@ -58,7 +58,7 @@ IMPURE = {
     "selectors", "signal", "socket", "ssl", "subprocess", "threading", "time", "uvloop",
 }  # fmt: skip
 ONLY_IN = {  # within gossip
-    "msgpack": {"gossip.wire.codec", "gossip.recording.format"},
+    "msgpack": {"gossip.wire.codec", "gossip.recording.format", "gossip.serf.event_log.stored"},
     "cryptography": {"gossip.wire.keyring"},
     "re2": {"gossip.patterns"},
     "asyncio_dgram": {"gossip.driver.datagrams"},
@@ -195,7 +195,8 @@ WALL_CLOCK = {
 """The functions that read the wall clock, by module or class."""
 SHOWS_THE_TIME = {
     "agent.pools.history": {"time"},  # dates the journal
-    "gossip.aio": {"time"},  # dates a flight record
+    # Dates events and flight records, and measures the downtime of the event log, within limits.
+    "gossip.system.machine": {"time"},
     # The validity of a certificate is a range of dates.
     "agent.tls.certificates": {"now"},
     "agent.clock": {"clock_gettime"},  # CLOCK_BOOTTIME, which is monotonic

@@ -6,18 +6,24 @@ Agents of commit 37a7845 with data directories and a gossip key wrote the files.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import subprocess
 import sys
+import tempfile
+from functools import cache
 
 import pytest
 
-from gossip import __version__
+from gossip import Cluster, Config, __version__
 from gossip.recording import checkpoint
 from gossip.recording.format import MAGIC, VERSION, read, write
 from simulations.__main__ import main
+from simulations.fixture.base import Options
+from simulations.fixture.virtual import VirtualCluster
 from tests import ROOT
 from tests.support import internals
+from tests.support.virtual_time import in_virtual_time
 
 METHOD = internals.method_tag(checkpoint)
 RECORDS = ROOT / "tests/data/records-0.2.0"
@@ -25,19 +31,46 @@ ESCAPE = "\x1b]0;title\x07\x9b\u202e"
 
 
 @pytest.mark.parametrize("name", ["server", "wan", "anonymous", "restarted", "rejoined"])
-def test_a_record_of_0_2_0_replays_exactly_in_a_fresh_process(name):
+def test_a_record_of_0_2_0_is_listed_in_a_fresh_process(name):
     command = [sys.executable, "-m", "simulations", "replay", RECORDS / f"{name}.rec"]
     done = subprocess.run(command, capture_output=True, text=True, cwd=ROOT, check=False)
     assert (done.returncode, done.stderr) == (0, "")
-    assert done.stdout.splitlines()[-1].startswith("Exact")
+    _, _, *steps = read((RECORDS / f"{name}.rec").read_bytes())
+    assert f"Listed {len(steps)} steps" in done.stdout
+    assert "Release 0.2.0 (commit 37a7845) made it" in done.stdout
+    assert "undecodable" not in done.stdout
+
+
+@cache
+def current_record():
+    """The record of a member with a snapshot, which sees an event and the death of ``db``."""
+
+    async def run(folder):
+        pool = VirtualCluster(Options(nodes=1), asyncio.get_running_loop())
+        await pool.start()
+        await pool.add("db")
+        await pool.add("web")
+        config = Config.lan("server", record_size=1 << 20)
+        async with Cluster(config, snapshot=f"{folder}/snapshot") as server:
+            await server.join([pool.address("web")])
+            await pool["db"].fire("consul:event:deploy")
+            await asyncio.sleep(6)
+            await pool.pause("db", 60)
+            await asyncio.sleep(20)
+            data = await server.record()
+        await pool.close()
+        return data
+
+    with tempfile.TemporaryDirectory() as folder:
+        return in_virtual_time(run(folder))
 
 
 class Edited:
-    """The server's record, with its parts as lists to edit."""
+    """A record that claims to be of release 0.2.9, with its parts as lists to edit."""
 
     def __init__(self):
-        data = (RECORDS / "server.rec").read_bytes()
-        self.header, (shapes, rows), *self.steps = read(data)
+        self.header, (shapes, rows), *self.steps = read(current_record())
+        self.header["release"] = "0.2.9"
         self.shapes = [[name, list(fields)] for name, fields in shapes]
         self.rows = [list(row) for row in rows]
         self.version = VERSION
@@ -103,7 +136,7 @@ def test_a_record_that_cannot_run_is_listed(record, replay, edit, reason):
     code, out, err = replay()
     assert (code, err) == (0, "")
     assert reason in next(line for line in out.splitlines() if "cannot run the record" in line)
-    assert "Release 0.2.0 (commit 37a7845) made it" in out
+    assert "Release 0.2.9 made it" in out
     assert f"Listed {len(record.steps)} steps" in out
     assert 'Node="db"' in next(line for line in out.splitlines() if " suspect {" in line)
     assert 'Name="consul:event:deploy"' in out
@@ -117,12 +150,12 @@ def test_a_field_that_does_not_matter_does_not_prevent_a_replay(record, replay):
 
 
 @pytest.mark.parametrize(
-    ("version", "header", "release"),
-    [(1, {}, "8ca5b27"), (3, {"release": "0.9.0"}, "0.9.0"), (3, {}, "writes format 3")],
+    ("version", "named", "release"),
+    [(1, None, "8ca5b27"), (4, "0.9.0", "0.9.0"), (4, None, "writes format 4")],
 )
-def test_another_format_is_listed(record, replay, version, header, release):
+def test_another_format_is_listed(record, replay, version, named, release):
     record.version = version
-    record.header |= header
+    record.header["release"] = named
     record.steps.append({"new": "layout"})
     code, out, _ = replay("--json")
     result = json.loads(out)
@@ -150,7 +183,7 @@ def test_only_a_record_of_this_release_is_blamed_for_a_difference(record, replay
     code, out, _ = replay()
     assert code == status
     assert "first difference" in out
-    assert (f"Release {release or '0.2.0'}" in out and "--steps" in out) == (not status)
+    assert (f"Release {release or 'unknown'}" in out and "--steps" in out) == (not status)
 
 
 @pytest.mark.parametrize(

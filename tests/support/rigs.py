@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from zlib import crc32
 
 from gossip.config import Config
+from gossip.serf.event_log.log import EventLog
 from gossip.serf.node import Node
 from gossip.swim.members import NodeInfo, Status
 from gossip.swim.membership import Membership, own_versions
@@ -249,12 +250,14 @@ class NodeRig:
         settings = {"push_pull_interval": 0.0} | settings
         self.now = now
         rng = random.Random(seed)
+        config = Config.lan("me", **settings)
         self.node = Node(
-            Config.lan("me", **settings),
+            config,
             ip_of("me"),
             PORT,
             rng=rng,
             new_nonce=lambda: rng.randbytes(12),
+            event_log=EventLog(config, b"%d" % seed),
             now=self.now,
             keyring=Keyring(keys) if keys else None,
             admit=admit,

@@ -19,6 +19,7 @@ from gossip.wire.messages import (
     Suspect,
     UserMessage,
 )
+from gossip.wire.pull import Announce, PullAnswer, PullRequest, RunState
 from gossip.wire.serf import (
     ConflictResponse,
     JoinIntent,
@@ -33,6 +34,7 @@ from gossip.wire.serf import (
     StateSync,
     UserEvent,
 )
+from gossip.wire.user_event import SEQ_MAX, stamped
 
 u8 = st.integers(0, U8_MAX)
 u16 = st.integers(0, U16_MAX)
@@ -62,7 +64,7 @@ ports = u16
 packet_messages: st.SearchStrategy[Message] = st.one_of(
     st.builds(Ping, u32, texts, st.just(b"") | addresses, ports, texts),
     st.builds(IndirectPing, u32, addresses, ports, names, st.booleans(), addresses, ports, texts),
-    st.builds(Ack, u32, payloads),
+    st.builds(Ack, u32, payloads, u64),
     st.builds(Nack, u32),
     st.builds(Suspect, u32, names, texts),
     st.builds(Dead, u32, names, texts),
@@ -100,10 +102,38 @@ states = st.builds(
     u64,
 )
 
+runs = st.binary(min_size=8, max_size=8)
+stamps = st.tuples(
+    runs, st.integers(1, SEQ_MAX), st.integers(0, 2**42).map(lambda n: n / 1000), names
+)
+stamped_events = st.builds(stamped, u64, texts, payloads, st.booleans(), stamps)
+stamped_states = st.builds(
+    lambda ltime, event, stamp, sender, digest: StateSync(
+        1, {}, [], 2, [(ltime, [("plain", b""), event])], 3, {(ltime, 1): stamp}, sender, digest
+    ),
+    u64, st.tuples(texts, payloads), st.tuples(stamps, u32, st.booleans()), names, u64,
+)  # fmt: skip
+run_states = st.integers(0, SEQ_MAX).flatmap(
+    lambda known: st.builds(
+        RunState, runs, names, st.just(known), st.integers(0, known), st.integers(0, known), u32
+    )
+)
+pull_messages = st.one_of(
+    st.builds(PullRequest, names, st.dictionaries(runs, u64, max_size=3), u64),
+    st.builds(
+        PullAnswer, st.lists(run_states, max_size=3), st.lists(stamped_events, max_size=3), u64,
+        st.booleans(), st.booleans(), st.booleans(),
+    ),
+    st.builds(Announce, names, u64),
+)  # fmt: skip
+
 serf_messages: st.SearchStrategy[SerfMessage] = st.one_of(
     st.builds(LeaveIntent, u64, texts, st.booleans()),
     st.builds(JoinIntent, u64, texts),
     states,
+    stamped_states,
+    stamped_events,
+    pull_messages,
     st.builds(UserEvent, u64, texts, payloads, st.booleans()),
     st.builds(
         Query,

@@ -113,8 +113,9 @@ async def test_a_join_by_hand_delivers_what_was_missed_in_lamport_order(pool: Cl
         await friend.leave()
         missed = await fire(pool, "missed", 600)
         await member.join([address(pool)])
+        await until(lambda: len(member.feed.read()) == 600)
 
-    assert got == missed[-512:]
+    assert got == missed
 
 
 PEERS = b"alive: member 127.0.0.1:1\nalive: pool 127.0.0.1:2\n"

@@ -36,7 +36,8 @@ async def test_a_seed_that_starts_later_is_joined(
     *failed, joined = caplog.messages
     assert 20 < len(failed) < 60
     assert re.match(
-        r"join failed, next attempt in 0\.\d s attempt=1 error=Failed to join .*refused", failed[0]
+        r"join failed, next attempt in (0\.\d|1\.0) s attempt=1 error=Failed to join .*refused",
+        failed[0],
     )
     assert joined == f"joined nodes=1 attempt={len(failed) + 1}"
 

@@ -74,7 +74,7 @@ class FaultyOs:
 @pytest.fixture
 def disk(monkeypatch: pytest.MonkeyPatch) -> FaultyOs:
     faulty = FaultyOs()
-    monkeypatch.setattr(snapshot_file, "os", faulty)
+    monkeypatch.setattr(locked_file, "os", faulty)
     return faulty
 
 

@@ -67,9 +67,13 @@ async def turmoil(pool, own):
     await own.set_tags({"hidden-tag": "hidden-value"})
     own.set_reconnect_timeout(40)
     with pytest.raises(LimitError):
-        await own.fire("hidden-event", PAYLOAD * 100)
+        await own.fire("hidden-event", PAYLOAD * 200)
     with pytest.raises(JoinError):
         await pool.add("hidden-keyless")
+    for number in range(3):  # too large for gossip, so they are announced and pulled
+        await pool["node1"].fire("hidden-large", PAYLOAD * 150 + bytes([number]))
+        await own.fire("hidden-large", PAYLOAD * 151 + bytes([number]))
+        await asyncio.sleep(0.5)
     await pool.loss(0.2)
     await pool.kill("node3")
     for number, cluster in enumerate([own, pool["node1"]] * 4):
@@ -98,7 +102,12 @@ def story(**settings):
     """Return a node's changes, and its ring as if it had begun at each of many checkpoints."""
 
     async def run(folder):
-        config = {"keys": (OLD,), "label": "hidden-label", **settings}
+        config = {
+            "keys": (OLD,),
+            "label": "hidden-label",
+            "user_event_size_limit": 2000,
+            **settings,
+        }
         pool = await pool_of(5, **config)
         (folder / "snapshot").write_text(f"alive: node2 {pool.address('node2')}\n")
         own = Cluster(
@@ -122,6 +131,8 @@ def story(**settings):
             ips = [member.addr for member in own.members()]
         await pool.close()
         assert not tape.paused
+        assert own.node.stats["events_pulled"]
+        assert own.node.stats["pulls_answered"]
         return SimpleNamespace(node=own.node, steps=steps, starts=starts, ips=ips)
 
     with tempfile.TemporaryDirectory() as folder, mock.patch.object(recorder, "BATCH", 1):
@@ -159,6 +170,7 @@ def test_replay_reaches_the_same_changes_and_random_state(settings):
         assert replay.difference is None
         assert replay.node.journal.since() == run.node.journal.since()
         assert replay.node.membership.rng.getstate() == run.node.membership.rng.getstate()
+        assert replay.node.event_log.runs.digest == run.node.event_log.runs.digest
         assert replay.node.coordinates.all() == run.node.coordinates.all()
 
 

@@ -116,7 +116,7 @@ def test_r30_the_encoded_event_may_have_exactly_the_limit(limit: int) -> None:
         rig.node.user_event("deploy", bytes(fits + 1), rig.now)
     rig.node.user_event("deploy", bytes(fits), rig.now)
 
-    assert [len(event.encode()) for event in user_events(rig)] == [limit]
+    assert [len(event.encode(with_stamp=False)) for event in user_events(rig)] == [limit]
 
 
 def test_r30_event_size_limit_has_a_maximum() -> None:
@@ -570,6 +570,7 @@ def test_local_state_has_clocks_status_times_left_members_and_events() -> None:
         event_ltime=9,
         events=[(8, [("x", b"1")])],
         query_ltime=4,
+        sender="me",
     )
 
 

@@ -33,7 +33,12 @@ class Rig:
         self.now = 0.0
         self.patience = PATIENCE
         self.repair = EventRepair(
-            self.ring, self.clock, self.timers, Requests(self.asked.append), lambda: self.patience
+            self.ring,
+            self.clock,
+            self.timers,
+            Requests(self.asked.append),
+            lambda: self.patience,
+            is_needed=lambda: True,
         )
 
     def receive(self, *ltimes: int) -> None:
@@ -116,8 +121,8 @@ def test_a_second_hole_that_opens_meanwhile_is_asked_for_too() -> None:
 
 @pytest.mark.parametrize(
     ("meta", "patience"),
-    [(encode_own_tags({}), PATIENCE), (encode_tags({}), PATIENCE_TICKS * 0.2)],
-    ids=["ours", "genuine"],
+    [(encode_own_tags({}, marked=False), PATIENCE), (encode_tags({}), PATIENCE_TICKS * 0.2)],
+    ids=["0.2.0", "genuine"],
 )
 def test_repair_waits_longer_with_serf_agents(meta: bytes, patience: float) -> None:
     rig = NodeRig(push_pull_interval=0)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gossip.errors import ConfigError
-from gossip.serf.tags import encode_own_tags, is_our_kind
+from gossip.serf.tags import encode_own_tags, is_capable, is_our_kind
 from gossip.wire.serf import decode_tags, encode_tags
 
 
@@ -30,8 +30,15 @@ def test_other_meta_does_not_carry_our_mark(meta: bytes) -> None:
 
 
 def test_r30_tags_may_have_512_bytes_and_not_one_more() -> None:
-    overhead = len(encode_own_tags({"k": "v" * 300})) - 300
+    overhead = len(encode_own_tags({"k": "v" * 300}, marked=False)) - 300
 
     assert len(encode_own_tags({"k": "v" * (512 - overhead)})) == 512
+    assert not is_capable(encode_own_tags({"k": "v" * (512 - overhead)}))
+    assert is_capable(encode_own_tags({"k": "v" * (511 - overhead)}))
     with pytest.raises(ConfigError, match="tags of 513 bytes, encoded, exceed the limit of 512"):
         encode_own_tags({"k": "v" * (513 - overhead)})
+
+
+def test_a_tag_that_ends_like_the_mark_is_no_mark() -> None:
+    assert not is_capable(encode_own_tags({"k": "\x01"}, marked=False))
+    assert is_capable(encode_own_tags({"k": "\x01"}))

@@ -63,6 +63,10 @@ class EventFeed:
         """The cursor after the newest entry."""
         return self._log.cursor(self._until)
 
+    def cursor(self, position: int) -> str:
+        """Return the cursor after this many entries."""
+        return self._log.cursor(position)
+
     def position(self, cursor: str) -> int | None:
         """Return the number of entries before a cursor, or None if it is not of this log.
 

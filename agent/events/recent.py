@@ -14,6 +14,7 @@ from collections import deque
 from itertools import islice
 from typing import TYPE_CHECKING
 
+from agent.events.rendering import id_index
 from gossip.consul_events import EVENT_PREFIX, EventError
 from gossip.consul_events import FiredEvent as UserEvent
 from gossip.errors import LimitError
@@ -87,10 +88,7 @@ def event_index(events: Sequence[UserEvent]) -> int:
 
 
 def _index_of(event: UserEvent | None) -> int:
-    if event is None:
-        return 1
-    value = int(event.id.replace("-", ""), 16)
-    return (value >> 64) ^ (value & 0xFFFF_FFFF_FFFF_FFFF) or 1
+    return 1 if event is None else id_index(event.id)
 
 
 class EventBuffer:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import base64
 from datetime import UTC, datetime
 from functools import cache, partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from agent.events.recent import SIZE_LIMIT, UserEvent, check_event
+from agent.events.rendering import render_event
 from agent.http.access import in_path, lists, writes
 from agent.http.answers import to_json
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
@@ -148,21 +148,6 @@ def _list_json(events: Sequence[UserEvent], *, pretty: bool) -> bytes:
 def _cache_json(event: UserEvent) -> bytes:
     object.__setattr__(event, "json", to_json(render_event(event), pretty=False))  # it is frozen
     return event.json
-
-
-def render_event(event: UserEvent) -> dict[str, Any]:
-    """Render an event in Consul's format."""
-    payload = base64.b64encode(event.payload).decode() if event.payload else None
-    return {
-        "ID": event.id,
-        "Name": event.name,
-        "Payload": payload,
-        "NodeFilter": event.node_filter,
-        "ServiceFilter": event.service_filter,
-        "TagFilter": event.tag_filter,
-        "Version": event.version,
-        "LTime": event.ltime,
-    }
 
 
 def render_entry(entry: Entry, event: UserEvent | None, rights: Rights | None) -> dict[str, Any]:

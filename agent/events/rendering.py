@@ -1,0 +1,32 @@
+"""The JSON form and the index of a user event, for the HTTP API and for watches."""
+
+from __future__ import annotations
+
+import base64
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from gossip.consul_events import FiredEvent
+
+__all__ = ["id_index", "render_event"]
+
+
+def id_index(ident: str) -> int:
+    """Return the index of a list that ends with the event of this UUID."""
+    value = int(ident.replace("-", ""), 16)
+    return (value >> 64) ^ (value & 0xFFFF_FFFF_FFFF_FFFF) or 1
+
+
+def render_event(event: FiredEvent) -> dict[str, Any]:
+    """Render an event in Consul's format."""
+    payload = base64.b64encode(event.payload).decode() if event.payload else None
+    return {
+        "ID": event.id,
+        "Name": event.name,
+        "Payload": payload,
+        "NodeFilter": event.node_filter,
+        "ServiceFilter": event.service_filter,
+        "TagFilter": event.tag_filter,
+        "Version": event.version,
+        "LTime": event.ltime,
+    }

@@ -298,6 +298,13 @@ class Agent:
         if self.leading is not None:
             await self.leading.close()
 
+    async def readable_events(self, token: str) -> Callable[[str], bool]:
+        """Return a test for the names of the events that a token may list, or raise `AclError`."""
+        if not self.config.acl_datacenter:
+            return lambda _name: True
+        rights = await self.acl.rights(token or self.config.acl_token, local=True)
+        return lambda name: rights.management or rights.reads("event", name)
+
     def _give_up(self) -> None:
         self._finish(1)
 

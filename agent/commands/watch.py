@@ -7,8 +7,8 @@ import json
 import os
 import signal
 import subprocess
-import threading
 import time
+from dataclasses import replace
 
 from agent.commands.support.arguments import command_line
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
@@ -17,8 +17,9 @@ from agent.commands.support.interrupts import Interrupts
 from agent.commands.support.requests import ANSWER_TIMEOUT, WAIT, heading, is_transient
 from agent.decode import Body
 from agent.flags import Flag, UsageError, parse_bool
-from agent.model.watches import KV_TYPES, TYPES, PlanError, watch_plan
-from agent.watches.progress import PEEK_INTERVAL, Progress
+from agent.model.watches import EVENT, KV_TYPES, TYPES, PlanError, watch_plan
+from agent.watches.feed_progress import FeedProgress
+from agent.watches.progress import Progress
 from gossip.errors import GossipError
 
 TYPE_CHECKING = False
@@ -40,21 +41,17 @@ def run(context: Context) -> int:
     """Watch until interrupted or the handler fails. Without a handler, print one result."""
     plan = _plan(context)
     with heading("Error querying the agent"):
-        client, progress = context.client(), Progress(plan, wait=WAIT)
-        changes = _changes(context, client, plan, progress)
+        kind = FeedProgress if plan.kind == EVENT and context.args else Progress
+        changes = _changes(context, context.client(), plan, kind(plan, wait=WAIT))
         if not context.args:
             # ASCII only, so that network data cannot control the terminal.
             context.print(json.dumps(next(changes).value, indent=4))
             return 0
         args = command_line(context, context.args)
         context.following = True
-        try:
-            with Interrupts(signal.SIGINT, signal.SIGTERM) as ending:
-                for news in changes:
-                    with _peeking(client, progress):
-                        _handle(args, news, ending)
-        finally:
-            _report(context, progress.waiting, "the watch ended before it handled them")
+        with Interrupts(signal.SIGINT, signal.SIGTERM) as ending:
+            for news in changes:
+                _handle(args, news, ending)
     return 0
 
 
@@ -80,12 +77,12 @@ def _plan(context: Context) -> Plan:
 
 
 def _changes(context: Context, client: Client, plan: Plan, progress: Progress) -> Iterator[News]:
-    """Yield changes forever. Only requests after the first are retried.
+    """Yield changes forever. Only requests after the first result are retried.
 
     Raises:
         ApiError: the first request failed, or the agent refuses a later one.
     """
-    first = True
+    first, untold = True, 0
     while True:
         started = time.monotonic()
         try:
@@ -93,51 +90,29 @@ def _changes(context: Context, client: Client, plan: Plan, progress: Progress) -
                 "GET", progress.target(), timeout=ANSWER_TIMEOUT, missing_ok=plan.kind in KV_TYPES
             )
             elapsed = time.monotonic() - started
-            news = progress.answered(response.index, response.body, elapsed, response.headers.get)
+            news = progress.answered(response.index, response.body, elapsed)
         except (ApiError, GossipError) as error:
-            if first or (isinstance(error, ApiError) and not is_transient(error)):
+            is_refused = isinstance(error, ApiError) and not is_transient(error)
+            if is_refused and progress.fall_back():
+                continue
+            if first or is_refused:
                 raise error if isinstance(error, ApiError) else ApiError(str(error)) from None
             delay = progress.failed()
             context.note(f"{error}; trying again in {delay:g} seconds")
             time.sleep(delay)
             continue
-        first = False
-        _report(context, progress.take_missed(), "the agent no longer holds them")
+        if missed := progress.missed:
+            context.note(f"missed {missed} event{'s' * (missed > 1)}, or more if the log was lost")
+            progress.missed, untold = 0, untold + missed
         if news is not None:
-            yield news
+            yield replace(news, missed=untold) if plan.kind == EVENT else news
+            first, untold = False, 0
         time.sleep(progress.pause)
-
-
-def _report(context: Context, missed: int, reason: str) -> None:
-    if missed:
-        context.note(f"missed {missed} event{'s' * (missed > 1)}: {reason}")
-
-
-@contextlib.contextmanager
-def _peeking(client: Client, progress: Progress) -> Iterator[None]:
-    """Count the events that arrive during the block, in case the agent or this command stops."""
-    done, lock = threading.Event(), threading.Lock()
-
-    def peek() -> None:
-        while not done.wait(PEEK_INTERVAL):
-            with contextlib.suppress(ApiError, GossipError):  # the next request reports it
-                response = client.request("GET", progress.target(peek=True))
-                with lock:
-                    if not done.is_set():
-                        progress.peeked(response.body, response.headers.get)
-
-    if progress.can_peek:
-        threading.Thread(target=peek, daemon=True).start()
-    try:
-        yield
-    finally:
-        with lock:
-            done.set()
 
 
 def _handle(args: Sequence[str], news: News, ending: Interrupts) -> None:
     """Run the handler with our stdout and stderr. Raise `CommandError` if it fails."""
-    environment = os.environ | {"CONSUL_INDEX": str(news.index)}
+    environment = os.environ | news.environment
     ending.deferred = True  # an interrupt inside Popen would orphan the process
     try:
         process = subprocess.Popen(args, stdin=subprocess.PIPE, env=environment)
@@ -176,8 +151,8 @@ COMMAND = Command(
     "afterwards. A failing handler ends the watch with exit code 1. Without a handler, the "
     "result is printed once.\n\n"
     "An event watch first delivers the agent's buffered events, possibly none, and then each "
-    "new event once. A line on stderr counts the events that it misses. Catalog and health "
-    "watches need a leader in the datacenter.\n\n"
+    "new event once. A line on stderr and GOSSIP_EVENTS_MISSED count the events that it misses. "
+    "Catalog and health watches need a leader in the datacenter.\n\n"
     "The handler's words are joined by spaces and run by $SHELL or /bin/sh; -shell=false runs "
     "it directly. All arguments after its first word belong to the handler.",
     flags=(

@@ -133,7 +133,9 @@ class _Process:
         self._reloader = reload and Reloader(self._agent, reload, self._follow_config)
         self._monitor = Monitor(self._agent)
         self._http = HttpServer(self._monitor)
-        self._watches = Watches(self._http.ask, self._agent.user_events, config.local_dir)
+        self._watches = Watches(
+            self._http.ask, self._agent.user_events, config.events_dir, self._agent.readable_events
+        )
         self._monitor.watches = self._watches
         self._agent.answering.append(self._watches.may_answer)
         self._agent.local.use_catalog(self._http.ask)
@@ -185,6 +187,7 @@ class _Process:
             pools = {"-serf-lan-port": ports.serf_lan, "-serf-wan-port": ports.serf_wan}
             taken = [flag for flag, port in pools.items() if f":{port}:" in str(error)]
             raise _bind_error("the gossip address", error, taken or list(pools)) from error
+        await self._watches.open()
         for warning in self._at_start.warnings(encrypted=self._agent.encrypted):
             log.warning("%s", warning)
         if self._at_start.server and self._at_start.ports.server >= 0:

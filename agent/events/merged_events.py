@@ -73,7 +73,6 @@ class MergedEvents:
         cluster: a started cluster.
         on_missed: called for every event dropped before it is merged.
         known: existing members to report as joined first.
-        early: an older subscription to user events. It is closed, and its events come first.
     """
 
     def __init__(
@@ -82,11 +81,7 @@ class MergedEvents:
         on_missed: Callable[[], None],
         *,
         known: Iterable[Member] = (),
-        early: Subscription[UserEvent] | None = None,
     ) -> None:
-        self._early = early
-        if early is not None:
-            early.close()
         self._source = cluster.subscribe(limit=BACKLOG, on_missed=on_missed)
         self._subscriptions: list[Subscription[Shown]] = []
         self._ready: list[Event | EventsMissed] = []
@@ -108,16 +103,9 @@ class MergedEvents:
         self._subscriptions.append(subscription)
         return subscription
 
-    def delayed(self) -> list[UserEvent]:
-        """Return the user events that wait for the end of a burst."""
-        return self._user.user_events()
-
     async def run(self) -> None:
         """Merge until the cluster is closed; then the subscriptions end."""
         try:
-            if self._early is not None:
-                async for early in self._early:
-                    self._take(early)
             async for event in self._source:
                 self._take(event)
         finally:

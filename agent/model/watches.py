@@ -1,7 +1,8 @@
 """Watch definitions: what to query, and which handler receives the results.
 
 Keys and error messages match Consul's. The types ``members`` (with its key ``wan``) and ``query``
-are extensions. A plan with filters subscribes to pool events instead of querying an endpoint.
+are extensions, as is the key ``idempotent``. A plan with filters subscribes to pool events instead of
+querying an endpoint.
 """
 
 from __future__ import annotations
@@ -87,6 +88,7 @@ class Plan:
         token: the ACL token; empty for the agent's own.
         filters: the events or queries that a `POOL` or `QUERY` plan selects.
         handler: None if the caller handles the results itself.
+        idempotent: the handler of an event watch may get an event again.
     """
 
     kind: str
@@ -95,6 +97,7 @@ class Plan:
     token: str = field(default="", repr=False)
     filters: tuple[Filter, ...] = ()
     handler: Handler | None = None
+    idempotent: bool = False
 
 
 def watch_definition(body: Body) -> Plan:
@@ -138,11 +141,19 @@ def watch_plan(body: Body, handler: Handler | None = None) -> Plan:
         query.append(("dc", datacenter))
     if kind in _STALE and body.truth("Stale"):
         query.append(("stale", ""))
+    idempotent = kind == EVENT and body.truth("Idempotent")
     if unknown := body.unknown():
         raise PlanError(f"Invalid parameters: [{' '.join(unknown)}]")
     if not (token.isascii() and token.isprintable()):
         raise PlanError("The token has characters that no token has")
-    return Plan(kind=kind, path=path, query=tuple(query), token=token, handler=handler)
+    return Plan(
+        kind=kind,
+        path=path,
+        query=tuple(query),
+        token=token,
+        handler=handler,
+        idempotent=idempotent,
+    )
 
 
 def _request(kind: str, body: Body) -> tuple[str, list[tuple[str, str]]]:

@@ -8,20 +8,15 @@ The index of an event list is unordered and only identifies the last event. The 
 after the last event seen, or the whole list if that event is gone. No event is delivered twice,
 whereas Consul repeats the whole list after a failure.
 
-An event watch also sends the position of its last answer, and the agent counts the events that
-have left the list since. A restart empties the list, so a driver *peeks* while its handler is busy,
-to learn how many events wait.
-
 This module has no clock and does no I/O. `agent.watches.watcher` and ``gossip watch`` drive it.
 """
 
 from __future__ import annotations
 
 import json
-from copy import copy
 from dataclasses import dataclass
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from agent.model.watches import EVENT, KV_TYPES
@@ -29,21 +24,26 @@ from agent.watches.pacing import pause_after
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from agent.model.watches import Plan
 
-    Header: TypeAlias = Callable[[str], str | None]
-
-__all__ = ["MISSED_HEADER", "PEEK_INTERVAL", "POSITION_HEADER", "AnswerError", "News", "Progress"]
+__all__ = [
+    "MISSED_HEADER",
+    "MISSED_VARIABLE",
+    "POSITION_HEADER",
+    "AnswerError",
+    "News",
+    "Progress",
+    "as_line",
+    "parse",
+    "retry_delay",
+]
 
 RETRY = 5.0
 """The retry delay in seconds, multiplied by the square of the consecutive failures."""
 MAX_RETRY = 180.0
-PEEK_INTERVAL = 0.2
-"""Seconds between peeks."""
 POSITION_HEADER = "X-Gossip-Event-Position"
 MISSED_HEADER = "X-Gossip-Events-Missed"
+MISSED_VARIABLE = "GOSSIP_EVENTS_MISSED"
 _ENTRY_FIELDS = ("Key", "CreateIndex", "ModifyIndex", "LockIndex", "Flags", "Value", "Session")
 
 
@@ -57,78 +57,68 @@ class News:
 
     Attributes:
         index: the index of the response; 0 if it had none.
-        value: the decoded result; for event watches, only the new events.
-        data: `value` as one line of JSON, ending in a newline.
+        value: the decoded result, if it came from a response; for event watches, the new events.
+        data: the result as one line of JSON, ending in a newline.
+        missed: the events lost since the last run; None if the watch is not for events.
     """
 
     index: int
     value: Any
     data: bytes
+    missed: int | None = None
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """The variables for a handler's program."""
+        missed = {} if self.missed is None else {MISSED_VARIABLE: str(self.missed)}
+        return {"CONSUL_INDEX": str(self.index)} | missed
 
 
 class Progress:
     """The state of one watch.
 
     `wait` is the timeout of each blocking query. After a response, `pause` holds the delay before
-    the next request. Both are in seconds. With `from_start`, an event watch counts its misses from
-    the agent's start instead of its own first request.
+    the next request. Both are in seconds.
 
     Attributes:
-        waiting: the events that the last peek found after the last answer.
+        missed: the events that are known to be lost. The caller resets it.
     """
 
-    def __init__(self, plan: Plan, *, wait: float, from_start: bool = False) -> None:
+    def __init__(self, plan: Plan, *, wait: float) -> None:
         self._plan = plan
         self._wait = wait
         self._index = 0
         self._failures = 0
         self._digest = b""
         self._last_event = ""
-        self._position = "0" if from_start and plan.kind == EVENT else ""
-        self._missed = 0
-        self.waiting = 0
+        self.missed = 0
         self.pause = 0.0
 
-    @property
-    def can_peek(self) -> bool:
-        """Whether this is an event watch, and the agent reports positions. Consul does not."""
-        return bool(self._position)
-
-    def target(self, *, peek: bool = False) -> str:
-        """Return the path and query of the next request, or of one that does not block."""
+    def target(self) -> str:
+        """Return the path and query of the next request."""
         query = list(self._plan.query)
-        if self._position:
-            query.append(("since", self._position))
-        if self._index and not peek and not self.waiting:  # a restart may restore the old index
+        if self._index:
             query += [("index", str(self._index)), ("wait", f"{self._wait:g}s")]
         if not query:
             return self._plan.path
         return f"{self._plan.path}?{urlencode(query, errors='surrogateescape')}"
 
-    def answered(
-        self, index: int, body: bytes, elapsed: float, header: Header = lambda _name: None
-    ) -> News | None:
+    def answered(self, index: int, body: bytes, elapsed: float) -> News | None:
         """Process a response and return its news, if any.
 
         `index` is 0 if the response had none. `elapsed` is the request's duration in seconds.
-        `header` looks up a header of the response.
 
         Raises:
             AnswerError: the body is not the expected JSON. The caller should call `failed`.
         """
-        try:
-            value = json.loads(body)
-        except (ValueError, RecursionError):
-            raise AnswerError("the answer is not JSON") from None
+        value = parse(body)
         first = not self._digest
         if self._plan.kind == EVENT:
             value = self._new_events(value)
-            self._count_missed(header)
         elif self._plan.kind in KV_TYPES and value:
             entries = _entries(value)
             value = entries[0] if self._plan.kind == "key" else entries
-        text = json.dumps(value, ensure_ascii=False, separators=(",", ":")) + "\n"
-        data = text.encode("utf-8", "replace")  # lone surrogates cannot be encoded
+        data = as_line(value)
         digest = blake2b(data, digest_size=16).digest()
         same = not value if self._plan.kind == EVENT else digest == self._digest
         self._digest = digest
@@ -136,41 +126,21 @@ class Progress:
         self._follow(index, elapsed)
         return News(index, value, data) if first or not same else None
 
-    def peeked(self, body: bytes, header: Header) -> None:
-        """Update `waiting` from the response to a peek. Raise `AnswerError` like `answered`."""
-        if self._is_same_run(header):
-            ahead = copy(self)
-            news = ahead.answered(0, body, 0.0, header)
-            self.waiting = ahead.take_missed() - self._missed + (len(news.value) if news else 0)
-
-    def take_missed(self) -> int:
-        """Return and reset the number of events that the handler will never get."""
-        missed, self._missed = self._missed, 0
-        return missed
+    def fall_back(self) -> bool:
+        """Record that the agent refused the request. Return whether there is another to try."""
+        return False
 
     def failed(self) -> float:
         """Record a failure and return the seconds until the next attempt."""
         self._failures += 1
         if self._plan.kind != EVENT:
             self._index = 0
-        return min(RETRY * self._failures**2, MAX_RETRY)
+        return retry_delay(self._failures)
 
     def _follow(self, index: int, elapsed: float) -> None:
         self.pause = pause_after(index, self._index, elapsed)
         backwards = index < self._index and self._plan.kind != EVENT
         self._index = 0 if backwards else index
-
-    def _is_same_run(self, header: Header) -> bool:
-        run = self._position.partition("-")[0]
-        return (header(POSITION_HEADER) or "").partition("-")[0] == run
-
-    def _count_missed(self, header: Header) -> None:
-        if not self._is_same_run(header):
-            self._missed += self.waiting
-        text = header(MISSED_HEADER) or ""
-        if text.isascii() and text.isdigit() and len(text) <= 20:
-            self._missed += int(text)
-        self._position, self.waiting = header(POSITION_HEADER) or "", 0
 
     def _new_events(self, events: Any) -> list[dict[str, Any]]:
         if not isinstance(events, list | None) or not all(
@@ -184,6 +154,25 @@ class Progress:
         # An empty list means that the agent restarted, so a Serf event's ID may occur again.
         self._last_event = ids[-1] if ids else ""
         return new
+
+
+def parse(body: bytes) -> Any:
+    """Parse a response, or raise `AnswerError`."""
+    try:
+        return json.loads(body)
+    except (ValueError, RecursionError):
+        raise AnswerError("the answer is not JSON") from None
+
+
+def as_line(value: Any) -> bytes:
+    """Encode a result as a handler's input."""
+    text = json.dumps(value, ensure_ascii=False, separators=(",", ":")) + "\n"
+    return text.encode("utf-8", "replace")  # lone surrogates cannot be encoded
+
+
+def retry_delay(failures: int) -> float:
+    """Return the seconds to wait after this many failures in a row."""
+    return min(RETRY * failures**2, MAX_RETRY)
 
 
 def _entries(value: Any) -> list[dict[str, Any]]:

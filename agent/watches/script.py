@@ -32,8 +32,8 @@ _LINES = {
 
 async def run_handler(handler: ScriptHandler, news: News) -> bool:
     """Run a watch's handler with the result on stdin and its index in ``CONSUL_INDEX``."""
-    env = {"CONSUL_INDEX": str(news.index)}
-    return await run_logged(("watch", handler.args[0]), handler.args, Tail(), news.data, env)
+    subject = "watch", handler.args[0]
+    return await run_logged(subject, handler.args, Tail(), news.data, news.environment)
 
 
 async def run_logged(

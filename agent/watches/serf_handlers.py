@@ -3,6 +3,7 @@
 SERF_EVENT        member-{join,leave,failed,update,reap}, user or query
 SERF_SELF_NAME    this node's name; SERF_SELF_ROLE is its ``role`` tag, SERF_TAG_X its tag ``x``
 SERF_USER_EVENT   a user event's name; SERF_USER_LTIME is its Lamport time
+                  GOSSIP_EVENTS_MISSED, an addition, counts the losses since the last user event
 SERF_QUERY_NAME   a query's name; SERF_QUERY_LTIME is its Lamport time
 stdin             the payload, or one tab-separated line per member: name, address, role, tags
 """
@@ -14,6 +15,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from agent.model.event_filters import QUERY, USER
+from agent.watches.progress import MISSED_VARIABLE
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -50,9 +52,9 @@ class Invocation:
         return tags | names | {"SERF_EVENT": self.kind} | self.env
 
 
-def user_event(name: str, ltime: int, payload: bytes) -> Invocation:
-    """Build the handler input for a user event."""
-    env = {"SERF_USER_EVENT": name, "SERF_USER_LTIME": str(ltime)}
+def user_event(name: str, ltime: int, payload: bytes, missed: int = 0) -> Invocation:
+    """Build the handler input for a user event. `missed` counts the losses since the last one."""
+    env = {"SERF_USER_EVENT": name, "SERF_USER_LTIME": str(ltime), MISSED_VARIABLE: str(missed)}
     return Invocation(USER, name, env, _line(payload))
 
 

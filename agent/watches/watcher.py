@@ -1,36 +1,42 @@
 """Runs the agent's watches. Each queries an endpoint and calls its handler, one run at a time.
 
 Requests are dispatched and forwarded like a client's, but in process. Watches therefore work even
-when the HTTP listener is disabled.
+when the HTTP listener is disabled. Event watches and event handlers read the event log instead.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections import Counter
-from typing import TYPE_CHECKING, assert_never
+from functools import partial
+from itertools import count
+from typing import TYPE_CHECKING, NamedTuple, assert_never
 
+from agent.events.cursors import Cursors
+from agent.events.recent import RING_SIZE
 from agent.logs.lines import Value
-from agent.model.watches import EVENT, KV_TYPES, POOL, QUERY, HttpHandler, ScriptHandler
+from agent.model.watches import EVENT, KV_TYPES, QUERY, HttpHandler, ScriptHandler
 from agent.net.dial import Dialer
 from agent.net.names import Names
-from agent.watches.missed import MissedEvents
+from agent.watches.event_reader import EventReader, identity_of
+from agent.watches.event_watch import watch_events
 from agent.watches.pool_events import PoolEvents
-from agent.watches.progress import PEEK_INTERVAL, AnswerError, Progress
+from agent.watches.progress import AnswerError, Progress, retry_delay
 from agent.watches.script import run_handler
 from agent.watches.webhook import call_handler
 from gossip.errors import GossipError
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Iterator
+    from collections.abc import Awaitable, Callable, Iterable
     from pathlib import Path
 
+    from agent.events.cursors import Cursor
     from agent.events.user_events import UserEvents
     from agent.forward.messages import Answer
     from agent.model.watches import Plan
+    from agent.watches.event_watch import Shows
     from agent.watches.progress import News
 
 __all__ = ["Watches"]
@@ -45,15 +51,22 @@ MAX_DIGITS = 20
 """The length of the largest 64-bit index."""
 MAX_SHOWN = 200
 """Bytes of an error response to log."""
-PEEK_TIMEOUT = 1.0
-"""Seconds that a peek may take. It can wait for a server to resolve the token."""
+
+
+class _Running(NamedTuple):
+    plan: Plan
+    task: asyncio.Task[None]
+    cursor: Cursor | None
 
 
 class Watches:
     """Runs the watches of one agent.
 
-    `ask(target, token)` runs a GET inside the agent. `user_events` is required for plans that
-    handle pool events or queries. `folder` keeps the count of missed events across a restart.
+    Args:
+        ask: runs a GET inside the agent, given a target and a token.
+        user_events: required for plans that handle events or queries.
+        folder: stores the cursors of those plans. Call `open` before `follow`.
+        readable: finds which events a token may read. Without it, every token reads all.
     """
 
     def __init__(
@@ -61,52 +74,60 @@ class Watches:
         ask: Callable[[str, str], Awaitable[Answer]],
         user_events: UserEvents | None = None,
         folder: Path | None = None,
+        readable: Callable[[str], Awaitable[Shows]] | None = None,
     ) -> None:
         self._ask = ask
-        self._missed = MissedEvents(folder)
-        self._pool = PoolEvents(user_events, self._count, self._missed) if user_events else None
-        self._starting = user_events is not None
+        self._readable = readable
+        self._cursors = Cursors(folder)
+        self._feed = user_events.cluster.feed if user_events else None
+        self._pool = PoolEvents(user_events.cluster, self._count) if user_events else None
+        self._starting = True
         self._names = Names()
         self._dialer = Dialer(self._names)
-        self._running: list[tuple[Plan, asyncio.Task[None]]] = []
+        self._running: list[_Running] = []
         self._counts: Counter[str] = Counter(errors=0, handled=0, handlers_failed=0)
         self._handling = 0
         self._closed = False
         self._tasks = Tasks(log)
 
+    async def open(self) -> None:
+        """Load the cursors of the previous start."""
+        await self._cursors.open()
+
     def follow(self, plans: Iterable[Plan]) -> None:
         """Run exactly these plans. Those already running continue undisturbed.
 
-        The handler of a removed plan is killed with its child processes. Does nothing after
-        `close`.
+        The handler of a removed plan is killed with its child processes, and its cursor is
+        deleted. Does nothing after `close`.
         """
         if self._closed:
             return
         wanted = list(plans)
-        kept = []
-        for plan, task in self._running:
-            if plan in wanted and not task.done():
-                wanted.remove(plan)
-                kept.append((plan, task))
+        previous, self._running = self._running, []
+        for one in previous:
+            if one.plan in wanted and not one.task.done():
+                wanted.remove(one.plan)
+                self._running.append(one)
             else:
-                task.cancel()
-        starting, self._starting = self._starting, False
-        if starting:
-            self._missed.start()
-        if self._pool is not None and not any(plan.kind == POOL for plan in wanted):
-            self._pool.forget_early_events()
-        new = [(plan, self._tasks.spawn(self._run(plan, from_start=starting))) for plan in wanted]
-        self._running = [*kept, *new]
+                one.task.cancel()
+        for plan in wanted:
+            identity, taken = identity_of(plan), [one.cursor for one in self._running]
+            cursor = self._cursors.find(identity, taken) if identity else None
+            task = self._tasks.spawn(self._run(plan, cursor, from_start=self._starting))
+            self._running.append(_Running(plan, task, cursor))
+        self._cursors.keep([one.cursor for one in self._running])
+        self._starting = False
 
     async def close(self) -> None:
         """Stop all watches and their handlers. Idempotent."""
         self._closed = True
         self._running.clear()
+        self._cursors.keep_stored()
         try:
             await self._tasks.cancel()
             if self._pool is not None:
                 await self._pool.close()
-            await self._missed.close()
+            await self._cursors.close()
         finally:
             self._names.close()
 
@@ -116,61 +137,61 @@ class Watches:
 
     def may_answer(self, name: str) -> bool:
         """Whether a running plan takes queries with this name."""
-        return any(one.takes(QUERY, name) for plan, _ in self._running for one in plan.filters)
+        return any(one.takes(QUERY, name) for plan, _, _ in self._running for one in plan.filters)
 
-    async def _run(self, plan: Plan, *, from_start: bool) -> None:
-        if plan.filters:
-            assert self._pool is not None  # noqa: S101 - such plans require the pool
-            await self._pool.run(plan)
+    async def _run(self, plan: Plan, cursor: Cursor | None, *, from_start: bool) -> None:
+        if plan.kind != EVENT and not plan.filters:
+            await self._watch(plan)
             return
-        progress = Progress(plan, wait=WAIT, from_start=from_start)
-        with self._missed.counting(plan, lambda: progress.waiting):
-            try:
-                await self._watch(progress, plan)
-            finally:
-                await self._peek(progress, plan)
+        assert self._pool is not None  # noqa: S101 - such plans require the pool
+        if plan.kind == QUERY:
+            await self._pool.answer_all(plan)
+        elif cursor is None:
+            await self._pool.handle_all(plan, None)
+        else:
+            with self._reader(plan, cursor, from_start=from_start) as reader:
+                if plan.kind == EVENT:
+                    rights, handle = partial(self._rights, plan), partial(self._handle, plan)
+                    await watch_events(reader, rights, handle, idempotent=plan.idempotent)
+                else:
+                    await self._pool.handle_all(plan, reader)
 
-    async def _watch(self, progress: Progress, plan: Plan) -> None:
+    def _reader(self, plan: Plan, cursor: Cursor, *, from_start: bool) -> EventReader:
+        """Make a reader. A watch that a reload adds begins with the list, a handler at the end."""
+        feed = self._feed
+        assert feed is not None  # noqa: S101 - see `_run`
+        first = feed.position(feed.start) or 0
+        if not from_start:
+            listed = RING_SIZE if plan.kind == EVENT else 0
+            first = max(first, (feed.position(feed.end) or 0) - listed)
+        return EventReader(feed, cursor, plan, first)
+
+    async def _rights(self, plan: Plan) -> Shows:
+        """Find which events a watch may read. Its events wait while the token is refused."""
+        failures = count(1)
+        while self._readable is not None:
+            try:
+                return await self._readable(plan.token)
+            except GossipError as error:
+                await self._back_off(plan, error, retry_delay(next(failures)))
+        return lambda _name: True
+
+    async def _watch(self, plan: Plan) -> None:
+        progress = Progress(plan, wait=WAIT)
         while True:
             try:
                 news = await self._next(progress, plan)
             except GossipError as error:
-                delay = progress.failed()
-                self._counts["errors"] += 1
-                log.error("watch failed type=%s error=%s retry=%gs", plan.kind, Value(error), delay)
-                await asyncio.sleep(delay)
+                await self._back_off(plan, error, progress.failed())
                 continue
-            self._missed.report(plan, progress.take_missed(), "they have left the agent's list")
             if news is not None:
-                with self._peeking(progress, plan):
-                    await self._handle(plan, news)
+                await self._handle(plan, news)
             await asyncio.sleep(progress.pause)
 
-    @contextlib.contextmanager
-    def _peeking(self, progress: Progress, plan: Plan) -> Iterator[None]:
-        """Count the events that arrive during the block, in case the agent is killed."""
-
-        async def peek() -> None:
-            while progress.can_peek:
-                await asyncio.sleep(PEEK_INTERVAL)
-                await self._peek(progress, plan)
-
-        self._missed.wake.set()  # the events that waited are in this run
-        task = self._tasks.spawn(peek())
-        try:
-            yield
-        finally:
-            task.cancel()
-
-    async def _peek(self, progress: Progress, plan: Plan) -> None:
-        if not progress.can_peek:
-            return
-        with contextlib.suppress(GossipError, TimeoutError):  # the next request reports it
-            async with asyncio.timeout(PEEK_TIMEOUT):
-                answer = await self._ask(progress.target(peek=True), plan.token)
-            if answer.status == 200:
-                progress.peeked(answer.body, answer.headers.get)
-                self._missed.wake.set()
+    async def _back_off(self, plan: Plan, error: GossipError, delay: float) -> None:
+        self._counts["errors"] += 1
+        log.error("watch failed type=%s error=%s retry=%gs", plan.kind, Value(error), delay)
+        await asyncio.sleep(delay)
 
     async def _next(self, progress: Progress, plan: Plan) -> News | None:
         """Send one request. Raise `GossipError` if the response is unusable."""
@@ -184,23 +205,23 @@ class Watches:
             raise GossipError(f"Unexpected response code: {answer.status} ({text})")
         index = _index_of(answer)
         elapsed = clock() - started
-        if len(answer.body) < LARGE or plan.kind == EVENT:  # a thread could race with a peek
-            return progress.answered(index, answer.body, elapsed, answer.headers.get)
+        if len(answer.body) < LARGE:
+            return progress.answered(index, answer.body, elapsed)
         return await asyncio.to_thread(progress.answered, index, answer.body, elapsed)
 
-    async def _handle(self, plan: Plan, news: News) -> None:
+    async def _handle(self, plan: Plan, news: News) -> bool:
         match plan.handler:
             case ScriptHandler() as handler:
-                await self._count(run_handler(handler, news))
+                return await self._count(run_handler(handler, news))
             case HttpHandler() as handler:
-                await self._count(call_handler(self._dialer, handler, news))
+                return await self._count(call_handler(self._dialer, handler, news))
             case None:
-                pass
+                return True
             case _:
                 assert_never(plan.handler)
 
-    async def _count(self, handling: Awaitable[bool]) -> None:
-        """Await a handler and count its outcome."""
+    async def _count(self, handling: Awaitable[bool]) -> bool:
+        """Await a handler, and count and return whether it succeeded."""
         self._counts["handled"] += 1
         self._handling += 1
         try:
@@ -208,6 +229,7 @@ class Watches:
         finally:
             self._handling -= 1
         self._counts["handlers_failed"] += not succeeded
+        return succeeded
 
 
 def _index_of(answer: Answer) -> int:

@@ -16,6 +16,7 @@ from agent.net.dial import ClientTls, DialError
 from agent.net.http_client import AnswerError, Request, send
 from agent.process.captured import Tail
 from agent.secrets.in_urls import url_secrets
+from agent.watches.progress import MISSED_HEADER
 
 if TYPE_CHECKING:
     from agent.model.watches import HttpHandler
@@ -52,6 +53,8 @@ async def call_handler(dialer: Dialer, handler: HttpHandler, news: News) -> bool
 
 async def _send(dialer: Dialer, handler: HttpHandler, news: News) -> tuple[int, str]:
     headers = [("Content-Type", "application/json"), ("X-Consul-Index", str(news.index))]
+    if news.missed is not None:
+        headers.append((MISSED_HEADER, str(news.missed)))
     own = {name.lower() for name, _ in handler.headers}
     request = Request(
         handler.url,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 import json
 import re
 import signal
@@ -13,14 +12,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.events import merged_events
-from agent.watches import missed, pool_events
+from agent.watches import event_watch, handler_queue
 from gossip import UserEvent
+from gossip.serf.event_log import entries
 from tests.agent.daemon.test_run import client, started
 from tests.agent.watches.test_event_handlers import handling
-from tests.agent.watches.test_watches import shell, told
+from tests.agent.watches.test_watches import receiving, shell, told, watching
 from tests.support import internals
 from tests.support.agents import eventually, running
+from tests.support.event_logs import miss
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -34,8 +34,14 @@ def counts(log: str) -> list[int]:
 
 
 def busy(file: Path, gate: Path) -> str:
-    """A handler that appends its input to a file, and ends once the gate exists."""
-    return f"cat >>{file}; until [ -e {gate} ]; do sleep 0.05; done"
+    """A handler that appends its input and its losses to files, and ends once the gate exists."""
+    record = f"echo $GOSSIP_EVENTS_MISSED >>{file}.missed; cat >>{file}"
+    return f"{record}; until [ -e {gate} ]; do sleep 0.05; done"
+
+
+def losses(file: Path) -> list[int]:
+    """Read what each run of a `busy` handler was told."""
+    return told(file.with_name(f"{file.name}.missed"))
 
 
 async def fire(one: TestAgent, *names: str) -> None:
@@ -45,28 +51,125 @@ async def fire(one: TestAgent, *names: str) -> None:
     await eventually(lambda: one.agent.events.count == count)
 
 
-async def test_a_busy_watch_counts_its_own_events_that_left_the_list(
+async def test_busy_watches_and_handlers_lose_none_of_400_events(
     one: TestAgent, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    gate, files = tmp_path / "gate", {name: tmp_path / f"told-{name}" for name in ("", "a", "z")}
-    async with handling(one, *(shell(busy(f, gate), name=name) for name, f in files.items())):
-        await eventually(lambda: all(told(file) for file in files.values()))
-        await fire(one, *["a", "b"] * 200, "z")
+    gate, every, some, handled = (tmp_path / name for name in ("gate", "all", "some", "handled"))
+    plans = shell(busy(every, gate)), shell(busy(some, gate), name="a")
+    async with handling(one, *plans, f"user={busy(handled, gate)}"):
+        await eventually(lambda: told(every) and told(some))
+        for number in range(400):
+            await one.agent.user_events.fire("ab"[number % 2], b"%d" % number)
         gate.touch()
-        await eventually(lambda: all(len(told(file)) == 2 for file in files.values()))
+        await eventually(lambda: len(told(handled)) == 400 and len(told(every)) == 3, within=60)
 
-    assert [len(told(file)[1]) for file in files.values()] == [256, 127, 1]
-    assert sorted(counts(caplog.text)) == [200 - 127, 401 - 256]
+    assert told(handled) == list(range(400))
+    assert [[event["LTime"] for event in run] for run in told(every)] == [
+        [],
+        list(range(1, 257)),
+        list(range(257, 401)),
+    ]
+    assert [len(run) for run in told(some)] == [0, 200]
+    assert {*losses(every), *losses(some), *losses(handled)} == {0}
+    assert counts(caplog.text) == []
 
 
-async def test_an_idle_watch_counts_an_event_that_a_burst_added_and_dropped(
-    one: TestAgent, tmp_path: Path, caplog: pytest.LogCaptureFixture
+async def test_a_run_is_limited_in_bytes(
+    one: TestAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async with running("two") as two, handling(one, shell("true", name="rare")):
+    monkeypatch.setattr(event_watch, "MAX_BYTES", 400)
+    file = tmp_path / "told"
+    await fire(one, *"abcde")
+    async with handling(one, shell(f"cat >>{file}")):
+        await eventually(lambda: len(told(file)) == 3)
+
+    assert ["".join(event["Name"] for event in run) for run in told(file)] == ["ab", "cd", "e"]
+
+
+async def test_a_steady_stream_is_gathered_into_fewer_runs(
+    one: TestAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(event_watch, "BURST", 0)
+    file, clock = tmp_path / "told", asyncio.get_running_loop().time
+    began = clock()
+    async with handling(one, shell(f"cat >>{file}")):
+        while len(told(file)) < 6:
+            await fire(one, "a")
+
+    assert clock() - began >= 4 * event_watch.RUN_INTERVAL
+
+
+async def test_an_idle_watch_gets_its_event_from_a_burst_that_overflows_the_list(
+    one: TestAgent, tmp_path: Path
+) -> None:
+    file = tmp_path / "told"
+    async with running("two") as two, handling(one, shell(f"cat >>{file}", name="rare")):
         await fire(two, "rare", *["other"] * 299)
-        await eventually(lambda: one.agent.events.waiting == 1)
         await two.agent.join(one.gossip)
-        await eventually(lambda: counts(caplog.text) == [1])
+        await eventually(lambda: [len(run) for run in told(file)] == [0, 1])
+
+
+async def test_a_missed_notice_reaches_the_next_run_of_every_handler_once(
+    one: TestAgent, tmp_path: Path
+) -> None:
+    plain, eager, handled = (tmp_path / name for name in ("plain", "eager", "handled"))
+    async with (
+        receiving() as receiver,
+        handling(
+            one,
+            shell(busy(plain, tmp_path), name="a"),
+            shell(busy(eager, tmp_path), name="a", idempotent=True),
+            f"user:a={busy(handled, tmp_path)}",
+            receiver.plan(),
+        ),
+    ):
+        await eventually(lambda: told(plain) and told(eager) and receiver.requests)
+        await miss(one, "far", 3, 9)
+        await eventually(lambda: told(eager) == [[], []])
+        for runs in (1, 2):
+            await one.agent.user_events.fire("a", b"1")
+            await eventually(
+                lambda runs=runs: (
+                    [len(told(plain)), len(told(eager)), len(told(handled)), len(receiver.requests)]
+                    == [runs + 1, runs + 2, runs, runs + 1]
+                )
+            )
+
+    assert (losses(plain), losses(eager), losses(handled)) == ([0, 7, 0], [0, 7, 0, 0], [7, 0])
+    assert [got["x-gossip-events-missed"] for _, got, _ in receiver.requests] == ["0", "7", "0"]
+
+
+async def test_events_that_expire_behind_a_busy_handler_are_counted(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(entries, "LINGERING", 4)
+    file, gate = tmp_path / "told", tmp_path / "gate"
+    async with running(event_retention=0.0) as one, handling(one, shell(busy(file, gate))):
+        await eventually(lambda: told(file))
+        for name in "abcdefghij":
+            await fire(one, name)
+        gate.touch()
+        await eventually(lambda: len(told(file)) == 2)
+
+    assert [event["Name"] for event in told(file)[1]] == list("ghij")
+    assert (losses(file), counts(caplog.text)) == ([0, 6], [6])
+
+
+async def test_a_watch_gets_only_what_its_token_may_read(tmp_path: Path) -> None:
+    acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
+    files = {token: tmp_path / f"told-{token}" for token in ("master", "reader", "", "unknown")}
+    plans = [shell(f"cat >>{file}", token=token) for token, file in files.items()]
+    rules = json.dumps({"ID": "reader", "Rules": 'event "a" { policy = "read" }'}).encode()
+    async with running(server=True, bootstrap=True, **acls) as one:
+        await eventually(lambda: one.agent.serving_store is not None)
+        assert (await one.put("/v1/acl/update?token=master", rules)).status == 200
+        await fire(one, "a", "b")
+        async with watching(one, *plans) as watches:
+            await eventually(lambda: sum(map(len, map(told, files.values()))) == 3)
+            await eventually(lambda: watches.stats()["errors"] == 1)
+
+    names = [[[event["Name"] for event in run] for run in told(file)] for file in files.values()]
+    assert names == [[["a", "b"]], [["a"]], [[]], []]
 
 
 async def test_the_list_ends_with_an_event_that_overtook_the_missed_ones(one: TestAgent) -> None:
@@ -83,82 +186,38 @@ async def test_the_list_ends_with_an_event_that_overtook_the_missed_ones(one: Te
     assert [event.ltime for event in one.agent.events.recent()] == list(range(146, 402))
 
 
-async def test_a_slow_event_handler_keeps_the_newest_events_and_counts_only_its_own(
-    one: TestAgent,
-    tmp_path: Path,
-    caplog: pytest.LogCaptureFixture,
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.parametrize(("queue", "expected"), [(8, [0, 4, 2, 3, 6]), (1, [0, 4, 3, 6])])
+async def test_a_busy_event_handler_gets_the_last_event_of_each_burst(
+    one: TestAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, queue: int, expected: list[int]
 ) -> None:
-    monkeypatch.setattr(pool_events, "QUEUE", 2)
-    file, gate = tmp_path / "told", tmp_path / "gate"
-    async with handling(one, f"user:a={busy(file, gate)}"):
-        await one.agent.user_events.fire("a", b"0")
-        await eventually(lambda: bool(told(file)))
-        for number in range(1, 6):
-            await one.agent.user_events.fire("a", b"%d" % number)
-            await one.agent.user_events.fire("other")
-        await eventually(lambda: one.agent.events.count == 11)
+    monkeypatch.setattr(handler_queue, "QUEUE", queue)
+    file, fast, gate = tmp_path / "told", tmp_path / "fast", tmp_path / "gate"
+    send = one.agent.user_events.fire_serf
+    async with handling(one, f"user={busy(file, gate)}", f"user=cat >>{fast}"):
+        await send("a", b"0", coalesce=False)
+        await eventually(lambda: told(file))
+        await asyncio.gather(
+            send("a", b"1"), send("a", b"2"), send("b", b"3"), send("a", b"4", coalesce=False)
+        )
+        await eventually(lambda: told(fast) == [0, 4, 2, 3])
+        await asyncio.gather(send("a", b"5"), send("a", b"6"))
+        await eventually(lambda: told(fast)[-1] == 6)
         gate.touch()
-        await eventually(lambda: told(file) == [0, 4, 5])
+        await eventually(lambda: told(file)[-1] == 6)
 
-    assert counts(caplog.text) == [3]
+    assert told(file) == expected
 
 
-async def test_the_count_of_waiting_events_is_written_when_the_disk_has_room_again(
-    one: TestAgent, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+async def test_an_agent_without_a_data_directory_counts_what_waits_when_it_stops(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    def full(*_arguments: object) -> None:
-        raise OSError(errno.ENOSPC, "No space left on device")
+    file = tmp_path / "told"
+    plan = shell(busy(file, tmp_path / "gate"), name="a")
+    async with running(dev=True) as one, handling(one, plan):
+        await eventually(lambda: told(file))
+        await fire(one, *"abab")
 
-    monkeypatch.setattr(merged_events, "QUIET", 600)
-    monkeypatch.setattr(merged_events, "PERIOD", 600)
-    file = one.agent.config.local_dir / missed.FILE
-    async with handling(one, "user=true"):
-        with monkeypatch.context() as disk:
-            disk.setattr(missed, "write_private", full)
-            await one.agent.user_events.fire_serf("delayed")
-            await eventually(lambda: "No space left" in caplog.text)
-        await eventually(file.exists)
-
-    assert counts(caplog.text) == [1]
-    assert not file.exists()
-
-
-@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
-async def test_events_behind_a_busy_handler_are_counted_once_when_the_agent_ends(
-    tmp_path: Path, number: signal.Signals
-) -> None:
-    gate, watched, handled = (tmp_path / name for name in ("gate", "watched", "handled"))
-    settings = tmp_path / "settings.json"
-    watch = {"type": "event", "name": "a", "handler": busy(watched, gate)}
-    handler = f"user:a={busy(handled, gate)}"
-    settings.write_text(
-        json.dumps({"watches": [watch], "event_handlers": [handler], "leave_on_terminate": False})
-    )
-    argv, saved = client(tmp_path, f"-config-file={settings}"), tmp_path / "data" / missed.FILE
-    try:
-        with started(*argv) as agent:
-            agent.until("Log data")
-            await eventually(lambda: bool(told(watched)))
-            for name in ["a", "b"] * 10:
-                agent.get(f"/v1/event/fire/{name}", "PUT", b"1")
-            await eventually(
-                lambda: (
-                    saved.exists()
-                    and [n for _, n in json.loads(saved.read_text())] in ([10, 9], [9, 10])
-                )
-            )
-            log = agent.end(number)[1]
-    finally:
-        gate.touch()
-    with started(*argv) as agent:
-        agent.until("Log data")
-        await eventually(lambda: not saved.exists())
-        log += "\n".join(agent.lines)
-        agent.process.terminate()
-        log += agent.process.stdout.read()
-
-    assert sorted(counts(log)) == [9, 10]
+    assert counts(caplog.text) == [2]
 
 
 @pytest.mark.parametrize("leaves", [False, True])
@@ -205,13 +264,20 @@ async def command(one: TestAgent, handler: str) -> AsyncIterator[asyncio.subproc
         await process.wait()
 
 
-async def test_the_watch_command_counts_the_events_that_it_missed(
+async def test_the_watch_command_loses_nothing_while_busy_and_is_told_of_notices(
     one: TestAgent, tmp_path: Path
 ) -> None:
     file, gate = tmp_path / "told", tmp_path / "gate"
+    await fire(one, "a")
     async with command(one, busy(file, gate)) as process, asyncio.timeout(20):
         await eventually(lambda: bool(told(file)))
+        await miss(one, "far", 1, 3)
         await fire(one, *["a", "b"] * 200)
         gate.touch()
+        await eventually(lambda: len(told(file)) == 2)
+        listed = await one.get("/v1/event/list?name=a")
 
-        assert b"missed 72 events" in await process.stderr.readline()
+        assert b"missed 3 events" in await process.stderr.readline()
+    assert [len(run) for run in told(file)] == [1, 200]
+    assert told(file)[1][-128:] == listed.json
+    assert losses(file) == [0, 3]

@@ -10,8 +10,9 @@ import pytest
 
 from agent.decode import Body
 from agent.model.watches import watch_plan
+from agent.watches.feed_progress import FeedProgress
 from agent.watches.pacing import NO_PROGRESS, POLL
-from agent.watches.progress import MAX_RETRY, POSITION_HEADER, AnswerError, News, Progress
+from agent.watches.progress import MAX_RETRY, AnswerError, News, Progress
 
 SLOW = 5.0
 
@@ -164,14 +165,39 @@ def test_after_a_restart_an_event_may_have_the_id_of_an_earlier_one() -> None:
     assert take(one, 7, [event(1)]) == [event(1)]
 
 
-def test_events_that_waited_when_the_agent_restarted_are_missed() -> None:
-    watch = progress("event")
-    first, restarted = ({POSITION_HEADER: position}.get for position in ("a-0", "b-0"))
-    watch.answered(1, b"[]", 0, first)
+# The feed
 
-    watch.peeked(b'[{"ID": "x"}, {"ID": "y"}]', first)
-    watch.peeked(b"[]", restarted)
-    assert watch.target() == "/v1/event/list?since=a-0"
-    watch.answered(1, b"[]", 0, restarted)
 
-    assert (watch.take_missed(), watch.take_missed(), watch.waiting) == (2, 0, 0)
+def page(cursor: str, *entries: dict[str, Any]) -> dict[str, Any]:
+    return {"Entries": [{"Kind": "event"} | entry for entry in entries], "Cursor": cursor}
+
+
+def following() -> FeedProgress:
+    """A watch that has got event 1 from the list."""
+    one = FeedProgress(watch_plan(Body({"type": "event"})), wait=60)
+    assert one.target() == "/v1/event/feed?after=now"
+    assert take(one, 0, page("c0")) is None
+    assert take(one, 7, [event(1)]) == [event(1)]
+    assert one.target() == "/v1/event/feed?after=c0&limit=256&wait=60s"
+    return one
+
+
+def test_an_event_in_both_the_list_and_the_feed_is_delivered_once() -> None:
+    news = following().answered(0, json.dumps(page("c2", event(1), event(2))).encode(), SLOW)
+    assert (news.value, news.index) == ([event(2)], 2)
+
+
+def test_an_unknown_cursor_is_a_loss_and_does_not_replay_the_log() -> None:
+    one = following()
+    assert take(one, 0, page("d1", {"Kind": "gap", "Count": None}, event(5))) is None
+    assert (one.missed, one.target()) == (1, "/v1/event/feed?after=now")
+    assert take(one, 0, page("d9")) is None
+    assert take(one, 9, [event(9)]) == [event(9)]
+
+
+def test_an_agent_that_no_longer_has_a_feed_is_asked_for_its_list() -> None:
+    one = following()
+    take(one, 0, page("c2", event(2)))
+    assert one.fall_back()
+    assert take(one, 3, [event(1), event(2), event(3)]) == [event(3)]
+    assert not one.fall_back()

@@ -60,6 +60,7 @@ def test_the_environment_has_the_nodes_name_role_and_tags() -> None:
     own = member("web-1", role="web", **{"a-b.ü": "1", "Key": "x=y"})
 
     assert user_event("deploy", 7, b"").environment(own) == {
+        "GOSSIP_EVENTS_MISSED": "0",
         "SERF_EVENT": "user",
         "SERF_SELF_NAME": "web-1",
         "SERF_SELF_ROLE": "web",

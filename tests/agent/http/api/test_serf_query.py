@@ -85,7 +85,7 @@ async def test_a_ping_waits_for_members_that_are_not_known(one: TestAgent) -> No
 
 
 async def test_the_handlers_of_this_node_are_waited_for(one: TestAgent) -> None:
-    watches = Watches(one.http.ask, one.agent.user_events, one.agent.config.local_dir)
+    watches = Watches(one.http.ask, one.agent.user_events)
     one.agent.answering.append(watches.may_answer)
     try:
         watches.follow(event_handler_plans("query:load=echo 1"))

@@ -1,0 +1,291 @@
+"""Stores how far each watch and event handler has read the event log.
+
+Each has a file ``cursors/IDENTITY-NUMBER``. Its first line is a CRC-32 in eight hex digits, a space,
+and the JSON object that the checksum covers: ``version`` and the fields of `Place`. The line is
+overwritten in place without a sync, and whatever follows it is ignored. No older place is kept,
+because going back to one would repeat events.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import logging
+import os
+import re
+import zlib
+from functools import partial
+from itertools import count
+from typing import TYPE_CHECKING, NamedTuple
+
+from agent.logs.lines import Value
+from gossip.errors import CursorError
+from gossip.serf.event_log.entries import check_cursor
+from gossip.system.files import make_private_folder
+from gossip.system.worker import Worker
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+    from pathlib import Path
+
+__all__ = ["Cursor", "Cursors", "Place"]
+
+log = logging.getLogger(__name__)
+
+VERSION = 1
+MAX_LINE = 512
+"""Bytes. A line fits one disk sector, so a kill cannot tear it."""
+MAX_WAIT = 0.25
+"""Seconds that a handler waits for the disk at most."""
+RETRY_INTERVAL = 1.0
+"""Seconds from a failed write to the next attempt."""
+CLOSE_TIMEOUT = 3.0
+"""Seconds that closing waits for the disk."""
+_NAME = re.compile("[0-9a-f]+-[0-9]+")
+
+
+class Place(NamedTuple):
+    """The state of a reader. The texts are cursors of the log; an empty one means "none".
+
+    Attributes:
+        after: the reader has dealt with the entries up to here, except for those named below.
+        missed: losses that the handler has not been told.
+        running_after: a run has begun and not ended. Its events follow this cursor.
+        running: the number of those events.
+        repeats: how often that run has been repeated.
+        delayed_after: events that wait to be coalesced follow this cursor.
+        delayed: the number of those events.
+    """
+
+    after: str
+    missed: int = 0
+    running_after: str = ""
+    running: int = 0
+    repeats: int = 0
+    delayed_after: str = ""
+    delayed: int = 0
+
+
+UNKNOWN = Place("")
+"""Stands for a file that cannot be used."""
+
+
+class Cursor:
+    """The place of one reader, and its file. Without a `path`, it is kept in memory only.
+
+    Attributes:
+        place: None for a new reader. Change it with `save` or `save_now`.
+        is_deleted: no reader will resume from it.
+    """
+
+    def __init__(self, path: Path | None, worker: Worker | None, place: Place | None) -> None:
+        self.place = self._submitted = place
+        self.is_deleted = False
+        self._path = path
+        self._worker = worker
+        self._loop = asyncio.get_running_loop()
+        self._timer: asyncio.TimerHandle | None = None
+        self._due = 0.0
+        self._idle = asyncio.Event()
+        self._idle.set()
+        self._is_failing = self._is_slow = False
+
+    def save(self, place: Place, within: float) -> None:
+        """Set the place, and write it after at most `within` seconds."""
+        self.place = place
+        due = self._loop.time() + within
+        if self._path and place != self._submitted and (not self._timer or due < self._due):
+            self._cancel_timer()
+            self._timer, self._due = self._loop.call_later(within, self._write), due
+
+    async def save_now(self, place: Place) -> None:
+        """Set the place and wait until it is written, unless the disk is slow."""
+        self.place = place
+        if not self._is_slow and not await self.flush(MAX_WAIT):
+            self._is_slow = True
+            log.warning("the disk is slow; handlers do not wait for their cursors")
+        self._write()
+
+    async def flush(self, seconds: float) -> bool:
+        """Write the place now. Return False if that takes longer than `seconds`."""
+        self._write()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._idle.wait()
+        return self._idle.is_set()
+
+    def delete(self) -> None:
+        """Remove the file, and write no more."""
+        path, self._path, self.is_deleted = self._path, None, True
+        if path is not None and self._worker is not None:
+            self._worker.submit(partial(path.unlink, missing_ok=True), _report_not_removed)
+
+    def _cancel_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _write(self) -> None:
+        """Start a write. If one is in flight, its end starts the next."""
+        self._cancel_timer()
+        if self._idle.is_set():
+            self._submit()
+
+    def _submit(self) -> None:
+        if self._path and self._worker and self.place and self.place != self._submitted:
+            self._idle.clear()
+            self._submitted = self.place
+            self._worker.submit(partial(_write, self._path, _encode(self.place)), self._written)
+        else:
+            self._idle.set()
+            self._is_slow = False
+
+    def _written(self, error: OSError | None) -> None:
+        if error is None:
+            self._is_failing = False
+            self._submit()
+            return
+        if not self._is_failing:
+            log.warning("cannot write a handler's cursor, trying again error=%s", Value(error))
+        self._is_failing, self._submitted = True, None
+        self._idle.set()
+        self.save(self.place or UNKNOWN, RETRY_INTERVAL)
+
+
+class Cursors:
+    """The cursors of an agent. `folder` is that of its event log, or None to store nothing."""
+
+    def __init__(self, folder: Path | None) -> None:
+        self._folder = folder and folder / "cursors"
+        self._worker: Worker | None = None
+        self._cursors: dict[str, Cursor] = {}
+
+    async def open(self) -> None:
+        """Load the files."""
+        if self._folder is not None:
+            for name, place in (await asyncio.to_thread(_read_all, self._folder)).items():
+                self._add(name, place)
+
+    def find(self, identity: str, taken: Collection[Cursor | None]) -> Cursor:
+        """Return the first cursor of an identity that is not taken, or else a new one."""
+        for name, cursor in self._cursors.items():
+            if name.startswith(f"{identity}-") and cursor not in taken:
+                return cursor
+        names = (f"{identity}-{number}" for number in count(1))
+        return self._add(next(name for name in names if name not in self._cursors), None)
+
+    def keep(self, wanted: Collection[Cursor | None]) -> None:
+        """Delete all other cursors."""
+        for name in [name for name, cursor in self._cursors.items() if cursor not in wanted]:
+            self._cursors.pop(name).delete()
+
+    def keep_stored(self) -> None:
+        """Delete the cursors that would not outlast this process."""
+        if self._folder is None:
+            self.keep(())
+
+    async def close(self) -> None:
+        """Write what is left, waiting at most `CLOSE_TIMEOUT` for the disk. Idempotent."""
+        worker, self._worker = self._worker, None
+        if worker is None:
+            return
+        removed = asyncio.Event()
+        worker.submit(lambda: None, lambda _: removed.set())
+        try:
+            async with asyncio.timeout(CLOSE_TIMEOUT):
+                await asyncio.gather(*(one.flush(CLOSE_TIMEOUT) for one in self._cursors.values()))
+                await removed.wait()
+        except TimeoutError:
+            log.warning("timed out writing the handlers' cursors; recent events may repeat")
+        finally:
+            worker.end(lambda: None)
+
+    def _add(self, name: str, place: Place | None) -> Cursor:
+        if self._folder is not None and self._worker is None:
+            self._worker = Worker("cursors")
+        self._cursors[name] = Cursor(self._folder and self._folder / name, self._worker, place)
+        return self._cursors[name]
+
+
+def _report_not_removed(error: OSError | None) -> None:
+    if error is not None:
+        log.warning("cannot remove a handler's cursor error=%s", Value(error))
+
+
+# The format
+
+
+def _encode(place: Place) -> bytes:
+    data = json.dumps({"version": VERSION} | place._asdict()).encode()
+    return b"%08x %b\n" % (zlib.crc32(data), data)
+
+
+def _decode(content: bytes) -> Place:
+    """Parse a file, or raise `ValueError`. Unknown keys are ignored."""
+    checksum, _, data = content.partition(b"\n")[0].partition(b" ")
+    if checksum != b"%08x" % zlib.crc32(data) or not isinstance(fields := json.loads(data), dict):
+        raise ValueError("it is damaged")
+    if fields.get("version") != VERSION:
+        raise ValueError("another release wrote it")
+    values = [fields.get(name) for name in Place._fields]
+    for value, example in zip(values, UNKNOWN, strict=True):
+        if type(value) is not type(example) or (isinstance(value, int) and value < 0):
+            raise ValueError("it is damaged")
+        if isinstance(value, str) and value:
+            check_cursor(value)
+    return Place._make(values)
+
+
+# These functions block
+
+
+def _read_all(folder: Path) -> dict[str, Place]:
+    try:
+        names = [path.name for path in folder.iterdir() if _NAME.fullmatch(path.name)]
+    except FileNotFoundError:
+        return {}
+    except OSError as error:
+        log.warning("cannot read the handlers' cursors error=%s", Value(error))
+        return {}
+    return {name: _read(folder / name) for name in sorted(names, key=lambda n: (len(n), n))}
+
+
+def _read(path: Path) -> Place:
+    try:
+        # A file that cannot be written may be out of date.
+        file = os.open(path, os.O_RDWR | os.O_NOFOLLOW)
+        try:
+            return _decode(os.pread(file, MAX_LINE, 0))
+        finally:
+            os.close(file)
+    except (OSError, ValueError, CursorError) as error:
+        log.warning("cannot use a handler's cursor file=%s error=%s", Value(path), Value(error))
+        return UNKNOWN
+
+
+def _write(path: Path, line: bytes) -> None:
+    flags = os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK
+    try:
+        try:
+            file = os.open(path, flags, 0o600)
+        except FileNotFoundError:
+            make_private_folder(path.parent)
+            file = os.open(path, flags, 0o600)
+        try:
+            if os.write(file, line) < len(line):
+                raise OSError("the disk is full")
+        finally:
+            os.close(file)
+    except OSError:
+        _invalidate(path)
+        raise
+
+
+def _invalidate(path: Path) -> None:
+    """Keep the next start from using an old place. An empty file makes it report a loss."""
+    with contextlib.suppress(OSError):
+        path.unlink()
+        path.touch(0o600)
+    with contextlib.suppress(OSError):  # the folder may be read-only
+        os.close(os.open(path, os.O_WRONLY | os.O_TRUNC | os.O_NOFOLLOW | os.O_NONBLOCK))

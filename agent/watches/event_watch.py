@@ -1,0 +1,92 @@
+"""Turns the events of a reader into the runs of a Consul event watch."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import math
+from typing import TYPE_CHECKING, TypeAlias
+
+from agent.events.recent import RING_SIZE, event_index
+from agent.events.rendering import render_event
+from agent.watches.progress import News
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from agent.watches.event_reader import EventReader, Taken
+
+    Shows: TypeAlias = Callable[[str], bool]
+    """Tells whether a token may read the events with a name."""
+
+__all__ = ["watch_events"]
+
+MAX_EVENTS = RING_SIZE
+MAX_BYTES = 4 * 1024 * 1024
+"""The limits of one run's input."""
+RUN_INTERVAL = 0.1
+"""Seconds between runs in a steady stream. A run costs far more than one more event in it."""
+BURST = 20
+"""Runs that may follow each other without that pause, after a quiet time."""
+
+
+async def watch_events(
+    reader: EventReader,
+    rights: Callable[[], Awaitable[Shows]],
+    handle: Callable[[News], Awaitable[bool]],
+    *,
+    idempotent: bool,
+) -> None:
+    """Run `handle` at once, and then for new events, until cancelled.
+
+    `rights` is asked before each run, because the token may have changed.
+    """
+    index, is_first = event_index(()), True
+    clock, next_at = asyncio.get_running_loop().time, -math.inf
+
+    async def run(missed: int) -> bool:
+        return await handle(News(index, None, b"[%b]\n" % b",".join(parts), missed))
+
+    while True:
+        shows = await rights()
+        reader.wake.clear()
+        if reader.again is None:
+            events, parts = await _next_run(reader, shows)
+        else:
+            events = [taken for taken in reader.again if shows(taken.event.name)]
+            parts = [_json(taken) for taken in events]
+        if events:
+            index = event_index([events[-1].event])
+        if events or is_first or (idempotent and reader.missed):
+            is_first = False
+            next_at = max(next_at, clock() - BURST * RUN_INTERVAL) + RUN_INTERVAL
+            await reader.run(events, run)
+            if len(events) == MAX_EVENTS:  # more are waiting
+                next_at -= RUN_INTERVAL
+            await asyncio.sleep(next_at - clock())
+        else:
+            reader.rest()
+            await reader.wake.wait()
+
+
+async def _next_run(reader: EventReader, shows: Shows) -> tuple[list[Taken], list[bytes]]:
+    """Take the events of one run. Return them, and the JSON of each."""
+    events: list[Taken] = []
+    parts: list[bytes] = []
+    size, end = len(b"[\n"), reader.end
+    while len(events) < MAX_EVENTS and (taken := await reader.take(end)):
+        if shows(taken.event.name):
+            part = _json(taken)
+            size += len(part) + 1
+            if size > MAX_BYTES and events:
+                reader.put_back()
+                break
+            events.append(taken)
+            parts.append(part)
+    return events, parts
+
+
+def _json(taken: Taken) -> bytes:
+    """Encode an event. As in the list, invalid UTF-8 becomes the replacement character."""
+    text = json.dumps(render_event(taken.event), ensure_ascii=False, separators=(",", ":"))
+    return text.encode("utf-8", "surrogateescape").decode("utf-8", "replace").encode()

@@ -76,10 +76,6 @@ class Coalescer:
         if self._user_events >= MAX_USER_EVENTS:
             self._flush(now)
 
-    def user_events(self) -> list[UserEvent]:
-        """Return the buffered user events."""
-        return [event for events in self._user.values() for event in events]
-
     def _buffer(self, event: UserEvent) -> None:
         buffered = self._user.setdefault(event.name, [])
         if buffered and buffered[0].ltime < event.ltime:

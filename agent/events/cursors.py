@@ -2,8 +2,8 @@
 
 Each has a file ``cursors/IDENTITY-NUMBER``. Its first line is a CRC-32 in eight hex digits, a space,
 and the JSON object that the checksum covers: ``version`` and the fields of `Place`. The line is
-overwritten in place without a sync, and whatever follows it is ignored. No older place is kept,
-because going back to one would repeat events.
+overwritten in place without a sync, and whatever a kill leaves behind it is ignored. No older place
+is kept, because going back to one would repeat events.
 """
 
 from __future__ import annotations
@@ -275,6 +275,7 @@ def _write(path: Path, line: bytes) -> None:
         try:
             if os.write(file, line) < len(line):
                 raise OSError("the disk is full")
+            os.ftruncate(file, len(line))
         finally:
             os.close(file)
     except OSError:

@@ -24,7 +24,7 @@ __all__ = ["watch_events"]
 MAX_EVENTS = RING_SIZE
 MAX_BYTES = 4 * 1024 * 1024
 """The limits of one run's input."""
-RUN_INTERVAL = 0.1
+RUN_INTERVAL = 0.2
 """Seconds between runs in a steady stream. A run costs far more than one more event in it."""
 BURST = 20
 """Runs that may follow each other without that pause, after a quiet time."""

@@ -228,6 +228,7 @@ class Agent:
         self._syncing = self._tasks.spawn(self.sync.run())
         self._tasks.spawn(self._sync_after_refuting())
         self._tasks.spawn(self._follow_events(events))
+        self._tasks.spawn(self.user_events.fill_list())
         if self.leading is not None:
             work = self.leading.run(self.cluster, is_isolated=lambda: self.seeds.isolated)
             self._tasks.spawn(work)
@@ -499,7 +500,6 @@ class Agent:
         async for event in events:
             match event:
                 case SerfEvent():
-                    self.user_events.receive(event)
                     if event.name == NEW_LEADER:
                         self.sync.compare_soon()
                 case QueryReceived():

@@ -11,7 +11,9 @@ import re
 import sys
 import uuid
 from collections import deque
-from itertools import islice
+from dataclasses import dataclass
+from itertools import islice, repeat
+from operator import itemgetter
 from typing import TYPE_CHECKING
 
 from gossip.consul_events import EVENT_PREFIX, EventError
@@ -24,9 +26,13 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable, Sequence
 
+    from gossip.events import EventsMissed, Gap
+    from gossip.serf.event_log.entries import Entry
+
 __all__ = [
     "RING_SIZE",
     "EventBuffer",
+    "Logged",
     "UserEvent",
     "check_event",
     "check_size",
@@ -37,6 +43,8 @@ __all__ = [
 RING_SIZE = 256
 MAX_DROPPED = 16384
 """Dropped events whose names are kept, to count those that a watch has missed."""
+MAX_NOTICES = 32
+"""Notices that are kept. Events do not push them out, since a large catch-up often follows one."""
 SIZE_LIMIT = 512
 """Bytes of prefixed name and encoded event together (Consul's limit, Serf's default)."""
 
@@ -93,20 +101,33 @@ def _index_of(event: UserEvent | None) -> int:
     return (value >> 64) ^ (value & 0xFFFF_FFFF_FFFF_FFFF) or 1
 
 
+@dataclass(slots=True)
+class Logged:
+    """An entry of the log, its decoded event unless it is a notice, and the API's cached JSON."""
+
+    entry: Entry
+    event: UserEvent | None = None
+    json: bytes = b""
+
+
 class EventBuffer:
     """The last `size` events, oldest first, with blocking queries for the list endpoint.
 
     Attributes:
-        count: the number of events ever appended. A stream uses it as its position.
-        listeners: set by each new event.
+        count: the number of events ever appended or skipped. A stream uses it as its position.
+        noted: the number of notices ever added.
+        logged: the log's entries for the listed events, by ID.
+        listeners: set by each new event or notice.
     """
 
     def __init__(self, size: int = RING_SIZE) -> None:
         self._ring: deque[UserEvent] = deque(maxlen=size)
-        self._dropped: deque[str] = deque(maxlen=MAX_DROPPED)
+        self._dropped: deque[str | None] = deque(maxlen=MAX_DROPPED)  # None is an unknown name
+        self._notices: deque[tuple[int, Logged]] = deque(maxlen=MAX_NOTICES)  # with `count`
         self._run = uuid.uuid4().hex[:12]
-        self._waiters: Waiters[str] = Waiters()
-        self.count = 0
+        self._waiters: Waiters[str | None] = Waiters()  # None for queries with notices
+        self.count = self.noted = 0
+        self.logged: dict[str, Logged] = {}
         self.listeners: set[asyncio.Event] = set()
 
     def __len__(self) -> int:
@@ -117,18 +138,57 @@ class EventBuffer:
         """The number of blocked queries."""
         return len(self._waiters)
 
-    def append(self, event: UserEvent) -> None:
-        """Add an event, dropping the oldest if the buffer is full."""
-        changed = {event.name, ""}
+    def append(self, event: UserEvent, entry: Entry | None = None) -> None:
+        """Add an event unless its ID is listed, dropping the oldest if the buffer is full."""
+        if event.id in self.logged:
+            return
         if len(self._ring) == self._ring.maxlen:
-            changed.add(self._ring[0].name)  # its list may be empty now
-            self._dropped.append(sys.intern(self._ring[0].name))
+            self._drop_oldest()
         self._ring.append(event)
-        for name in changed:
-            self._waiters.wake(name)
+        if entry is not None:
+            self.logged[event.id] = Logged(entry, event)
         self.count += 1
+        self._wake(event.name, "")
+
+    def skip(self, count: int) -> None:
+        """Count events that left the log before they were listed. The list restarts after them."""
+        while self._ring:
+            self._drop_oldest()
+        self._dropped += repeat(None, min(count, MAX_DROPPED))
+        self.count += count
+        self._wake("")
+
+    def note(self, notice: EventsMissed | Gap) -> None:
+        """Add a notice after the newest event."""
+        self._notices.append((self.count, Logged(notice)))
+        self.noted += 1
+        self._wake()
+
+    def _drop_oldest(self) -> None:
+        event = self._ring.popleft()
+        self.logged.pop(event.id, None)
+        self._dropped.append(sys.intern(event.name))
+        self._waiters.wake(event.name)  # its list may be empty now
+
+    def _wake(self, *names: str) -> None:
+        for name in (*names, None):
+            self._waiters.wake(name)
         for listener in self.listeners:
             listener.set()
+
+    def notices(self, after: int) -> list[Logged]:
+        """Return the kept notices after the first `after`."""
+        first = self.noted - len(self._notices)
+        return [notice for _, notice in islice(self._notices, max(after - first, 0), None)]
+
+    def detailed(self, name: str = "") -> list[Logged]:
+        """Return the entries of `recent(name)`, with the kept notices in their places."""
+        events = (
+            (count, self.logged[event.id])
+            for count, event in enumerate(self._ring, self.count - len(self._ring))
+            if name in {"", event.name} and event.id in self.logged
+        )
+        return [one for _, one in sorted([*self._notices, *events], key=itemgetter(0))]
 
     def since(self, count: int) -> list[UserEvent] | None:
         """Return the events after the first `count`, or None if some have been dropped."""
@@ -150,7 +210,7 @@ class EventBuffer:
         dropped = max(self.count - len(self._ring) - (int(found[1]) if found else 0), 0)
         if wanted is None:
             return dropped
-        return sum(map(wanted, islice(reversed(self._dropped), dropped)))
+        return sum(one is None or wanted(one) for one in islice(reversed(self._dropped), dropped))
 
     def count_at(self, index: int) -> int | None:
         """Return `count` as it was when the list had this index, or None if that is unknown."""
@@ -175,14 +235,20 @@ class EventBuffer:
         index: int = 0,
         wait: float = 0.0,
         missed: Callable[[], int] = lambda: 0,
+        notices: bool = False,
     ) -> tuple[list[UserEvent], int]:
         """Return the events called `name` and their index, once it differs from `index`.
 
         Returns the unchanged list after `wait` seconds, or immediately if `index` is 0. Events with
         other names neither end nor extend the wait. It also ends if `missed` counts an event: a
-        burst can add and drop one without changing the index.
+        burst can add and drop one without changing the index. With `notices`, each notice changes
+        the index too.
         """
+
+        def current() -> int:
+            return (self.index(name) ^ (self.noted << 1 if notices else 0)) or 1
+
         if index:
-            await self._waiters.until(name, lambda: self.index(name) != index or missed() > 0, wait)
-        events = self.recent(name)
-        return events, event_index(events)
+            key = None if notices else name
+            await self._waiters.until(key, lambda: current() != index or missed() > 0, wait)
+        return self.recent(name), current()

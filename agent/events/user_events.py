@@ -1,11 +1,10 @@
-"""Fires user events, and stores the received events that are meant for this agent."""
+"""Fires user events, and lists the logged events that are meant for this agent."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 from functools import partial
-from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from agent.events.recent import RING_SIZE, UserEvent, check_size, new_event
@@ -22,6 +21,8 @@ from gossip.consul_events import (
     serf_event,
 )
 from gossip.errors import LimitError, WireError
+from gossip.events import EventsMissed, Gap
+from gossip.events import UserEvent as SerfEvent
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -29,7 +30,6 @@ if TYPE_CHECKING:
     from agent.events.recent import EventBuffer
     from agent.model.entries import ServiceEntry
     from gossip.aio import Cluster
-    from gossip.events import UserEvent as SerfEvent
 
 __all__ = ["NEW_LEADER", "UserEvents"]
 
@@ -40,7 +40,7 @@ NEW_LEADER = "consul:new-leader"
 MAX_FIRING = 256
 """Limit on events waiting to be sent. Further clients get a `BusyError`."""
 HOLD_TIMEOUT = 2.0
-"""Seconds that an event waits for a long run of earlier ones, which the node is requesting."""
+"""Seconds that an event without a stamp waits for many earlier ones, which the node is requesting."""
 HOLD_INTERVAL = 0.05
 """Seconds between checks whether those have arrived."""
 
@@ -65,7 +65,8 @@ class UserEvents:
         self._firing = 0
         cluster.feed.hides = self._hides
         self._newest = 0
-        self._held: list[UserEvent] = []
+        self._held: list[tuple[UserEvent, SerfEvent]] = []
+        self._decoded: dict[tuple[int, str, bytes], UserEvent] = {}  # by `_hides`, for `_receive`
 
     async def fire(
         self, name: str, payload: bytes = b"", *, node: str = "", service: str = "", tag: str = ""
@@ -124,36 +125,49 @@ class UserEvents:
         if not name.startswith(EVENT_PREFIX) and name != NEW_LEADER:
             log.warning("unknown internal event name=%s", Value(name))
         try:
-            return self.read(received) is None
+            event = self.read(received)
         except (WireError, EventError) as error:
             log.warning("event dropped name=%s error=%s", Value(name), Value(error))
             return True
+        if event is not None and len(self._decoded) < RING_SIZE:
+            self._decoded[received.ltime, name, received.payload] = event
+        return event is None
 
-    def receive(self, received: SerfEvent) -> None:
-        """Store a received event if it is meant for this agent."""
-        if received.cursor is None:
-            return
-        event = fired_event(received)
+    async def fill_list(self) -> None:
+        """Copy the log's entries of this start to the list, until the cluster closes."""
+        async with self.cluster.subscribe(after=self.cluster.feed.start) as entries:
+            async for entry in entries:
+                if isinstance(entry, SerfEvent):
+                    self._receive(entry)
+                elif isinstance(entry, EventsMissed | Gap):
+                    if isinstance(entry, Gap):
+                        self._decoded.clear()
+                        self.kept.skip(entry.missed)
+                    self.kept.note(entry)
+
+    def _receive(self, received: SerfEvent) -> None:
+        key = received.ltime, received.name, received.payload
+        event = self._decoded.pop(key, None) or fired_event(received)
         if event.version > VERSION:
             log.warning(
                 "event has a newer version; some fields may be ignored version=%d", event.version
             )
         log.debug("event name=%s id=%s", Value(event.name), event.id)
-        self._list(event)
+        if received.run is not None or not self._holds(event, received):
+            self._append(event, received)
 
-    def _list(self, event: UserEvent) -> None:
-        """Add an event to the list. If it is a whole list ahead, wait for the earlier ones first.
+    def _holds(self, event: UserEvent, received: SerfEvent) -> bool:
+        """Keep an event without a stamp back if it is a whole list ahead of the listed ones.
 
         After a partition, gossip may bring a new event before a push/pull brings the missed ones,
-        which would push it out of the list.
+        which would push it out of the list. The log puts only stamped events in order.
         """
         if self._held:
-            self._held.append(event)
+            self._held.append((event, received))
         elif event.ltime - max(self._newest, self.cluster.first_event_time) > RING_SIZE:
-            self._held.append(event)
+            self._held.append((event, received))
             self._release(asyncio.get_running_loop().time() + HOLD_TIMEOUT, complete=False)
-        else:
-            self._append(event)
+        return bool(self._held)
 
     def _is_far_ahead(self, event: UserEvent) -> bool:
         return self.cluster.missing_events(self._newest + 1, event.ltime) >= RING_SIZE
@@ -162,15 +176,15 @@ class UserEvents:
         loop = asyncio.get_running_loop()
         if complete or loop.time() >= deadline:
             held, self._held = self._held, []
-            for event in sorted(held, key=attrgetter("ltime")):
-                self._append(event)
-        else:  # events that are in the ring now reach `receive` before the next check
-            complete = not self._is_far_ahead(self._held[0])
+            for event, received in sorted(held, key=lambda pair: pair[0].ltime):
+                self._append(event, received)
+        else:  # events that are in the ring now reach `_receive` before the next check
+            complete = not self._is_far_ahead(self._held[0][0])
             loop.call_later(HOLD_INTERVAL, partial(self._release, deadline, complete=complete))
 
-    def _append(self, event: UserEvent) -> None:
+    def _append(self, event: UserEvent, received: SerfEvent) -> None:
         self._newest = max(self._newest, event.ltime)
-        self.kept.append(event)
+        self.kept.append(event, received)
 
     def read(self, received: SerfEvent) -> UserEvent | None:
         """Decode an event if it is meant for this agent; see `select_event` for the errors."""

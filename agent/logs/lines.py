@@ -70,6 +70,8 @@ class RepeatFilter(logging.Filter):
     """
 
     TEXTS = 256
+    SELF_LIMITED = frozenset({"gossip.api.publishing"})
+    """Loggers with a limit of their own. Each line about missed events names other events."""
 
     def __init__(self, *, burst: int = 5, period: float = 30.0) -> None:
         super().__init__()
@@ -80,7 +82,7 @@ class RepeatFilter(logging.Filter):
 
     def filter(self, record: logging.LogRecord) -> bool:
         """Drop repeats, and append their count to the next record that passes."""
-        if record.levelno < logging.WARNING:
+        if record.levelno < logging.WARNING or record.name in self.SELF_LIMITED:
             return True
         now = self._clock()
         key = (record.name, str(record.msg)[:200])

@@ -64,3 +64,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps receiving gossip that it cannot decrypt."
           description: Run `gossip keyring -list` and look for a key that some members lack.
+
+      # An agent may miss events before its first scrape, which increase() would not see.
+      - alert: GossipEventsMissed
+        expr: >-
+          increase(gossip_events_missed_total[10m]) > 0
+          or gossip_events_missed_total > 0
+          and on (job, instance) time() - process_start_time_seconds < 600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} never got some user events."
+          description: Run `gossip events` on that agent to see their senders and numbers.
+
+      - alert: GossipEventLogFails
+        expr: increase(gossip_event_log_errors_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its event log."
+          description: Check the space and permissions of its data directory. A restart may repeat events.

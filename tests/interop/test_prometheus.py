@@ -25,8 +25,14 @@ TROUBLE = [
     ("GossipPathFails", "gossip_probes_total", 'path="relayed"', "0+6x20"),
     ("GossipAgentStalls", "gossip_stalled_seconds_total", "", "0+2x20"),
     ("GossipUndecryptable", "gossip_dropped_total", 'reason="undecryptable"', "0+1x20"),
+    ("GossipEventsMissed", "gossip_events_missed_total", "", "0x15 3x5"),
+    ("GossipEventsMissed", "gossip_events_missed_total", 'job="new"', "_x18 3x2"),
+    ("GossipEventLogFails", "gossip_event_log_errors_total", "", "0+1x20"),
 ]
 CALM = [
+    {"series": 'gossip_events_missed_total{instance="b"}', "values": "9x20"},
+    {"series": 'process_start_time_seconds{instance="b"}', "values": "0x20"},
+    {"series": 'process_start_time_seconds{instance="a",job="new"}', "values": "_x18 1070x2"},
     {"series": 'gossip_members{instance="b",status="alive"}', "values": "3x20"},
     {"series": 'gossip_isolated{instance="a"}', "values": "0x20"},
     {"series": 'gossip_accusations_total{instance="a",accuser="past"}', "values": "9x20"},

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from agent.acl.rights import Rights
+    from agent.events.recent import Logged
     from gossip.serf.event_log.entries import Entry
 
 __all__ = ["render_entry", "render_event", "routes"]
@@ -109,15 +110,23 @@ async def recent(call: Call) -> Reply:
 
     ``?since=`` takes the ``X-Gossip-Event-Position`` header of an earlier answer.
     ``X-Gossip-Events-Missed`` then counts the later events that have left the list.
+
+    ``?detailed`` gives the events as entries of the feed, with the latest 32 notices among them.
     """
-    query = blocking(call.parameters)
+    query, detailed = blocking(call.parameters), call.has("detailed")
     events, index = await call.agent.events.query(
-        call.get("name"), index=query.index, wait=query.wait, missed=partial(_missed, call)
+        call.get("name"),
+        index=query.index,
+        wait=query.wait,
+        missed=partial(_missed, call),
+        notices=detailed,
     )
     ends = (events[0].id, events[-1].id, len(events)) if events else None
     headers = {"X-Consul-Index": str(index), POSITION_HEADER: call.agent.events.position}
     if missed := _missed(call):
         headers[MISSED_HEADER] = str(missed)
+    if detailed:
+        return Reply(partial(_detailed_json, call), headers)
     return Reply(
         lambda: _list_json(call.visible(events), pretty=call.pretty),
         headers,
@@ -148,6 +157,20 @@ def _list_json(events: Sequence[UserEvent], *, pretty: bool) -> bytes:
 def _cache_json(event: UserEvent) -> bytes:
     object.__setattr__(event, "json", to_json(render_event(event), pretty=False))  # it is frozen
     return event.json
+
+
+def _detailed_json(call: Call) -> bytes:
+    listed = call.agent.events.detailed(call.get("name"))
+    if call.pretty or call.shows is not None:
+        shown = (one for one in listed if one.event is None or call.visible([one.event]))
+        entries = [render_entry(one.entry, one.event, call.rights) for one in shown]
+        return to_json(entries, pretty=call.pretty)
+    return b"[%b]" % b",".join([one.json or _cache_entry(one) for one in listed])
+
+
+def _cache_entry(logged: Logged) -> bytes:
+    logged.json = to_json(render_entry(logged.entry, logged.event, None), pretty=False)
+    return logged.json
 
 
 def render_event(event: UserEvent) -> dict[str, Any]:

@@ -18,7 +18,7 @@ from agent.events.recent import event_index
 from agent.http.access import Access, authorize, own_node
 from agent.http.answers import to_json
 from agent.http.api.agent import render_member
-from agent.http.api.event import render_event
+from agent.http.api.event import render_entry, render_event
 from agent.http.api.overview import pool_of, report_for, visible_members
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
@@ -93,7 +93,9 @@ class _Stream:
         self._index = 0 if "members" in parts else self._history.index
         self._event_index = self._buffer.index()
         self._event_count: int | None = self._buffer.count
+        self._noted = self._buffer.noted
         if last := call.headers.get("Last-Event-ID") or call.get("id"):
+            self._noted = 0  # the ID does not tell which notices were sent
             known = _ID.fullmatch(last)
             self._index, self._event_index = map(int, known.groups()) if known else (1, 0)
             self._event_count = self._buffer.count_at(self._event_index)
@@ -199,10 +201,16 @@ class _Stream:
             events, self._event_index = self._buffer.recent(), event_index([])
             yield self._message("gap", '{"Of":"events"}')
         name, rights = self._call.get("name"), self._call.rights
+        if detailed := self._call.has("detailed"):
+            noted, self._noted = self._noted, self._buffer.noted
+            for notice in self._buffer.notices(noted):
+                yield self._message("notice", _json(render_entry(notice.entry, None, rights)))
         for event in events:
             self._event_index = event_index([event])
             if name in {"", event.name} and (rights is None or rights.reads("event", event.name)):
-                yield self._message("event", _json(render_event(event)))
+                logged = self._buffer.logged.get(event.id) if detailed else None
+                data = render_entry(logged.entry, event, rights) if logged else render_event(event)
+                yield self._message("event", _json(data))
 
     def _message(self, kind: str, data: str) -> str:
         return f"event: {kind}\ndata: {data}\n{self._id()}"

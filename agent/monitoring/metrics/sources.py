@@ -66,6 +66,8 @@ def read_series(agent: Agent, measured: Measurements) -> list[Series]:
     series = [*_consul_series(list(pools.values())), *_agent_series(agent, measured)]
     for pool, telemetry in pools.items():
         series += _own_series(pool, telemetry)
+    for stat in ("events_missed", "event_log_errors"):  # only the LAN pool carries user events
+        series.append(counter(f"gossip.{stat}_total", pools[agent.lan].stats.get(stat, 0)))
     return series
 
 

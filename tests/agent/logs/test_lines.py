@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from agent.logs.lines import MAX_BUFFERED, TRACE, LogHandler, RepeatFilter, Value, level_of, set_up
+from gossip.api import publishing
 from gossip.driver.notices import NoticeLog
 from gossip.swim.outbox import Routine
 from tests.support import internals
@@ -177,6 +178,12 @@ def test_a_repeated_warning_is_suppressed_and_its_count_reported() -> None:
 def test_records_below_warning_are_never_suppressed() -> None:
     repeat = RepeatFilter(burst=1)
     assert all(repeat.filter(record("x", logging.INFO)) for _ in range(10))
+
+
+def test_warnings_about_missed_events_keep_their_own_limit() -> None:
+    repeat, line = RepeatFilter(burst=1), record("events missed origin=%s count=%d")
+    line.name = publishing.logger.name
+    assert all(repeat.filter(line) for _ in range(10))
 
 
 def test_remembered_warnings_have_a_bound() -> None:

@@ -93,10 +93,11 @@ async def test_a_scan_passes_other_names_and_lets_other_tasks_run(one, monkeypat
     feed, turns = one.agent.cluster.feed, []
     read = feed.read
 
-    def noting(*arguments):
-        turns.append("read")
-        asyncio.get_running_loop().call_soon(turns.append, "other")
-        return read(*arguments)
+    def noting(after, limit):
+        if limit == 2:  # the list reads the log too
+            turns.append("read")
+            asyncio.get_running_loop().call_soon(turns.append, "other")
+        return read(after, limit)
 
     monkeypatch.setattr(feed, "read", noting)
     entries, cursor = await page(one, "name=b")

@@ -1,0 +1,80 @@
+"""The list is filled from the event log."""
+
+import asyncio
+import uuid
+from unittest.mock import Mock
+
+from agent.events.recent import UserEvent
+from gossip import consul_events
+from gossip.consul_events import EVENT_PREFIX, encode_event
+from tests.support.agents import eventually, running
+from tests.support.event_logs import miss, receive_plain
+
+
+def ltimes(agent):
+    return [event.ltime for event in agent.agent.events.recent()]
+
+
+async def test_a_restart_lists_only_the_newest_of_what_it_caught_up(tmp_path):
+    async with running("one") as one:
+        async with running("two", data_dir=str(tmp_path)) as two:
+            await two.agent.join(one.gossip)
+            await one.agent.user_events.fire("before")
+            await eventually(two.agent.events.recent)
+        for _ in range(6):
+            await asyncio.gather(*(one.agent.cluster.fire("missed") for _ in range(100)))
+        async with running("two", data_dir=str(tmp_path)) as two:
+            await two.agent.join(one.gossip)
+            await eventually(lambda: ltimes(two) == ltimes(one), within=30)
+            assert two.agent.events.count == 600
+
+
+async def test_only_an_event_without_a_stamp_waits_for_earlier_ones():
+    async with running() as agent:
+        await receive_plain(agent, 400, "ahead")
+        await agent.agent.user_events.fire("stamped")
+        await eventually(lambda: len(ltimes(agent)) == 2)
+        assert ltimes(agent) == [401, 400]
+
+
+async def test_a_listed_id_is_omitted_and_each_event_is_decoded_once(monkeypatch):
+    monkeypatch.setattr(
+        consul_events, "decode_event", decode := Mock(wraps=consul_events.decode_event)
+    )
+    async with running() as agent:
+        body = encode_event(UserEvent(str(uuid.uuid4()), "a"))
+        for _ in range(2):
+            await agent.agent.cluster.fire(EVENT_PREFIX + "a", body)
+        await agent.agent.user_events.fire("b")
+        await eventually(lambda: agent.agent.events.recent("b"))
+        assert (ltimes(agent), decode.call_count) == ([1, 3], 3)
+
+
+async def test_events_that_leave_the_log_before_they_are_listed_are_counted():
+    async with running(event_log_size=1024) as agent:
+        node = agent.agent.cluster.node
+        for _ in range(9):
+            node.user_event("a", b"", node.local_time)
+        await agent.agent.user_events.fire("a")
+        await eventually(lambda: agent.agent.events.count == 10)
+        answer = await agent.get("/v1/event/list?since=&name=a&detailed")
+        assert [entry.get("LTime", entry["Kind"]) for entry in answer.json] == ["gap", 8, 9, 10]
+        assert answer.headers["x-gossip-events-missed"] == "7"
+
+
+async def test_a_notice_ends_a_detailed_query_and_is_counted():
+    async with running() as agent:
+        await agent.agent.user_events.fire("a")
+        metrics = "/v1/agent/metrics?format=prometheus"
+        assert "\ngossip_events_missed_total 0\n" in (await agent.get(metrics)).text
+        plain = await agent.get("/v1/event/list")
+        path = f"/v1/event/list?detailed&index={plain.headers['x-consul-index']}"
+        waiting = asyncio.create_task(agent.get(path))
+        await eventually(lambda: agent.agent.events.waiting)
+        await miss(agent, "db", 3, 7)
+
+        assert (await waiting).json == (await agent.get("/v1/event/feed")).json["Entries"]
+        again = await agent.get("/v1/event/list")
+        assert again.json == plain.json
+        assert again.headers["x-consul-index"] == plain.headers["x-consul-index"]
+        assert "\ngossip_events_missed_total 5\n" in (await agent.get(metrics)).text

@@ -1,47 +1,77 @@
-"""``gossip events``: list or follow the agent's user events."""
+"""``gossip events``: list or follow the agent's user events, or read its event log."""
 
 from __future__ import annotations
 
 import base64
+import json
+import sys
 from collections import deque
 
-from agent.commands.support.base import HTTP_FLAGS, Command, columns, no_args, printable
-from agent.commands.support.requests import follow, heading
-from agent.flags import Flag
+from agent.commands.support.base import (
+    HTTP_FLAGS,
+    Command,
+    CommandError,
+    columns,
+    no_args,
+    printable,
+    write_error,
+)
+from agent.commands.support.client import ApiError
+from agent.commands.support.requests import WAIT, follow, heading, patiently
+from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any, TypeAlias
 
     from agent.commands.support.base import Context
-    from agent.commands.support.client import Client
+    from agent.commands.support.client import Client, Response
 
     JsonObject: TypeAlias = dict[str, Any]
 
 __all__ = ["COMMAND"]
 
 PATH = "/v1/event/list"
+FEED_PATH = "/v1/event/feed"
+OLDEST = "oldest"
 _SEEN = 1024  # ids remembered when following; an agent holds 256 events
 
 
 def run(context: Context) -> int:
-    """Print the buffered events, and with ``-follow`` also new ones."""
+    """Print the listed events or those after a cursor, and with ``-follow`` also new ones."""
     no_args(context)
     query: dict[str, object] = {}
     if name := context.flags.text("name"):
         query["name"] = name
+    after = context.flags.text("after")
+    if not after and "after" in context.flags.values:  # as from a variable that is not set
+        raise UsageError([f"flag -after: it needs a cursor, now or {OLDEST}"])
+    context.following = context.flags.on("follow")
     with heading("Error listing events"):
         client = context.client()
-        if context.flags.on("follow"):
-            _follow(context, client, query)
-            return 0
-        events = client.get(PATH, query).objects()
+        if after:
+            _read_feed(context, client, query | ({} if after == OLDEST else {"after": after}))
+        else:
+            # Consul and earlier releases ignore this parameter.
+            (_follow if context.following else _list)(context, client, query | {"detailed": ""})
+    return 0
+
+
+# The list
+
+
+def _list(context: Context, client: Client, query: dict[str, object]) -> None:
+    entries = client.get(PATH, query).objects()
+    events = list(filter(_is_event, entries))
     if context.json:
         context.print_json(events)
     elif events:
-        rows = [["LTime", "ID", "Name", "Payload"], *map(_row, events)]
-        context.print(columns(rows))
-    return 0
+        origin = _shows_origin(context) and any(event.get("Origin") for event in events)
+        header = ["LTime", "ID", *(["Origin"] if origin else []), "Name", "Payload"]
+        context.print(columns([header, *(_row(event, origin=origin) for event in events)]))
+    for entry in entries:
+        if not _is_event(entry):
+            context.note(_notice(entry))
 
 
 def _follow(context: Context, client: Client, query: dict[str, object]) -> None:
@@ -50,12 +80,12 @@ def _follow(context: Context, client: Client, query: dict[str, object]) -> None:
     The index identifies only the newest event, so new events are detected by ID. If the last
     printed event has left the agent's buffer, warn that others may have been missed.
     """
-    context.following = True
     seen: deque[str] = deque(maxlen=_SEEN)
     last = ""
+    noted: set[str] = set()
     for response, lost in follow(context, client, PATH, query):
-        events = response.objects()
-        ids = {str(event.get("ID")) for event in events}
+        entries = response.objects()
+        ids = {str(entry.get("ID")) for entry in entries}
         if last and last not in ids:
             last = ""
             seen.clear()  # all buffered events are new, but a Serf event may reuse an ID
@@ -64,20 +94,108 @@ def _follow(context: Context, client: Client, query: dict[str, object]) -> None:
                 + ("it was restarted" if lost else "too many came at once")
             )
         known = set(seen)
-        for event in events:
-            if (last := str(event.get("ID"))) in known:
-                continue
-            seen.append(last)
-            if context.json:
-                context.print_json(event)
+        for entry in entries:
+            if not _is_event(entry):
+                if str(entry.get("Cursor")) not in noted:
+                    context.note(_notice(entry))
+            elif (last := str(entry.get("ID"))) not in known:
+                seen.append(last)
+                if context.json:
+                    context.print_json(entry)
+                else:
+                    _print_line(context, _row(entry, origin=_shows_origin(context)))
+        noted = {str(entry.get("Cursor")) for entry in entries if not _is_event(entry)}
+
+
+def _shows_origin(context: Context) -> bool:
+    """Scripts expect four columns, with the payload as the rest of the line."""
+    return context.flags.on("detailed") or sys.stdout.isatty()
+
+
+# The feed
+
+
+def _read_feed(context: Context, client: Client, query: dict[str, object]) -> None:
+    """Print the log's entries up to its end, or until interrupted, then the cursor to resume from."""
+    try:
+        entries, cursor = _page(client.get(FEED_PATH, query))
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        raise CommandError(
+            f"the agent at {client.address} has no event log: -after needs gossip-agent 0.3.0 or"
+            " later, not Consul. Leave it out to list the recent events",
+            Status=error.status,
+        ) from None
+    printed = query.get("after")
+    try:
+        while True:
+            for entry in entries:
+                _print_entry(context, entry)
+                printed = entry.get("Cursor")
+            printed = cursor
+            asked = query | {"after": cursor}
+            if context.following:
+                response, _ = patiently(context, client, FEED_PATH, asked, {"wait": f"{WAIT:g}s"})
+            elif entries:
+                response = client.get(FEED_PATH, asked)
             else:
-                context.print("  ".join(map(printable, _row(event))).rstrip())
+                return
+            entries, cursor = _page(response)
+    finally:
+        if printed and context.json:
+            write_error(str(printed), as_json=True, key="Cursor")
+        elif printed:
+            context.note(f"resume with -after={printed}")
 
 
-def _row(event: JsonObject) -> list[str]:
+def _page(response: Response) -> tuple[list[JsonObject], str]:
+    match response.json():
+        case {"Entries": list(entries), "Cursor": str(cursor)} if all(
+            isinstance(entry, dict) for entry in entries
+        ):
+            return entries, cursor
+    raise ApiError(f"the answer of {response.address} is not a page of the event log")
+
+
+def _print_entry(context: Context, entry: JsonObject) -> None:
+    if context.json:
+        context.print(json.dumps(entry))
+    elif _is_event(entry):
+        _print_line(context, [str(entry.get("Cursor")), *_row(entry, origin=True)])
+    else:
+        context.note(_notice(entry))
+
+
+# Text
+
+
+def _is_event(entry: JsonObject) -> bool:
+    return bool(entry.get("Kind", "event") == "event")
+
+
+def _notice(entry: JsonObject) -> str:
+    count = entry.get("Count")
+    events = "1 event" if count == 1 else f"{count} events"
+    if entry.get("Kind") == "missed":
+        first, last = entry.get("First"), entry.get("Last")
+        numbers = f"number {first}" if count == 1 else f"numbers {first} to {last}"
+        origin = f" from {entry['Origin']}" if entry.get("Origin") else ""
+        return f"missed {events}{origin}: this agent never got {numbers}"
+    if count:
+        return f"gap: {events} left the agent's log unread"
+    return "gap: events may be missing here; the log was lost, or the cursor is another agent's"
+
+
+def _print_line(context: Context, cells: list[str]) -> None:
+    context.print("  ".join(map(printable, cells)).rstrip())
+
+
+def _row(event: JsonObject, *, origin: bool) -> list[str]:
     return [
         str(event.get("LTime", "")),
         str(event.get("ID", "")),
+        *([str(event.get("Origin") or "-")] if origin else []),
         str(event.get("Name", "")),
         _payload(event.get("Payload")),
     ]
@@ -98,12 +216,23 @@ COMMAND = Command(
     "events",
     "[options]",
     "Lists the agent's most recent user events, at most 256, oldest first. A payload that is "
-    "not printable text is shown in base64.\n\n"
+    "not printable text is shown in base64. A terminal and JSON also get each event's origin. "
+    "Events that the agent never got are reported on stderr.\n\n"
     "With -follow, new events are printed until interrupted. If the agent restarted or its "
-    "buffer overflowed, a line on stderr warns that some may be missing.",
+    "buffer overflowed, a line on stderr warns that some may be missing.\n\n"
+    "With -after, it reads the agent's event log instead, which outlasts restarts. Each line has "
+    "the cursor, Lamport time, ID, origin, name and payload of an event. In JSON, each line is an "
+    "entry of /v1/event/feed, notices included. At the end, stderr has the cursor to resume from.",
     flags=(
         Flag("name", "Only events of exactly this name.", value="name"),
         Flag("follow", "Keep printing new events.", aliases=("f",)),
+        Flag(
+            "after",
+            f"Read the event log after this cursor, from now or from the {OLDEST} entry: "
+            f"-after=now, -after={OLDEST}.",
+            value="cursor",
+        ),
+        Flag("detailed", "Show the origin also if the output is not a terminal."),
         *HTTP_FLAGS,
     ),
     examples=(
@@ -111,6 +240,10 @@ COMMAND = Command(
         (
             "gossip events -name=deploy -follow -format json",
             "Follow one kind, a JSON object per line.",
+        ),
+        (
+            f"gossip events -after={OLDEST} -follow",
+            "Print the whole log and follow it, also across restarts of the agent.",
         ),
     ),
     run=run,

@@ -25,6 +25,7 @@ __all__ = [
     "is_transient",
     "known",
     "own_name",
+    "patiently",
     "unknown",
     "with_next_step",
 ]
@@ -139,28 +140,47 @@ def follow(
     Raises:
         ApiError: the first request failed, or the agent refuses a later one.
     """
-    index, lost, delay = 0, False, 1.0
-    first = True
+    started, index = time.monotonic(), 0
+    response, lost = client.get(path, query, timeout=ANSWER_TIMEOUT), False
     while True:
-        started = time.monotonic()
-        asked = query | ({"index": index, "wait": f"{WAIT:g}s"} if index else {})
+        yield response, lost
+        time.sleep(pause_after(response.index, 0 if lost else index, time.monotonic() - started))
+        started, index = time.monotonic(), response.index
+        blocking = {"index": index, "wait": f"{WAIT:g}s"} if index else {}
+        response, lost = patiently(context, client, path, query, blocking)
+
+
+def patiently(
+    context: Context,
+    client: Client,
+    path: str,
+    query: dict[str, object],
+    blocking: Mapping[str, object],
+) -> tuple[Response, bool]:
+    """Send a query until it is answered. Return the response and whether it follows an outage.
+
+    Only the first attempt has the parameters in `blocking`, so that a reconnection shows at once.
+
+    Raises:
+        ApiError: the agent refuses the request.
+    """
+    lost, delay = False, 1.0
+    while True:
         try:
+            asked = query if lost else {**query, **blocking}
             response = client.get(path, asked, timeout=ANSWER_TIMEOUT)
         except ApiError as error:
-            if first or not is_transient(error):
+            if not is_transient(error):
                 raise
             if not lost:
                 context.note(f"{error}; trying again")
-            lost, index = True, 0
+            lost = True
             time.sleep(delay)
             delay = min(delay * 2, _RETRY_MAX)
-            continue
-        if lost:
-            context.note(f"connected to {client.address} again")
-        yield response, lost
-        first, lost, delay = False, False, 1.0
-        time.sleep(pause_after(response.index, index, time.monotonic() - started))
-        index = response.index
+        else:
+            if lost:
+                context.note(f"connected to {client.address} again")
+            return response, lost
 
 
 def is_transient(error: ApiError) -> bool:

@@ -206,3 +206,60 @@ def test_after_a_restart_an_event_may_have_the_id_of_an_earlier_one(
 ) -> None:
     out = follow(fake, gossip, listing(1), listing(), listing(1)).out
     assert ltimes(out) == [1, 1]
+
+
+# Origins, notices and the log
+
+FEED = "/v1/event/feed"
+MISSED = {"Cursor": "c-2", "Kind": "missed", "Origin": "db", "First": 3, "Last": 7, "Count": 5}
+TOLD = "missed 5 events from db: this agent never got numbers 3 to 7\n"
+
+
+def entry(number: int) -> dict[str, Any]:
+    return event(number, payload=b"a b") | {"Cursor": f"c-{number}", "Kind": "event", "Origin": "w"}
+
+
+def page(cursor: str, *entries: dict[str, Any]) -> Answer:
+    return Answer.of({"Entries": list(entries), "Cursor": cursor})
+
+
+def test_a_pipe_gets_the_origin_only_on_request(fake: FakeAgent, gossip: Any) -> None:
+    fake.answer(LIST, *[Answer.of([entry(1), MISSED])] * 3)
+    _, out, err = gossip("events")
+    assert (out.split()[-5:], err) == (["1", event(1)["ID"], "deploy", "a", "b"], TOLD)
+    assert gossip("events", "-detailed").out.split()[-4:] == ["w", "deploy", "a", "b"]
+    assert json.loads(gossip("events", "-format=json").out) == [entry(1)]
+
+
+def test_following_reports_a_notice_once(fake: FakeAgent, gossip: Any, no_sleep: Any) -> None:
+    answers = [Answer.of([entry(1), MISSED], 5), Answer.of([entry(1), MISSED, entry(3)], 6)]
+    _, out, err = follow(fake, gossip, *answers)
+    assert (ltimes(out), err.count(TOLD), "may be missing" in err) == ([1, 3], 1, False)
+
+
+def test_the_log_is_read_page_by_page(fake: FakeAgent, gossip: Any) -> None:
+    gap = {"Cursor": "c-0", "Kind": "gap", "Count": 9}
+    fake.answer(FEED, page("c-2", gap, entry(1), MISSED), page("c-4", entry(3)), page("c-5"))
+    code, out, err = gossip("events", "-after=oldest")
+    assert (code, out.splitlines()[1]) == (0, f"c-3  3  {event(3)['ID']}  w  deploy  a b")
+    assert err == f"gap: 9 events left the agent's log unread\n{TOLD}resume with -after=c-5\n"
+    assert [request.query.get("after") for request in fake.requests] == [None, "c-2", "c-4"]
+
+
+def test_following_the_log_resumes_after_an_outage(
+    fake: FakeAgent, gossip: Any, no_sleep: Any
+) -> None:
+    answers = page("c-1"), Answer(drop=True), page("c-3", MISSED, entry(3)), Answer(403, b"no")
+    fake.answer(FEED, *answers)
+    _, out, err = gossip("events", "-after=now", "-follow", "-format=json")
+    assert [json.loads(line) for line in out.splitlines()] == [MISSED, entry(3)]
+    assert [request.query["after"] for request in fake.requests] == ["now", "c-1", "c-1", "c-3"]
+    assert json.loads(err.splitlines()[-2]) == {"Cursor": "c-3"}
+
+
+def test_an_agent_without_a_log_and_an_empty_cursor_are_explained(
+    fake: FakeAgent, gossip: Any
+) -> None:
+    fake.answer(FEED, Answer(404, b""))
+    assert "has no event log" in gossip("events", "-after=now").err
+    assert "needs a cursor" in gossip("events", "-after=").err

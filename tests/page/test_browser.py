@@ -14,6 +14,7 @@ from tests import ROOT
 from tests.support.agents import WAN, eventually, running
 from tests.support.browser import chromium
 from tests.support.clients import ours
+from tests.support.event_logs import miss
 from tests.support.invented import invented
 from tests.support.peers import missing
 from tests.support.staged_pool import staged
@@ -120,9 +121,19 @@ async def test_an_event_is_fired_once_and_listed_after_earlier_ones(page):
         await enter(page, "#event-payload", "<b>ü</b>")
         await enter(page, "#confirm-name", "a/b?c")
         await expect(page.locator("#event-list li")).to_have_text(
-            ["◆a/b?c <b>ü</b>", "◆earlier (2 bytes)"]
+            ["◆a/b?c <b>ü</b> from one", "◆earlier (2 bytes) from one"]
         )
         await shows(page, "#feed", "a/b?c")
+
+
+async def test_missed_events_are_shown_from_before_and_while_watching(page):
+    async with running() as agent:
+        await miss(agent, "<i>db</i>", 3, 7)
+        await page.goto(url_of(agent))
+        await shows(page, "#event-list", "5 events from <i>db</i> never reached this agent")
+        await miss(agent, "web", 9, 9)
+        await shows(page, "#feed", "1 event from web never reached this agent (number 9)")
+        await shows(page, "#events-summary", "6 missed")
 
 
 async def test_a_server_offers_its_wan_pool(page):

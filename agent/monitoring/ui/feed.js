@@ -13,23 +13,44 @@ function describe({ Member, Before, After, Accusers }) {
   return [memberButton(Member), " ", muted(detail)];
 }
 
+const counted = (count) => `${number(count)} event${count === 1 ? "" : "s"}`;
+const origin = ({ Origin }) => (Origin ? [" ", muted("from ", bdi(short(Origin)))] : []);
+
+function loss(notice) {
+  const { Kind, Count, First, Last } = notice;
+  if (Kind === "behind") return ["Events came too fast for this page to show them all"];
+  if (Kind === "gap") return [`${Count ? counted(Count) : "Events"} left the log unread`];
+  const numbers = Count === 1 ? `number ${First}` : `numbers ${First} to ${Last}`;
+  return [counted(Count), ...origin(notice), ` never reached this agent (${numbers})`];
+}
+
+function content(item) {
+  if (item.After) return [status(item.After), describe(item)];
+  if (!item.ID) return [status("suspect", "missed"), loss(item)];
+  const text = [bdi(short(item.Name)), " ", muted(bdi(short(payload(item)))), ...origin(item)];
+  return [status("event"), text];
+}
+
 function line([item, time]) {
-  const text = item.After
-    ? describe(item)
-    : [bdi(short(item.Name)), " ", muted(bdi(short(payload(item))))];
-  const when = html("time", { title: item.Time }, time);
-  return html("li", {}, when, status(item.After ?? "event"), html("span", {}, text));
+  const [kind, text] = content(item);
+  return html("li", {}, html("time", { title: item.Time }, time), kind, html("span", {}, text));
+}
+
+function row(item) {
+  if (!item.ID) return html("li", {}, status("suspect", "missed"), " ", loss(item));
+  return html("li", {}, status("event", bdi(item.Name)), " ", bdi(payload(item)), origin(item));
 }
 
 export function renderFeed() {
-  const { changes, events } = state;
-  const items = [...changes, ...events.filter((event) => event.Time)];
+  const { changes, events, notices } = state;
+  const items = [...changes, ...[...notices, ...events].filter((item) => item.Time)];
   items.sort((a, b) => Date.parse(a.Time) - Date.parse(b.Time));
   list($("feed"), items.slice(-SHOWN).reverse().map((item) => [item, clock(item.Time)]), line);
 
   const last = events.at(-1);
   const summary = last && [`${number(events.length)} recent · latest: `, bdi(short(last.Name))];
-  fill($("events-summary"), summary ?? "none yet");
-  list($("event-list"), events.toReversed(), (event) =>
-    html("li", {}, status("event", bdi(event.Name)), " ", bdi(payload(event))));
+  const missed = notices.reduce((sum, { Count }) => sum + (Count ?? 0), 0);
+  const warning = missed ? [" · ", status("suspect", `${number(missed)} missed`)] : [];
+  fill($("events-summary"), summary ?? "none yet", warning);
+  list($("event-list"), [...events, ...notices].reverse(), row);
 }

@@ -23,7 +23,7 @@ export async function connect() {
   const poller = setInterval(() => poll(own), POLL_INTERVAL);
   let failure = {};
   try {
-    for await (const [kind, data] of stream("agent/stream?of=members,events,overview", own)) {
+    for await (const [kind, data] of stream("agent/stream?of=members,events,overview&detailed", own)) {
       receive(kind, data, own);
     }
   } catch (error) {
@@ -52,7 +52,8 @@ async function glance(own) {
 
 /** Drop all data, because it belongs to another token. */
 export function clear() {
-  Object.assign(state, { overview: null, members: null, outage: null, changes: [], events: [] });
+  Object.assign(state, { overview: null, members: null, outage: null });
+  Object.assign(state, { changes: [], events: [], notices: [] });
   state.coordinates.clear();
   changed();
 }
@@ -81,10 +82,16 @@ function receive(kind, data, own) {
     else state.members.delete(data.Change.Member);
     if (data.Change) state.changes = merge("Index", state.changes, [data.Change]);
   } else if (kind === "event") {
-    state.events = merge("ID", state.events, [{ ...data, Time: new Date().toISOString() }]);
+    state.events = merge("ID", state.events, [timed(data)]);
+  } else if (kind === "notice") {
+    state.notices = merge("Cursor", state.notices, [timed(data)]);
+  } else if (kind === "gap" && data.Of === "events") { // this page fell behind, not the agent
+    state.notices = merge("Cursor", state.notices, [timed({ Kind: "behind" })]);
   }
   changed();
 }
+
+const timed = (item) => ({ ...item, Time: new Date().toISOString() });
 
 function merge(key, ...lists) {
   return [...new Map(lists.flat().map((item) => [item[key], item])).values()].slice(-KEPT);
@@ -95,18 +102,17 @@ function loadPast(rows, own) {
   const since = rows
     .map((row) => BigInt(row.Change?.Index ?? 0) - BigInt(KEPT))
     .reduce((a, b) => (a > b ? a : b), 0n);
-  const paths = [
-    ["changes", "Index", `agent/changes?since=${since}`],
-    ["events", "ID", "event/list"],
-  ];
-  for (const [name, key, path] of paths) {
-    const before = new Set(state[name]);
-    load(path, own, (past) => {
-      const listed = new Set(past.map((item) => item[key]));
-      const current = state[name].filter((item) => listed.has(item[key]) || !before.has(item));
-      state[name] = merge(key, past, current);
-    });
-  }
+  const before = new Set([...state.changes, ...state.events, ...state.notices]);
+  const update = (name, key, past) => {
+    const listed = new Set(past.map((item) => item[key]));
+    const current = state[name].filter((item) => listed.has(item[key]) || !before.has(item));
+    state[name] = merge(key, past, current);
+  };
+  load(`agent/changes?since=${since}`, own, (past) => update("changes", "Index", past));
+  load("event/list?detailed", own, (past) => {
+    update("events", "ID", past.filter((item) => item.ID));
+    update("notices", "Cursor", past.filter((item) => !item.ID));
+  });
 }
 
 /** Fetch what the stream does not carry. This also detects an agent that hangs. */

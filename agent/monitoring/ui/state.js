@@ -15,6 +15,7 @@ export const state = {
   coordinates: new Map(), // name -> {Vec, RTT}
   changes: [], // oldest first
   events: [], // oldest first; those that arrived while we watched have a Time
+  notices: [], // of missed events and gaps, likewise
   outage: null, // {since, retryAt, status, message} while there is no stream
 };
 

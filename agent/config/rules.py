@@ -25,7 +25,7 @@ from agent.model.tags import LEAD_TAG, LONGEST_TAG
 from agent.model.watches import MAX_WATCHES, PlanError, event_handler_plans
 from agent.secrets.credentials import MAX_TOKEN, TOKENS, can_be_sent
 from agent.version import PROTOCOL_MAX, PROTOCOL_MIN
-from gossip.config import MAX_RECORD_SIZE
+from gossip.config import MAX_EVENT_LOG_SIZE, MAX_RECORD_SIZE
 from gossip.errors import ConfigError
 from gossip.serf.tags import encode_own_tags
 from gossip.wire.address import parse_seed
@@ -40,6 +40,8 @@ __all__ = ["find_problems", "find_warnings", "reserved_tags"]
 
 LOG_LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERR")
 MIN_RECONNECT_TIMEOUT = 8 * 3600.0  # Consul's floor: a maintenance window must not erase members
+MAX_EVENT_RETENTION = 366 * 86400.0  # the library's limits
+MIN_EVENT_LOG_SIZE = 1024
 SCRIPTS_OFF = (
     "Scripts are disabled on this agent; to enable, configure"
     " 'enable_script_checks' or 'enable_local_script_checks' to true"
@@ -121,6 +123,12 @@ def _own_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
             yield key, f"it has control characters, or more than the limit of {MAX_TOKEN} bytes"
     if not 0 <= config.record_size <= MAX_RECORD_SIZE:
         yield "record_size", f"{config.record_size} is not between 0 and {MAX_RECORD_SIZE}"
+    if not 0 <= config.event_retention <= MAX_EVENT_RETENTION:
+        given, most = map(format_duration, (config.event_retention, MAX_EVENT_RETENTION))
+        yield "event_retention", f"{given} is not between 0 and {most}"
+    if not MIN_EVENT_LOG_SIZE <= (size := config.event_log_size) <= MAX_EVENT_LOG_SIZE:
+        limits = f"{MIN_EVENT_LOG_SIZE} and {MAX_EVENT_LOG_SIZE} bytes"
+        yield "event_log_size", f"{size} is not between {limits}"
     for key in ("reconnect_timeout", "reconnect_timeout_wan"):
         if (timeout := getattr(config, key)) < MIN_RECONNECT_TIMEOUT:
             yield key, f"{format_duration(timeout)} is below the minimum of 8h0m0s"

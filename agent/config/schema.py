@@ -345,7 +345,7 @@ class AgentConfig:
     )
     event_log_size: int = setting(
         16 << 20,
-        "Most bytes of user events kept. An event counts as its size plus 256.",
+        "Most bytes of user events kept, from 1024 to 1 GiB. An event counts as its size plus 256.",
         flag="event-log-size",
         value="bytes",
     )

@@ -23,7 +23,7 @@ __all__ = ["data_dir"]
 log = logging.getLogger(__name__)
 
 LOCK_FILE = "agent.lock"
-FOLDERS = ("serf", *(folder.value for folder in Folder))
+FOLDERS = ("serf", "events", *(folder.value for folder in Folder))
 """Subdirectories that are read at startup."""
 
 

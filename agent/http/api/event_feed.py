@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import re
+from functools import partial
 from operator import attrgetter
-from typing import TYPE_CHECKING
 
 from agent.http.access import authorize, lists
-from agent.http.answers import json_text
+from agent.http.answers import to_json
 from agent.http.api.event import render_entry
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
@@ -18,9 +19,6 @@ from gossip.api.event_feed import NOW
 from gossip.consul_events import fired_event
 from gossip.errors import CursorError
 from gossip.events import UserEvent
-
-if TYPE_CHECKING:
-    from typing import Any
 
 __all__ = ["routes"]
 
@@ -49,7 +47,7 @@ async def feed(call: Call) -> Reply:
     while True:
         entries, cursor = await _page(call, cursor, limit)
         if entries or not is_waiting or clock() >= deadline:
-            return Reply({"Entries": entries, "Cursor": cursor})
+            return Reply(partial(_page_json, entries, cursor, pretty=call.pretty))
         is_waiting = await log.wait(cursor, deadline - clock())
         if call.agent.config.acl_datacenter:  # the token may have lost rights meanwhile
             await authorize(_ACCESS, call, local=True)
@@ -74,10 +72,10 @@ def _after(call: Call) -> str:
     return cursor
 
 
-async def _page(call: Call, cursor: str, limit: int) -> tuple[list[dict[str, Any]], str]:
-    """Return the rendered entries, and the cursor after the last one that was read or skipped."""
+async def _page(call: Call, cursor: str, limit: int) -> tuple[list[bytes], str]:
+    """Return the entries as JSON, and the cursor after the last one that was read or skipped."""
     log, name, size = call.agent.cluster.feed, call.get("name"), 0
-    page: list[dict[str, Any]] = []
+    page: list[bytes] = []
     while True:
         batch = log.read(cursor, BATCH)
         for entry in batch:
@@ -85,10 +83,15 @@ async def _page(call: Call, cursor: str, limit: int) -> tuple[list[dict[str, Any
             event = fired_event(entry) if isinstance(entry, UserEvent) else None
             if event and not (name in {"", event.name} and call.visible([event])):
                 continue
-            page.append(render_entry(entry, event, call.rights))
-            size += len(json_text(page[-1]).encode("utf-8", "replace"))
+            page.append(to_json(render_entry(entry, event, call.rights), pretty=False))
+            size += len(page[-1])
             if len(page) == limit or size >= PAGE_BYTES:
                 return page, cursor
         if len(batch) < BATCH:
             return page, cursor or log.end
         await asyncio.sleep(0)
+
+
+def _page_json(entries: list[bytes], cursor: str, *, pretty: bool) -> bytes:
+    body = b'{"Entries":[%b],"Cursor":"%b"}' % (b",".join(entries), cursor.encode())
+    return to_json(json.loads(body), pretty=True) if pretty else body

@@ -54,7 +54,7 @@ async def test_each_kind_of_entry_has_its_fields(one):
         "Last": 7,
         "Count": 5,
     }
-    assert names((await page(one, "name=plain"))[0]) == ["plain", "missed"]
+    assert names((await page(one, "name=plain&pretty"))[0]) == ["plain", "missed"]
 
 
 async def test_a_cursor_survives_a_restart_and_a_foreign_one_gives_a_gap(tmp_path):

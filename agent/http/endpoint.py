@@ -226,7 +226,6 @@ class Route:
     Attributes:
         access: the permissions that the token needs while ACLs are on.
         blocks: the route supports blocking queries; see `agent.http.query.blocking`.
-        blocks_on_wait: the route has no index, and blocks if ``?wait=`` is given.
         forwards: where requests are served.
         max_body: the largest body that is forwarded, in bytes.
         body: returns the body to forward, for routes where `max_body` is not enough.
@@ -240,6 +239,7 @@ class Route:
         secret: the request or answer contains keys, so a forwarded request must be sealed.
         check: validates a request before it is forwarded or handled. Raises `HttpError` or
             `GossipError`.
+        blocks_on_wait: the route has no index, and blocks if ``?wait=`` is given.
         writes: the route changes state, or reveals secrets and is guarded as if it did.
     """
 
@@ -248,7 +248,6 @@ class Route:
     handler: Callable[[Call], Awaitable[Reply]]
     access: Access
     blocks: bool = False
-    blocks_on_wait: bool = False
     forwards: Forwards = Forwards.NEVER
     max_body: int = 0
     body: Callable[[Call], Awaitable[bytes]] | None = None
@@ -261,6 +260,7 @@ class Route:
     filters: Fields | None = None
     secret: bool = False
     check: Callable[[Call], None] | None = None
+    blocks_on_wait: bool = False
     writes: bool = field(init=False)
 
     def __post_init__(self) -> None:

@@ -130,9 +130,9 @@ async def test_missed_events_are_shown_from_before_and_while_watching(page):
     async with running() as agent:
         await miss(agent, "<i>db</i>", 3, 7)
         await page.goto(url_of(agent))
-        await shows(page, "#event-list", "5 events from <i>db</i> never reached this agent")
+        await shows(page, "#event-list", "5 events from <i>db</i> (numbers 3 to 7)")
         await miss(agent, "web", 9, 9)
-        await shows(page, "#feed", "1 event from web never reached this agent (number 9)")
+        await shows(page, "#feed", "1 event from web (number 9)")
         await shows(page, "#events-summary", "6 missed")
 
 

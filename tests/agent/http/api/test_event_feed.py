@@ -145,6 +145,7 @@ async def test_a_token_limits_events_and_origins_also_after_a_wait():
         entries, _ = await page(lead, "token=t")
         assert names(entries) == ["a", "missed", "missed"]
         assert [entry["Origin"] for entry in entries] == [None, "web-1", None]
+        assert (await lead.get("/v1/event/list?detailed&token=t")).json == entries
 
         waiting = asyncio.create_task(page(lead, "token=t&after=now&wait=1m"))
         await eventually(lambda: lead.http.gate.blocked)

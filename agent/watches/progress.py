@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 __all__ = [
     "MISSED_HEADER",
     "MISSED_VARIABLE",
-    "POSITION_HEADER",
     "AnswerError",
     "News",
     "Progress",
@@ -41,7 +40,6 @@ __all__ = [
 RETRY = 5.0
 """The retry delay in seconds, multiplied by the square of the consecutive failures."""
 MAX_RETRY = 180.0
-POSITION_HEADER = "X-Gossip-Event-Position"
 MISSED_HEADER = "X-Gossip-Events-Missed"
 MISSED_VARIABLE = "GOSSIP_EVENTS_MISSED"
 _ENTRY_FIELDS = ("Key", "CreateIndex", "ModifyIndex", "LockIndex", "Flags", "Value", "Session")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from functools import cache, partial
+from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +15,6 @@ from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking, parse_truth
 from agent.http.unsupported import REMOTE_EXEC
-from agent.watches.progress import MISSED_HEADER, POSITION_HEADER
 from gossip.consul_events import fired_event
 from gossip.events import EventsMissed, Gap
 
@@ -23,9 +22,10 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from agent.acl.rights import Rights
+    from agent.events.recent import Logged
     from gossip.serf.event_log.entries import Entry
 
-__all__ = ["render_entry", "render_event", "routes"]
+__all__ = ["render_entry", "routes"]
 
 
 def routes() -> tuple[Route, ...]:
@@ -107,35 +107,21 @@ def _truth(call: Call, name: str, *, default: bool) -> bool:
 async def recent(call: Call) -> Reply:
     """List the events called ``?name=``, all of them by default, oldest first.
 
-    ``?since=`` takes the ``X-Gossip-Event-Position`` header of an earlier answer.
-    ``X-Gossip-Events-Missed`` then counts the later events that have left the list.
+    ``?detailed`` gives the events as entries of the feed, with the latest 32 notices among them.
     """
-    query = blocking(call.parameters)
+    query, detailed = blocking(call.parameters), call.has("detailed")
     events, index = await call.agent.events.query(
-        call.get("name"), index=query.index, wait=query.wait, missed=partial(_missed, call)
+        call.get("name"), index=query.index, wait=query.wait, notices=detailed
     )
     ends = (events[0].id, events[-1].id, len(events)) if events else None
-    headers = {"X-Consul-Index": str(index), POSITION_HEADER: call.agent.events.position}
-    if missed := _missed(call):
-        headers[MISSED_HEADER] = str(missed)
+    headers = {"X-Consul-Index": str(index)}
+    if detailed:
+        return Reply(partial(_detailed_json, call), headers)
     return Reply(
         lambda: _list_json(call.visible(events), pretty=call.pretty),
         headers,
         version=(call.get("name"), ends),
     )
-
-
-def _missed(call: Call) -> int:
-    """Count the dropped events that this request would have listed."""
-    if not call.has("since"):
-        return 0
-    name, shows = call.get("name"), call.shows
-
-    @cache
-    def wanted(dropped: str) -> bool:
-        return name in {"", dropped} and (shows is None or shows(UserEvent("", dropped)))
-
-    return call.agent.events.missed(call.get("since"), wanted if name or shows else None)
 
 
 def _list_json(events: Sequence[UserEvent], *, pretty: bool) -> bytes:
@@ -148,6 +134,20 @@ def _list_json(events: Sequence[UserEvent], *, pretty: bool) -> bytes:
 def _cache_json(event: UserEvent) -> bytes:
     object.__setattr__(event, "json", to_json(render_event(event), pretty=False))  # it is frozen
     return event.json
+
+
+def _detailed_json(call: Call) -> bytes:
+    listed = call.agent.events.detailed(call.get("name"))
+    if call.pretty or call.shows is not None:
+        shown = (one for one in listed if one.event is None or call.visible([one.event]))
+        entries = [render_entry(one.entry, one.event, call.rights) for one in shown]
+        return to_json(entries, pretty=call.pretty)
+    return b"[%b]" % b",".join([one.json or _cache_entry(one) for one in listed])
+
+
+def _cache_entry(logged: Logged) -> bytes:
+    logged.json = to_json(render_entry(logged.entry, logged.event, None), pretty=False)
+    return logged.json
 
 
 def render_entry(entry: Entry, event: UserEvent | None, rights: Rights | None) -> dict[str, Any]:

@@ -54,7 +54,7 @@ async def test_each_kind_of_entry_has_its_fields(one):
         "Last": 7,
         "Count": 5,
     }
-    assert names((await page(one, "name=plain"))[0]) == ["plain", "missed"]
+    assert names((await page(one, "name=plain&pretty"))[0]) == ["plain", "missed"]
 
 
 async def test_a_cursor_survives_a_restart_and_a_foreign_one_gives_a_gap(tmp_path):
@@ -93,10 +93,11 @@ async def test_a_scan_passes_other_names_and_lets_other_tasks_run(one, monkeypat
     feed, turns = one.agent.cluster.feed, []
     read = feed.read
 
-    def noting(*arguments):
-        turns.append("read")
-        asyncio.get_running_loop().call_soon(turns.append, "other")
-        return read(*arguments)
+    def noting(after, limit):
+        if limit == 2:  # the list reads the log too
+            turns.append("read")
+            asyncio.get_running_loop().call_soon(turns.append, "other")
+        return read(after, limit)
 
     monkeypatch.setattr(feed, "read", noting)
     entries, cursor = await page(one, "name=b")
@@ -144,6 +145,7 @@ async def test_a_token_limits_events_and_origins_also_after_a_wait():
         entries, _ = await page(lead, "token=t")
         assert names(entries) == ["a", "missed", "missed"]
         assert [entry["Origin"] for entry in entries] == [None, "web-1", None]
+        assert (await lead.get("/v1/event/list?detailed&token=t")).json == entries
 
         waiting = asyncio.create_task(page(lead, "token=t&after=now&wait=1m"))
         await eventually(lambda: lead.http.gate.blocked)

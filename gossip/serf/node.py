@@ -64,8 +64,6 @@ USER = bytes((MessageType.USER,))
 class _Join:
     """Announces a join once, after the first of its exchanges has succeeded."""
 
-    _then: Callable[[Exchange, float], None] | None = None
-
     def __init__(self, node: Node, then: Callable[[Exchange, float], None] | None = None) -> None:
         self._node = node
         self._then = then

@@ -57,10 +57,6 @@ MISSING_TOGETHER = 3
 class Rejoin:
     """Searches for a `Node`'s former peers, from construction until the node leaves."""
 
-    _group = 0
-    """The number of the current group. Results of earlier groups do not advance the round."""
-    _patience: Timer | None = None
-
     def __init__(self, node: Node, snapshot: Snapshot, rng: Random, now: float) -> None:
         self._node = node
         self._snapshot = snapshot
@@ -69,6 +65,8 @@ class Rejoin:
         self._waiting: list[tuple[str, Address]] = []
         self._together = 1
         self._trying = 0
+        self._group = 0  # results of earlier groups do not advance the round
+        self._patience: Timer | None = None
         self._missing_rounds = MISSING_ROUNDS
         self._settle_at = now + SETTLE_TIME
         # Peers of the previous run not yet seen in this one.

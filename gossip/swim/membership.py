@@ -11,7 +11,6 @@ Feed it packets, exchanges and time, then drain packets and dials. All times her
 
 from __future__ import annotations
 
-from functools import cached_property
 from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
@@ -87,9 +86,6 @@ class Membership(Outbox):
         journal_size: changes kept. 0 turns the journal and the meter off.
     """
 
-    recipients: Recipients | None = None
-    """None in flight records of release 0.2.0, which trusted addresses and replays that way."""
-
     def __init__(
         self,
         config: Config,
@@ -130,19 +126,9 @@ class Membership(Outbox):
         self.state_exchange = StateExchange(self)
         self._reminders = Reminders(self)
         self.inbound = Inbound(self)
+        self.claims = Claims(self)
+        self.comeback = Comeback(self)
         self.own = Record(info, 0.0)  # placeholder until start()
-
-    # These two are made on first use, because flight records of earlier releases lack them.
-
-    @cached_property
-    def claims(self) -> Claims:
-        """The claims to other members' names."""
-        return Claims(self)
-
-    @cached_property
-    def comeback(self) -> Comeback:
-        """The claim to our own name, while the pool has it at another address."""
-        return Comeback(self)
 
     # Inputs
 
@@ -310,10 +296,7 @@ class Membership(Outbox):
     def _take_broadcasts(
         self, room: int, target: Record, now: float, after: bytes = b""
     ) -> list[bytes]:
-        if self.recipients:
-            parts = self.recipients.take(room, target, now, after)
-        else:
-            parts = self.dissemination.take(room, target.info.address, now)
+        parts = self.recipients.take(room, target, now, after)
         self._measure("msgs_sent", parts)
         return parts
 
@@ -369,7 +352,7 @@ class Membership(Outbox):
             self.handle_dead(dead, source, now)
 
     def _heard_from(self, sender: str, subject: str, now: float) -> None:
-        if self.recipients and subject == self.config.name:
+        if subject == self.config.name:
             self.recipients.heard_from(sender, now)
 
     def handle_alive(self, alive: Alive, source: Address | None, now: float) -> None:
@@ -529,8 +512,7 @@ class Membership(Outbox):
         if suspect.node == own.info.name and source is not None and not self.leaving:
             accuser = self.member_at(suspect.sender, source)
             if accuser is not None:
-                name = [addressed_to(suspect.sender)] if self.recipients else []
-                self.send_to(accuser, [*name, self._alive(own)])
+                self.send_to(accuser, [addressed_to(suspect.sender), self._alive(own)])
 
     def _refute(self, incarnation: int, now: float) -> None:
         self.own.incarnation = max(self.own.incarnation, incarnation) + 1

@@ -184,8 +184,7 @@ class Prober:
 
     def _note_failure(self, probe: _Probe) -> None:
         tcp = probe.tcp.failure if probe.tcp else Tcp.UNTRIED
-        if recipients := self._membership.recipients:
-            recipients.ping_failed(probe.record.info.name, tcp)
+        self._membership.recipients.ping_failed(probe.record.info.name, tcp)
         relays = tuple(probe.relays.values())
         evidence = Probe(probe.deadline - probe.started_at, tcp, relays, probe.nacked)
         self._membership.journal.unanswered(probe.record.info.name, probe.incarnation, evidence)

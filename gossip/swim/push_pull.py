@@ -119,10 +119,6 @@ class StateExchange:
         is the seconds between the two.
         """
         membership = self._membership
-        if membership.recipients is None:
-            exchange = self.dial(address, now, join=True)
-            exchange.on_done(on_done)
-            return exchange
         seq_no = membership.prober.next_seq_no()
         deadline = now + membership.config.tcp_timeout
         ping = PingExchange(
@@ -148,8 +144,7 @@ class StateExchange:
             else:
                 join(now)
             return
-        if recipients := self._membership.recipients:
-            recipients.ping_failed(name, ping.failure)
+        self._membership.recipients.ping_failed(name, ping.failure)
         if ping.failure is Tcp.CLOSED:
             self._membership.stats["addresses_not_confirmed"] += 1
             self._membership.notice_refusal(

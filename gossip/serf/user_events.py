@@ -74,6 +74,7 @@ class UserEvents:
                     self.twins.is_repeat(entry)
                     node.ring.offer(entry, node.event_clock.time)
             node.ring.min_time = log.highest + 1
+        node.ring.min_time = max(node.ring.min_time, log.floor or 0)
 
     def pause(self, now: float) -> float:
         """Return the seconds to wait before firing, so that no node drops an event as too old."""
@@ -104,7 +105,9 @@ class UserEvents:
         self._store(event, now)
         self.ordering.offer(event, stamp, now, now, is_ours=True)
         encoded = event.encode()
-        node.broadcast(self._queue, encoded if self._fits(encoded) else plain, None, now)
+        if not self._fits(encoded) and self._has_plain_member():
+            encoded = plain  # capable members may then deliver it out of order
+        node.broadcast(self._queue, encoded, None, now)
         return ltime
 
     # Receiving
@@ -163,6 +166,7 @@ class UserEvents:
         self._take_stripped(stripped, now)
         if state.sender:
             self.pulls.see(state.sender, state.digest, now)
+        self.pulls.settle(now)
 
     def _take_stripped(self, events: list[UserEvent], now: float) -> None:
         take = self._deliver

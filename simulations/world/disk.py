@@ -29,7 +29,8 @@ class Disk:
         data: the snapshot.
         events: the event log. Its writes take no time.
         full: nothing can be written.
-        sound: no byte of it was ever damaged, and no write failed.
+        sound: no byte of the snapshot was ever damaged, and no write failed.
+        events_sound: the event log has all that its last process logged.
         history: that of the process that has the file open.
     """
 
@@ -39,7 +40,7 @@ class Disk:
         self._stored: StoredLog | None = None
         self._events_whole = True
         self.full = False
-        self.sound = True
+        self.sound = self.events_sound = True
         self.history = JoinHistory()
         self._snapshot: Snapshot | None = None
         self._whole = True
@@ -55,8 +56,11 @@ class Disk:
         self._booked = False
         return self._snapshot
 
-    def open_events(self, log: EventLog, now: float, wall: float) -> None:
-        """Fill a new log from the file left by the previous process."""
+    def open_events(self, log: EventLog | None, now: float, wall: float) -> None:
+        """Fill a new log from the file left by the previous process. None leaves the file alone."""
+        if log is None:
+            self._stored, self.events_sound = None, False
+            return
         self._stored = StoredLog(log)
         if self.events:
             self._stored.load(bytes(self.events), now, wall)
@@ -69,10 +73,11 @@ class Disk:
             return
         if self.full:
             self._events_whole |= stored.unsaved
+            self.events_sound &= not stored.unsaved
         elif self._events_whole or stored.must_be_rewritten(
             len(self.events), node.config.event_retention, now
         ):
-            self._events_whole = False
+            self._events_whole, self.events_sound = False, True
             self.events = bytearray(stored.image(now, wall)())
         elif stored.unsaved:
             self.events += stored.take(now, wall)()
@@ -98,9 +103,10 @@ class Disk:
             self.data += lines[: rng.randrange(len(lines) + 1)]
 
     def damage(self, rng: Random) -> None:
-        """Corrupt or truncate the file."""
-        self.sound = False
+        """Corrupt or truncate the files."""
+        self.sound = self.events_sound = False
         self.data = damaged(self.data, rng)
+        self.events = bytearray(damaged(bytes(self.events), rng))
 
     def _write(self, world: World, snapshot: Snapshot) -> None:
         if snapshot is not self._snapshot:

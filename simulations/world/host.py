@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections import deque
+from math import inf
 from typing import TYPE_CHECKING, Any
 
 from simulations.world.chains import NOTHING
+from simulations.world.plain import PlainNode
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -26,6 +28,7 @@ class Host:
     Attributes:
         life: counts the processes of this name, from 1.
         pool: the node's pool. Members of different pools must never mix.
+        plain: the node lacks the event log's protocol.
         powered: the machine is up, so it refuses connections if the process is dead.
         paused_until: when the pause ends. Input is buffered until then.
         slowness: seconds spent on each input.
@@ -41,6 +44,7 @@ class Host:
         self.address = address
         self.life = life
         self.pool = pool
+        self.plain = isinstance(node, PlainNode)
         self.keep_events = True
         self.events: list[Event] = []
         self.notices: list[str] = []
@@ -56,6 +60,8 @@ class Host:
         self.wake_at: float | None = None
         self.heard: tuple[float, Depths] = (0.0, NOTHING)
         """The last packet's arrival time and chain depths. Used only in watched worlds."""
+        self.pulled_at = -inf
+        """When the node last started a pull. Used only in watched worlds."""
         self.busy_until = 0.0
         self.backlog: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
         self.serving = False

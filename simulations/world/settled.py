@@ -3,13 +3,16 @@
 A push/pull encodes, decodes and compares N records on each side, usually to no effect. Here the
 bytes still travel, but identical states are encoded and decoded only once. A record is merged only
 if the sender's or receiver's copy differs from the roster. The core would ignore the others, since
-they repeat a known alive incarnation.
+they repeat a known alive incarnation. States count as identical if they differ only in their last
+bytes, the sender's name.
 
 `tests/simulations/world/test_shared.py` shows that histories with and without this are the same.
 """
 
 from __future__ import annotations
 
+from copy import copy
+from dataclasses import replace
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
@@ -56,6 +59,19 @@ class KnownState(PushPull):
             if ltime != join_ltime or name not in roster.index
         }
 
+    def sent_by(self, name: str) -> KnownState:
+        """Return this state as a member with an equally long name sends it."""
+        state, tail = copy(self), name.encode()
+        state.data = self.data[: -len(tail)] + tail
+        state.user_state = self.user_state[: -len(tail)] + tail
+        state.sync = replace(self.sync, sender=name)
+        return state
+
+    def has_at(self, start: int, piece: bytes) -> bool:
+        """Whether the encoding has this piece at an offset, apart from the sender's name."""
+        shared = len(self.data) - len(self.sync.sender.encode())
+        return self.data.startswith(piece[: max(shared - start, 0)], start)
+
     def encode(self) -> bytes:
         """Return the cached encoding."""
         return self.data
@@ -89,7 +105,7 @@ class States:
 
     def beginning_with(self, piece: bytes) -> list[KnownState]:
         """Return the states whose encoding starts with `piece`."""
-        return [state for state in self._cache.values() if state.data.startswith(piece)]
+        return [state for state in self._cache.values() if state.has_at(0, piece)]
 
 
 class KnownBody(BodyReader):
@@ -99,23 +115,22 @@ class KnownBody(BodyReader):
         super().__init__()
         self._states = states
         self._candidates: list[KnownState] | None = None
-        self._read = 0
+        self._read = bytearray()
 
     def feed(self, piece: bytes) -> Message | None:
         """Take the next piece; give the message once it is complete."""
         if self._candidates is None:
             self._candidates = self._states.beginning_with(piece)
         elif self._candidates:
-            before, start = self._candidates[0].data, self._read
-            self._candidates = [s for s in self._candidates if s.data.startswith(piece, start)]
-            if not self._candidates and start:
-                super().feed(before[:start])
+            self._candidates = [s for s in self._candidates if s.has_at(len(self._read), piece)]
+            if not self._candidates and self._read:
+                super().feed(bytes(self._read))
         if not self._candidates:
             return super().feed(piece)
-        self._read += len(piece)
+        self._read += piece
         for state in self._candidates:
-            if len(state.data) == self._read:
-                return state
+            if len(state.data) == len(self._read):
+                return state.sent_by(self._read[-len(state.sync.sender.encode()) :].decode())
         return None
 
 
@@ -178,7 +193,7 @@ class SettledExchange(StateExchange):
         if state is None:
             state = KnownState(super().own_state(join=join), self.roster, self.join_ltime)
             states.put(key, state)
-        return state
+        return state.sent_by(self.node.config.name)
 
     def _key(self, *, join: bool) -> object | None:
         records = self.records.differences(_RECORD_FIELDS)
@@ -194,6 +209,9 @@ class SettledExchange(StateExchange):
             node.event_clock.time,
             node.query_clock.time,
             repr(node.ring.snapshot()),
+            tuple(node.user_events.ring_stamps(node.local_time).items()),
+            node.event_log.runs.digest,
+            len(node.config.name.encode()),
         )
 
     def merge(
@@ -222,9 +240,7 @@ class SettledExchange(StateExchange):
             if info.name in sync.status_ltimes:
                 times[info.name] = sync.status_ltimes[info.name]
         times |= {name: sync.status_ltimes.get(name, 0) for name in sync.left_members}
-        return StateSync(
-            sync.ltime, times, sync.left_members, sync.event_ltime, sync.events, sync.query_ltime
-        )
+        return replace(sync, status_ltimes=times)
 
     def _on_interval(self, now: float) -> None:
         if not self.spread_out:  # spread the phases over the stretched interval

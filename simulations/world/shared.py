@@ -332,6 +332,7 @@ def share(node: Node, roster: Roster, rng: Random, *, shortcut: bool) -> None:
     node.members._members = cast("dict[str, SerfMember]", members)  # noqa: SLF001
     node.members.counts[MemberStatus.ALIVE] = size
     node.member_clock.witness(JOIN_LTIME)
+    node.user_events.resume_from(1)
     membership.dissemination.resize(nodes=size, members=size)
     SettledExchange.install(node, roster, rows, members, shortcut=shortcut)
     if shortcut:

@@ -16,7 +16,7 @@ from gossip.swim.membership import Membership
 from simulations.world.chains import NOTHING, depths_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from gossip.events import Event, MemberStatus
     from gossip.serf.members import SerfMember
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from simulations.world.host import Host
     from simulations.world.world import World
 
-__all__ = ["Checker", "Transition", "View", "Violation", "Watch"]
+__all__ = ["Checker", "Transition", "View", "Violation", "Watch", "call_before"]
 
 MAX_VIOLATIONS = 100
 """The limit on violations kept per run."""
@@ -149,6 +149,8 @@ class Watch:
         self.transitions = 0
         self.accuracy: Any = None
         """The checker that begins with the calm phase, if there is one."""
+        self.deliveries: Any = None
+        """The checker that counts deliveries at the end, if there is one."""
         self._classes = [c for c in checkers if honest or not c.honest]
         self._audit_every = audit_every
         self._by_hook: dict[str, list[Any]] = {}
@@ -258,6 +260,17 @@ class Watch:
         for host in world.running():
             for hook in self._by_hook["audit"]:
                 hook(host)
+
+
+def call_before(part: object, method: str, hook: Callable[..., object]) -> None:
+    """Have one object call `hook` with the arguments of each call of a method."""
+    original = getattr(part, method)
+
+    def watched(*args: object, **options: object) -> object:
+        hook(*args, **options)
+        return original(*args, **options)
+
+    setattr(part, method, watched)
 
 
 def _view(record: Record | None) -> View | None:

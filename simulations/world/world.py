@@ -26,6 +26,7 @@ from simulations.world.connections import dial
 from simulations.world.disk import EPOCH
 from simulations.world.host import Host
 from simulations.world.network import Network, Weather
+from simulations.world.plain import PlainNode
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -136,6 +137,7 @@ class World:
         admit: Callable[..., str | None] | None = None,
         disk: Disk | None = None,
         snapshot: Snapshot | None = None,
+        plain: bool = False,
         **settings: Any,
     ) -> Host:
         """Start a node on a machine of its own.
@@ -149,6 +151,7 @@ class World:
             admit: decides which members to accept.
             disk: loads and stores the snapshot.
             snapshot: an earlier snapshot, for callers that manage storage themselves.
+            plain: the node lacks the event log's protocol, as Serf does.
             settings: override the world's settings.
         """
         ip = ip or self.new_address()
@@ -159,10 +162,10 @@ class World:
         event_log = EventLog(config, f"{self.seed} {life}".encode())
         if disk is not None:
             snapshot = disk.open()
-            disk.open_events(event_log, self.now, EPOCH + self.now)
+            disk.open_events(None if plain else event_log, self.now, EPOCH + self.now)
         if len(self._journaling) < self.journals:
             self._journaling.add(name)
-        node = Node(
+        node = (PlainNode if plain else Node)(
             config,
             parse_ip(ip),
             port,

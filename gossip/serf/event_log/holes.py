@@ -61,6 +61,10 @@ class Hole:
         """When the first missing event was noticed."""
         return self._noticed[0][1]
 
+    def known_before(self, moment: float) -> int:
+        """Return the highest number that was surely noticed before a moment."""
+        return self._known_for(GRAIN, moment)
+
     def note_answer(self, member: str, upto: int) -> None:
         """Note that a member has sent all that it has up to this number."""
         self.answered[member] = max(upto, self.answered.pop(member, 0))

@@ -39,6 +39,7 @@ class Outcome(Enum):
     ACCEPTED = "accepted"
     DUPLICATE = "duplicate"
     BEFORE_START = "before_start"
+    TOO_OLD = "too_old"
     OVER_LIMIT = "over_limit"
 
 
@@ -109,6 +110,8 @@ class Ordering:
         log = self._log
         if not (head or log.settled or is_ours) and event.ltime < (log.floor or 0):
             return Outcome.BEFORE_START
+        if hole is None and self._runs.may_have_forgotten(run, last_at):
+            return Outcome.TOO_OLD
         if seq == head + 1:
             self._advance(event, stamp, last_at, now)
             if hole is not None:
@@ -127,7 +130,7 @@ class Ordering:
     def expect(self, run: bytes, origin: str, seq: int, last_at: float, now: float) -> Hole | None:
         """Note that a run has reached a number. Return its hole, or None if nothing is awaited."""
         hole, ahead = self.holes.get(run), seq - self._runs.head(run)
-        if ahead <= 0:
+        if ahead <= 0 or self._runs.may_have_forgotten(run, last_at):
             return hole
         if ahead > self._node.config.max_ltime_jump or (not hole and len(self.holes) >= MAX_HOLES):
             self._node.stats["event_numbers_refused"] += 1

@@ -103,6 +103,13 @@ class Pulls:
                 del self._sources[next(iter(self._sources))]
             self._look_at(now)
 
+    def settle(self, now: float) -> None:
+        """Have a newcomer ask where its runs start, also if it joined through other software."""
+        log = self._log
+        if log.floor and not log.settled and self._settling_since is None and self.has_peer():
+            self._settling_since = now
+            self._look_at(now)
+
     def announce(self, now: float) -> None:
         """Have a few members pull from us, because gossip cannot carry our last event."""
         if not self._announcing:
@@ -241,13 +248,15 @@ class Pulls:
         floor = 0 if log.settled else log.floor or 0
         request = PullRequest(name, {ident: run.head for ident, run in log.runs}, floor)
         exchange = RequestExchange(membership, record.info.address, request.encode(), now)
-        exchange.on_done(partial(self._ended, name, floor))
+        exchange.on_done(partial(self._ended, name, floor, now))
         self._running.append(exchange)
         self._started_at, self._last_asked = now, name
         self._node.stats["pulls"] += 1
         membership.dial(exchange)
 
-    def _ended(self, member: str, floor: int, exchange: Exchange, now: float) -> None:
+    def _ended(
+        self, member: str, floor: int, asked_at: float, exchange: Exchange, now: float
+    ) -> None:
         assert isinstance(exchange, RequestExchange)  # noqa: S101 - see _pull
         self._running.remove(exchange)
         try:
@@ -258,12 +267,14 @@ class Pulls:
         if not isinstance(answer, PullAnswer) or answer.busy:
             self._node.stats["pulls_failed"] += 1
         elif floor in {0, self._log.floor}:  # a later join may have raised the floor
-            moved = self._apply(member, answer, now, is_newcomer=floor > 0)
+            moved = self._apply(member, answer, asked_at, now, is_newcomer=floor > 0)
             if moved and answer.more and not self._running and (record := self._capable(member)):
                 self._pull(record, now)
         self._look_at(now)
 
-    def _apply(self, member: str, answer: PullAnswer, now: float, *, is_newcomer: bool) -> bool:
+    def _apply(
+        self, member: str, answer: PullAnswer, asked_at: float, now: float, *, is_newcomer: bool
+    ) -> bool:
         """Deliver the events of an answer, and note what it lacks. Return whether a head moved."""
         log, ordering = self._log, self._events.ordering
         updates = log.runs.updates
@@ -284,8 +295,11 @@ class Pulls:
                 sent[run] = max(sent[run], stamp[1])
                 if not self._events.receive_pulled(event, stamp, last_at[run], now):
                     dropped.setdefault(run, stamp[1])
+        known = {state.run: state.known for state in answer.runs}
         for run, hole in ordering.holes.items():
-            upto = sent[run] if answer.more and run in sent else hole.known
+            # The answer says nothing about events that were fired after it was written.
+            whole = max(known.get(run, 0), hole.known_before(asked_at))
+            upto = sent[run] if answer.more and run in sent else whole
             hole.note_answer(member, min(upto, dropped.get(run, upto + 1) - 1))
             if log.runs.head(run) > heads.get(run, hole.known):
                 hole.moved_at = now

@@ -75,6 +75,17 @@ class Runs:
         run = self.advertised.get(ident) or self._remembered.get(ident)
         return run.head if run else 0
 
+    def may_have_forgotten(self, ident: bytes, last_at: float) -> bool:
+        """Whether an unknown run is older than all remembered ones, and there is no room for more.
+
+        A member that was away while many runs began still advertises such runs.
+        """
+        return (
+            len(self._remembered) >= MAX_ADVERTISED
+            and last_at < next(iter(self._remembered.values())).last_at
+            and self.get(ident) is None
+        )
+
     def advance(self, ident: bytes, origin: str, head: int, last_at: float) -> None:
         """Move a run's head. Call `trim` afterwards."""
         expired = 0

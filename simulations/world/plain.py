@@ -1,0 +1,80 @@
+# ruff: noqa: ARG002 - the signatures are those of the core
+"""Members that lack the protocol of `gossip.serf.event_log`, as Serf and release 0.2.0 do.
+
+They have no mark, stamp nothing, strip stamps from push/pulls, show no digest and neither send nor
+answer pulls. They forward gossip unchanged.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+from unittest.mock import patch
+
+from gossip.events import UserEvent
+from gossip.serf import node as node_module
+from gossip.serf.delegate import SerfDelegate
+from gossip.serf.event_log.pulls import Pulls
+from gossip.serf.node import Node
+from gossip.serf.tags import encode_own_tags
+from gossip.serf.user_events import UserEvents
+from gossip.wire.state import decode_state
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from gossip.swim.exchange import Exchange
+    from gossip.wire.address import Address
+    from gossip.wire.state import StateSync
+
+__all__ = ["PlainNode"]
+
+_unmarked = partial(encode_own_tags, marked=False)
+
+
+class PlainNode(Node):
+    """A node that handles user events with the ring alone."""
+
+    def __init__(self, *args: Any, **options: Any) -> None:
+        with patch.object(node_module, "encode_own_tags", _unmarked):
+            super().__init__(*args, **options)
+        self.membership.delegate.__class__ = _PlainDelegate
+        self.user_events.__class__ = _PlainEvents
+        self.user_events.pulls.__class__ = _NoPulls
+
+    def set_tags(self, tags: Mapping[str, str], now: float) -> None:
+        """Change the tags, and leave out the mark."""
+        self.membership.update_meta(_unmarked(tags), self.enter(now))
+
+    def _check_mark(self) -> None:
+        pass
+
+
+class _PlainDelegate(SerfDelegate):
+    def local_state(self, *, join: bool) -> bytes:
+        return replace(decode_state(super().local_state(join=join)[1:]), sender="").encode()
+
+    def answer_request(self, data: bytes, exchange: Exchange, now: float) -> None:
+        return None
+
+
+class _PlainEvents(UserEvents):
+    def fire(self, name: str, payload: bytes, now: float, *, coalesce: bool, at: float) -> int:
+        event = UserEvent(self._node.event_clock.increment(), name, payload, coalesce)
+        self._store(event, now)
+        self._deliver(event, now)
+        self._node.broadcast(self._queue, event.encode(), None, now)
+        return event.ltime
+
+    def receive(self, event: UserEvent, data: bytes, source: Address | None, now: float) -> None:
+        plain = UserEvent(event.ltime, event.name, event.payload, event.coalesce)
+        super().receive(plain, data, source, now)
+
+    def merge(self, state: StateSync, now: float, *, ignore_old: bool, has_peer: bool) -> None:
+        super().merge(replace(state, stamps={}), now, ignore_old=ignore_old, has_peer=has_peer)
+
+
+class _NoPulls(Pulls):
+    def _is_capable(self, record: object) -> bool:
+        return False

@@ -1,4 +1,4 @@
-"""The calm phase: stop all faults and check the liveness invariants L1 to L9, L12 and L13.
+"""The calm phase: stop all faults and check the liveness invariants L1 to L9, L12, L13 and E2.
 
 L10 (a change wakes every blocking query) is tested with the agent.
 """
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 __all__ = ["PROMISES", "Accuracy", "Calm"]
 
 PROMISES = {
+    "E2": "all have the same events, and none pulls",
     "L1": "a dead member is failed everywhere",
     "L3": "all views agree",
     "L4": "an event is everywhere",
@@ -46,6 +47,10 @@ MOVE_TIME = 5.0
 """Seconds from the verdict on a member's old address until it is alive at the new one."""
 QUIET = 15.0
 """Seconds for which a converged pool must stay unchanged."""
+CATCH_UP = 90.0
+"""Seconds from converged views until the last pull."""
+NO_PULLS = 10.0
+"""Seconds without a pull that show that pulling has ended."""
 
 
 class Accuracy(Checker):
@@ -90,6 +95,7 @@ class Calm:
             return
         if not self._reach("L3", bounds.converge, self.agree, "not all views agree"):
             return
+        healed_at = self._world.now
         if not self._reach("L7", bounds.drain, self._is_quiet, "queues are not empty"):
             return
         self._world.run(self.bounds.spread if self._suspects() else 0)
@@ -98,6 +104,7 @@ class Calm:
         self._world.run(QUIET)
         if not self.agree():
             self._watch.violated("L3", "views diverged after converging")
+        self._catch_up(healed_at)
         for check in (self._event, self._move, self._death, self._leave):
             if self._watch.violations:
                 return
@@ -107,6 +114,23 @@ class Calm:
             self._reach("L6", bounds.reap, lambda: self._forgotten(gone), "members were not reaped")
 
     # Checks
+
+    def _catch_up(self, healed_at: float) -> None:
+        world, hosts = self._world, [host for host in self._hosts() if not host.plain]
+
+        def caught_up() -> bool:
+            heads = [
+                {ident: run.head for ident, run in host.node.event_log.runs.advertised.items()}
+                for host in hosts
+            ]
+            is_quiet = all(world.now - host.pulled_at >= NO_PULLS for host in hosts)
+            return is_quiet and all(one == heads[0] for one in heads)
+
+        left = max(healed_at + CATCH_UP + NO_PULLS - world.now, 0)
+        if self._reach("E2", left, caught_up, "members differ in their events, or still pull"):
+            self.times["E2"] = max([healed_at, *(host.pulled_at for host in hosts)]) - healed_at
+        if self._watch.deliveries is not None:
+            self._watch.deliveries.close(hosts)
 
     def _event(self) -> None:
         hosts = self._hosts()

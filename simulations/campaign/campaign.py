@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from time import perf_counter
 from typing import TYPE_CHECKING, Any
 
+from simulations.campaign.bursts import with_bursts
 from simulations.campaign.calm import Accuracy, Calm
 from simulations.campaign.checkers import CHECKERS
 from simulations.campaign.faults import Faults
@@ -57,7 +58,7 @@ COVERAGE = {
     "did_force_leave": "a failed node was removed by force-leave",
     "did_ask": "a query was asked",
     "disk_writes_failed": "a disk was full when a node wrote to it",
-    "disks_damaged": "a snapshot was damaged",
+    "disks_damaged": "a node's files were damaged",
     "restarts_with_memory": "a node was restarted with its snapshot",
     "restarts_without": "a node was restarted without its snapshot",
     "keys_rotated": "the encryption key was changed",
@@ -72,6 +73,8 @@ COVERAGE = {
     "names_moved_by_id": "a member moved to a new address with its node ID",
     "name_conflicts": "two nodes had the same name",
     "events_duplicate": "an event reached a node again",
+    "events_pulled": "a node pulled an event that it lacked",
+    "events_missed": "a node was told of events that it missed",
 }
 """The situations that a complete campaign must exercise, by counter name."""
 COMPLETE_MINUTES = 300.0
@@ -137,7 +140,7 @@ def plan_of(seed: int, minutes: float) -> tuple[Plan, str]:
         name=f"seed {seed}", nodes=nodes, seconds=seconds, settings=settings,
         encrypted=encrypted, steps=tuple(steps),
     )  # fmt: skip
-    return with_moves(plan, seed), profile
+    return with_bursts(with_moves(plan, seed), seed), profile
 
 
 def _seed_name_changes(rng: random.Random, seconds: float) -> list[Step]:

@@ -40,6 +40,7 @@ class Faults:
         self.pool = pool
         self.seed_name = SeedName(world, pool)
         self._rng = rng
+        self._plain = set(plan.names[plan.nodes - plan.plain :])
         self._key = FIRST_KEY
         self._keys = 0
         self._cuts = 0
@@ -55,8 +56,9 @@ class Faults:
     def start_node(self, name: str) -> Host:
         """Start a node of the plan's pool."""
         return self.world.add(
-            name, pool=self.pool, keyring=self._keyring(), disk=Disk(), **self.plan.settings
-        )
+            name, pool=self.pool, keyring=self._keyring(), disk=Disk(),
+            plain=name in self._plain, **self.plan.settings,
+        )  # fmt: skip
 
     def begin(self) -> None:
         """Start and join the plan's nodes, and schedule its steps."""
@@ -152,7 +154,7 @@ class Faults:
             ip = self.world.new_address() if step.new_address else None
             new = self.world.restart(
                 host, ip=ip, with_memory=step.with_memory, keyring=self._keyring(),
-                **self.plan.settings,
+                plain=host.plain, **self.plan.settings,
             )  # fmt: skip
             remembered = step.with_memory and any(new.resumed or ())
             self.world.covered["restarts_with_memory" if remembered else "restarts_without"] += 1

@@ -165,6 +165,8 @@ class Plan:
     """`gossip.Config` fields for all nodes."""
     encrypted: bool = False
     """The pool has a key."""
+    plain: int = 0
+    """How many of the last initial nodes handle events as Serf does. Only in the simulator."""
     steps: tuple[Step, ...] = ()
 
     def __post_init__(self) -> None:
@@ -172,6 +174,8 @@ class Plan:
             raise PlanError(f"nodes {self.nodes} is not between 1 and {MAX_NODES}")
         if not 0 < self.seconds <= MAX_SECONDS:
             raise PlanError(f"seconds {self.seconds} is not between 0 and {MAX_SECONDS:.0f}")
+        if not 0 <= self.plain <= self.nodes:
+            raise PlanError(f"plain {self.plain} is not between 0 and {self.nodes}")
         config = _checked_config(self.settings)
         for number, step in enumerate(self.steps):
             where = f"steps[{number}]"
@@ -254,7 +258,7 @@ class Plan:
                 raise PlanError(f"{key} is unknown; a plan has {', '.join(sorted(known))}")
         kinds: dict[str, type | tuple[type, ...]] = {
             "name": str, "nodes": int, "seconds": (int, float), "settings": dict,
-            "encrypted": bool, "steps": list,
+            "encrypted": bool, "plain": int, "steps": list,
         }  # fmt: skip
         for key, value in table.items():
             _expect(value, kinds[key], key)
@@ -269,7 +273,8 @@ class Plan:
         ]
         plan = {
             "name": self.name, "nodes": self.nodes, "seconds": self.seconds,
-            "settings": dict(self.settings), "encrypted": self.encrypted, "steps": steps,
+            "settings": dict(self.settings), "encrypted": self.encrypted, "plain": self.plain,
+            "steps": steps,
         }  # fmt: skip
         return {k: v for k, v in plan.items() if v not in ({}, [], False)}
 

@@ -54,6 +54,8 @@ def check(plan: Plan) -> None:
         raise PlanError(
             f"nodes {plan.nodes} are more than the {MAX_PROCESSES} that can be processes"
         )
+    if plan.plain:
+        raise PlanError("plain is for the simulator only")
     check_settings(plan)
     for number, step in enumerate(plan.steps):
         if reason := _IMPOSSIBLE.get(step.do):

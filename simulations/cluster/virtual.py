@@ -6,7 +6,7 @@ import json
 import random
 from typing import TYPE_CHECKING, Any
 
-from gossip.events import UserEvent
+from gossip.events import EventsMissed, UserEvent
 from simulations.campaign.faults import Faults
 from simulations.cluster.experiment import JOIN_WITHIN, SETTLE_WITHIN
 from simulations.cluster.record import Record
@@ -143,7 +143,7 @@ class _RecordedWorld(World):
             if isinstance(event, UserEvent):
                 if self._begun is not None:
                     self.record.arrived(json.loads(event.payload)["ID"], host.name, self.second)
-            else:
+            elif not isinstance(event, EventsMissed):
                 changed = True
         if changed:
             self._look(host)

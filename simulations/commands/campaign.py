@@ -21,6 +21,7 @@ from simulations.campaign.campaign import (
     run_seed,
     uncovered,
 )
+from simulations.campaign.checkers.deliveries import FIGURES
 from simulations.campaign.plan import Plan, PlanError
 from simulations.commands.terminal import (
     PLAN_FORMAT,
@@ -133,6 +134,11 @@ def table(results: Sequence[Result]) -> Iterable[str]:
         yield ""
         rows = [_times(name, results) for name in kept]
         yield from text_table(("promise", "runs", "median s", "max s"), rows, numbers=True)
+    counts = {text: sum(r.covered[name] for r in results) for name, text in FIGURES.items()}
+    if any(counts.values()):
+        yield ""
+        rows = [(text, f"{count:,}") for text, count in counts.items()]
+        yield from text_table(("deliveries of events", "count"), rows, numbers=True)
 
 
 def _totals(kind: str, results: Sequence[Result]) -> Sequence[str]:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import socket
 import time
+from random import Random
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import asyncio_dgram
 import pytest
 
+from gossip import Cluster, Config, UserEvent
 from simulations.virtual import StalledError, VirtualLoop
 from simulations.virtual.loop import START
 from simulations.virtual.wires import MAX_BACKLOG
@@ -35,6 +37,21 @@ def test_sleeping_takes_no_time() -> None:
     started = time.monotonic()
     assert run(work, limit=1e6) == START + 100_000
     assert time.monotonic() - started < 10
+
+
+def test_a_restarted_member_gets_a_new_run_and_new_cursors() -> None:
+    async def work(_loop: VirtualLoop) -> list[UserEvent]:
+        events = []
+        for _ in range(3):
+            async with Cluster(Config.lan("one"), rng=Random(1)) as cluster:
+                subscription = cluster.subscribe(kinds=(UserEvent,))
+                await cluster.fire("deploy")
+                events.append(await anext(subscription))
+        return events
+
+    events = run(work)
+
+    assert len({event.run for event in events}) == len({event.cursor for event in events}) == 3
 
 
 def test_timers_fire_in_order_and_deadlines_hold() -> None:

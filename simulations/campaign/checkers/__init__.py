@@ -1,4 +1,4 @@
-"""Checkers for the safety invariants S1 to S21 in tests/RULES.md.
+"""Checkers for the safety invariants (S and E) in tests/RULES.md.
 
 They must not know the plan that causes the faults.
 
@@ -11,6 +11,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from simulations.campaign.checkers.clocks import LTimes
+from simulations.campaign.checkers.deliveries import Deliveries
+from simulations.campaign.checkers.event_log import Cursors, EventLimits
 from simulations.campaign.checkers.limits import (
     BoundedAmplification,
     BoundedState,
@@ -47,6 +49,6 @@ CHECKERS: tuple[type[Checker], ...] = (
     OneMetaPerIncarnation, SelfAlive, UniqueName, LTimes, Events, NoForeignMember, BoundedState,
     NoForeignMessage,
     BoundedAmplification, NoPlaintextLeak, IndexMonotonic, EventsMatchTable, LeaveIsFinal,
-    NoVerdictOnTheLiving,
+    NoVerdictOnTheLiving, Deliveries, Cursors, EventLimits,
 )  # fmt: skip
 """Every safety checker; S20 is the world's own."""

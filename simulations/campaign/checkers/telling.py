@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeAlias
 
 from gossip.events import (
     MemberFailed,
@@ -24,33 +24,48 @@ if TYPE_CHECKING:
 
 __all__ = ["Events", "EventsMatchTable", "IndexMonotonic", "LeaveIsFinal"]
 
+Delivered: TypeAlias = dict[tuple[int, str, bytes], set[tuple[bytes, int] | None]]
+"""By Lamport time, name and payload: the run and number of each copy, or None without a stamp."""
+
 
 class Events(Checker):
-    """S10 and S11: an event is delivered once, and one node's events carry rising times."""
+    """S10 and S11: an event is delivered once, and one node's events carry rising times.
+
+    Equal events with different stamps are different events. E1 checks a stamped event that follows
+    its copy without a stamp.
+    """
 
     invariant = "S10"
 
     def __init__(self, watch: Watch) -> None:
         super().__init__(watch)
-        self._delivered: dict[Host, set[tuple[int, str, bytes]]] = defaultdict(set)
-        self._before: dict[str, set[tuple[int, str, bytes]]] = {}
+        self._delivered: dict[Host, Delivered] = defaultdict(dict)
+        self._before: dict[str, Delivered] = {}
         self._fired: dict[tuple[str, int], int] = {}
 
     def started(self, host: Host) -> None:
         if host.resumed is not None:
-            before = self._before.get(host.name, set())
-            self._delivered[host] = {key for key in before if key[0] <= host.resumed[1]}
+            # The log, not the snapshot, records a stamped event. A disk fault can lose its end.
+            is_whole = host.disk is None or host.disk.events_sound
+            head = host.node.event_log.runs.head
+            self._delivered[host] = {
+                key: {at for at in copies if is_whole or at is None or at[1] <= head(at[0])}
+                for key, copies in self._before.get(host.name, {}).items()
+                if key[0] <= host.resumed[1]
+            }
 
     def stopped(self, host: Host) -> None:
-        self._before[host.name] = self._delivered.pop(host, set())
+        self._before[host.name] = self._delivered.pop(host, {})
 
     def told(self, host: Host, event: Event) -> None:
         if not isinstance(event, UserEvent):
             return
         key = event.ltime, event.name, event.payload
-        if key in self._delivered[host]:
+        copies = self._delivered[host].get(key)
+        place = None if event.run is None else (event.run, event.seq or 0)
+        if copies is not None and (place is None or place in copies):
             self.violated(f"{host.name} got {event.name} at {event.ltime} twice", host.name)
-        self._delivered[host].add(key)
+        self._delivered[host].setdefault(key, set()).add(place)
 
     def fired(self, host: Host, ltime: int, name: str, payload: bytes) -> None:
         key = host.name, host.life

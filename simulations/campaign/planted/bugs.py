@@ -3,8 +3,16 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from gossip.api.seeking import Seeker
 from gossip.serf.delegate import SerfDelegate
+from gossip.serf.event_log import pulls as pulls_module
+from gossip.serf.event_log.entries import Entries
+from gossip.serf.event_log.holes import Hole
+from gossip.serf.event_log.log import EventLog
+from gossip.serf.event_log.ordering import Ordering
+from gossip.serf.event_log.twins import Twins
 from gossip.serf.lamport import LamportClock
 from gossip.serf.leave import Departure
 from gossip.serf.members import MemberRegistry
@@ -26,10 +34,16 @@ from simulations.campaign.planted.experiments import (
     CALM,
     CRASHES,
     EVENTS,
+    EXPIRED,
     FLOOD,
+    FORGETFUL,
+    LATE,
     LEAVES,
+    LOSSY,
+    MIXED,
     MOVING,
     OPEN_STRANGERS,
+    OVERTAKEN,
     PARTED,
     PAUSED,
     POISONED,
@@ -42,6 +56,7 @@ from simulations.campaign.planted.experiments import (
     SLANDERED,
     SLOWLY,
     STRANGERS,
+    STRIPPED,
     TROUBLE,
     rejecting_firewall,
     two_pools,
@@ -49,6 +64,7 @@ from simulations.campaign.planted.experiments import (
 from simulations.campaign.planted.hunt import Planted
 from simulations.campaign.planted.mistakes import (
     always_new,
+    any_cursor,
     believes_any,
     believing,
     crashes,
@@ -56,12 +72,17 @@ from simulations.campaign.planted.mistakes import (
     dies_when_told,
     for_anybody,
     forgets_only_failed,
+    from_the_beginning,
+    gives_up_at_once,
+    gives_up_in_silence,
     goes_on_in_silence,
     intent_storm,
     joins_anybody,
     left_fails,
     left_is_announced_failed,
+    never_holds,
     news_of_the_living_ignored,
+    no_digest,
     no_failed_leave,
     no_farewells,
     no_gossip_of_events,
@@ -70,6 +91,7 @@ from simulations.campaign.planted.mistakes import (
     plain_is_fine,
     replacing,
     same_incarnation,
+    same_runs,
     same_version,
     second_row,
     sets_back,
@@ -132,7 +154,7 @@ PLANTED: tuple[Planted, ...] = (
     ),
     Planted(
         "a snapshot's clocks are not resumed (R-37)", "S8",
-        replacing(Snapshot, resume=lambda _self, *_clocks: 0), CRASHES,
+        replacing(Snapshot, resume=lambda _self, *_clocks: 0), replace(CRASHES, plain=1),
     ),
     Planted(
         "a clock follows whatever it hears", "S8",
@@ -144,7 +166,7 @@ PLANTED: tuple[Planted, ...] = (
     ),
     Planted(
         "duplicates are delivered (S10)", "S10",
-        replacing(EventRing, offer=always_new), EVENTS,
+        replacing(EventRing, offer=always_new), MIXED,
     ),
     Planted(
         "two events of a node at one time (S11)", "S11",
@@ -253,6 +275,40 @@ PLANTED: tuple[Planted, ...] = (
     Planted(
         "force-leave of the dead does nothing (R-19)", "L9",
         replacing(MemberRegistry, apply_leave=no_failed_leave), CALM,
+    ),
+    Planted(
+        "events without a stamp are not remembered", "E1",
+        replacing(Twins, is_repeat=lambda _self, _event: False), STRIPPED,
+    ),
+    Planted(
+        "a run is used again after a restart", "E1",
+        replacing(EventLog, __init__=same_runs), FORGETFUL,
+    ),
+    Planted("events are not held back", "E1", replacing(Ordering, offer=never_holds), LOSSY),
+    Planted("digests are not compared", "E2", no_digest, OVERTAKEN),
+    Planted(
+        "a hole is given up without asking", "E3",
+        replacing(Hole, lost_until=gives_up_at_once), LOSSY,
+    ),
+    Planted(
+        "a newcomer fetches all old events", "E3",
+        replacing(Ordering, start_after=from_the_beginning), LATE,
+    ),
+    Planted(
+        "a cursor of a lost log is accepted", "E4",
+        replacing(Entries, position=any_cursor), FORGETFUL,
+    ),
+    Planted(
+        "members without the mark are pulled from", "E6",
+        replacing(pulls_module, is_capable=lambda _meta: True), STRIPPED,
+    ),
+    Planted(
+        "the event log is not trimmed", "E6",
+        replacing(EventLog, trim=nothing), replace(EVENTS, settings={"event_log_size": 4096}),
+    ),
+    Planted(
+        "missed events are not reported", "E7",
+        replacing(Ordering, give_up=gives_up_in_silence), EXPIRED,
     ),
 )  # fmt: skip
 """Every planted bug."""

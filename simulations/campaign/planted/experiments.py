@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from random import Random
 
 from simulations.campaign.checkers import CHECKERS
@@ -16,10 +17,16 @@ __all__ = [
     "CALM",
     "CRASHES",
     "EVENTS",
+    "EXPIRED",
     "FLOOD",
+    "FORGETFUL",
+    "LATE",
     "LEAVES",
+    "LOSSY",
+    "MIXED",
     "MOVING",
     "OPEN_STRANGERS",
+    "OVERTAKEN",
     "PARTED",
     "PAUSED",
     "POISONED",
@@ -32,6 +39,7 @@ __all__ = [
     "SLANDERED",
     "SLOWLY",
     "STRANGERS",
+    "STRIPPED",
     "TROUBLE",
     "rejecting_firewall",
     "two_pools",
@@ -88,6 +96,42 @@ EVENTS = Plan(
     steps=tuple(
         Step(at=8 + at, do="fire", nodes="random:2", payload=f"{at}", count=2) for at in range(20)
     ),
+)  # fmt: skip
+MIXED = replace(EVENTS, plain=2)
+LOSSY = replace(EVENTS, steps=(Step(at=7, do="loss", rate=0.6), *EVENTS.steps))
+STRIPPED = Plan(
+    nodes=3, seconds=50, plain=1,
+    steps=(
+        Step(at=8, do="kill", nodes="node-001"),
+        Step(at=9, do="fire", nodes="node-000", count=3),
+        Step(at=12, do="kill", nodes="node-000"),
+        Step(at=20, do="restart", nodes="node-001", with_memory=True),
+        Step(at=40, do="restart", nodes="node-000", with_memory=True),
+    ),
+)  # fmt: skip
+"""A member gets events without their stamps, and later meets their sender."""
+FORGETFUL = Plan(
+    nodes=3, seconds=20,
+    steps=(
+        Step(at=8, do="fire", nodes="node-002", payload="before", count=3),
+        Step(at=12, do="restart", nodes="node-002"),
+        Step(at=12, do="fire", nodes="node-002", payload="after", count=5),
+    ),
+)  # fmt: skip
+OVERTAKEN = Plan(
+    nodes=3, seconds=30, settings={"event_buffer": 8},
+    steps=(
+        Step(at=8, do="kill", nodes="node-002"),
+        Step(at=9, do="fire", nodes="node-000", count=3),
+        Step(at=12, do="fire", nodes="node-001", count=8),
+        Step(at=25, do="restart", nodes="node-002", with_memory=True),
+    ),
+)  # fmt: skip
+"""All events of one sender leave the ring while a member is down."""
+EXPIRED = replace(OVERTAKEN, settings={"event_buffer": 8, "event_retention": 5.0})
+LATE = Plan(
+    nodes=3, seconds=20,
+    steps=(Step(at=8, do="fire", nodes="first:1", count=3), Step(at=15, do="join", nodes="late")),
 )  # fmt: skip
 CRASHES = Plan(
     nodes=4, seconds=60,

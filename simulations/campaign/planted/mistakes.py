@@ -7,6 +7,10 @@ from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
 from gossip.events import MemberFailed, MemberLeft, MemberStatus
+from gossip.serf.event_log.entries import check_cursor
+from gossip.serf.event_log.log import EventLog
+from gossip.serf.event_log.ordering import Outcome
+from gossip.serf.event_log.runs import Runs
 from gossip.serf.intents import Intents
 from gossip.serf.lamport import LamportClock
 from gossip.serf.members import MemberRegistry
@@ -24,11 +28,16 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from contextlib import ExitStack
 
+    from gossip.config import Config
+    from gossip.serf.event_log.entries import Entries
+    from gossip.serf.event_log.holes import Hole
+    from gossip.serf.event_log.ordering import Ordering
     from gossip.serf.members import SerfMember
     from gossip.swim.members import Record
     from gossip.swim.probe import Prober
     from gossip.swim.suspicion import Suspicions
     from gossip.wire.messages import Alive, Dead, Suspect
+    from gossip.wire.user_event import Stamp, UserEvent
 
 
 def replacing(owner: object, **attributes: object) -> Callable[[ExitStack], None]:
@@ -65,6 +74,7 @@ _handle_ping = Responder.handle_ping
 _witness = LamportClock.witness
 _set = MemberRegistry._set  # noqa: SLF001 - the pieces to be replaced are mostly private
 _offer = EventRing.offer
+_init_log = EventLog.__init__
 
 
 def news_of_the_living_ignored(
@@ -216,6 +226,7 @@ def forgets_only_failed(self: MemberRegistry, now: float) -> None:
 
 def no_gossip_of_events(stack: ExitStack) -> None:
     replacing(EventRing, snapshot=lambda _self: [])(stack)
+    no_digest(stack)
     broadcast = Node.broadcast
 
     def silent(self: Node, queue: Any, *args: Any, **options: Any) -> None:
@@ -223,6 +234,39 @@ def no_gossip_of_events(stack: ExitStack) -> None:
             broadcast(self, queue, *args, **options)
 
     replacing(Node, broadcast=silent)(stack)
+
+
+def no_digest(stack: ExitStack) -> None:
+    replacing(Runs, covers=lambda _self, _digest: True)(stack)
+
+
+def same_runs(self: EventLog, config: Config, nonce: bytes) -> None:
+    _init_log(self, config, b"")
+
+
+def never_holds(
+    self: Ordering, event: UserEvent, stamp: Stamp, last_at: float, now: float, **_options: bool
+) -> Outcome:
+    self._advance(event, stamp, last_at, now)
+    return Outcome.ACCEPTED
+
+
+def gives_up_at_once(self: Hole, needed: int, now: float, *, origin_lives: bool) -> int:
+    return self.known
+
+
+def from_the_beginning(self: Ordering, run: bytes, seq: int, now: float) -> None:
+    self._log.settled = True
+
+
+def gives_up_in_silence(self: Ordering, run: bytes, until: int, now: float) -> None:
+    hole = self.holes[run]
+    self._runs.advance(run, hole.origin, min([until + 1, *hole.held]) - 1, now)
+    self._release(run, hole, now)
+
+
+def any_cursor(self: Entries, cursor: str) -> int:
+    return min(check_cursor(cursor)[1], self.end)
 
 
 def plain_is_fine(stack: ExitStack) -> None:

@@ -40,7 +40,7 @@ def test_g01_twenty_pools_keep_every_invariant_and_recover_from_faults(
     failures = ["\n".join([r.replay, *r.violations[:3], *r.trace]) for r in results if r.violations]
     assert not failures, "\n\n".join(failures)
     assert set(uncovered(results)) <= RARE, "a fault never happened"
-    assert any({"L1", "L3", "L4", "L5", "L7", "L8", "L9"} <= r.times.keys() for r in results)
+    assert any({"E2", "L1", "L3", "L4", "L5", "L7", "L8", "L9"} <= r.times.keys() for r in results)
 
 
 @pytest.mark.parametrize("bug", PLANTED, ids=lambda bug: bug.name)
@@ -56,6 +56,7 @@ def test_g02_there_are_bugs_for_every_invariant_that_is_checked() -> None:
 
     assert len(PLANTED) >= 30
     assert caught >= {f"S{n}" for n in (*range(1, 19), 20)} | {f"L{n}" for n in range(1, 10)}
+    assert caught >= {"E1", "E2", "E3", "E4", "E6", "E7"}
 
 
 @pytest.mark.parametrize("hash_seed", ["1", "4242"])

@@ -1,0 +1,41 @@
+"""Bursts of user events during a plan's faults, small event logs, and members without a log."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from random import Random
+from typing import TYPE_CHECKING
+
+from simulations.campaign.plan import Step
+
+if TYPE_CHECKING:
+    from simulations.campaign.plan import Plan
+
+__all__ = ["with_bursts"]
+
+ABSENCES = frozenset({"cut", "partition", "kill", "leave", "pause", "loss"})
+"""The faults that make a member miss gossip."""
+DELIVERIES = 2500
+"""Events times members that the bursts of one plan may cost."""
+LOGS: tuple[dict[str, float], ...] = (
+    {}, {}, {}, {"event_log_size": 8192}, {"event_retention": 10.0}, {"event_retention": 0.0},
+)  # fmt: skip
+
+
+def with_bursts(plan: Plan, seed: int) -> Plan:
+    """Add events to a plan, and keep its other steps."""
+    rng = Random(f"bursts {seed}")
+    # A small ring lets a short burst overflow it, as thousands of events do by default.
+    settings = plan.settings | rng.choice(LOGS) | rng.choice(({}, {"event_buffer": 32}))
+    plain = rng.randint(1, plan.nodes // 2) if plan.nodes > 1 and rng.random() < 0.3 else 0
+    faults = [step for step in plan.steps if step.do in ABSENCES]
+    steps, left = list(plan.steps), DELIVERIES // plan.nodes
+    for number, fault in enumerate(rng.sample(faults, len(faults))):
+        senders, count = rng.choice((1, 2)), rng.choice((3, 20, 60))
+        at = fault.at + rng.uniform(0, min(fault.seconds or 5, 20))
+        if senders * count <= left and at < plan.seconds:
+            left -= senders * count
+            who = f"random:{senders}"
+            steps.append(Step(at=at, do="fire", nodes=who, payload=f"{number}", count=count))
+    steps.sort(key=lambda step: step.at)
+    return replace(plan, settings=settings, plain=plain, steps=tuple(steps))

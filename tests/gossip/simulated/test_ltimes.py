@@ -18,10 +18,10 @@ FAR = 10**6
 
 
 def leaping_pool() -> tuple[World, Watch, Host]:
-    """Two nodes. The second has a snapshot and just received an event far ahead."""
+    """Two nodes. The second has a snapshot but no event log, and just received an event far ahead."""
     watch = Watch(CHECKERS)
     world = World(1, watch=watch)
-    one, two = world.add("one"), world.add("two", disk=Disk())
+    one, two = world.add("one"), world.add("two", disk=Disk(), plain=True)
     world.join(two, one)
     world.fire(one, "early")
     world.run(3)
@@ -38,7 +38,7 @@ def test_unsaved_clock_jump_may_be_lost_in_a_kill() -> None:
 
     world.kill(two)
     two.disk.data = before  # lose the whole last write, not a random part
-    again = world.restart(two, with_memory=True)
+    again = world.restart(two, with_memory=True, plain=True)
 
     assert again.node.event_clock.time < FAR
     assert watch.violations == []
@@ -54,7 +54,7 @@ def test_clock_jump_must_persist_once_there_was_time_to_save_it(*, forgetful: bo
     world.kill(two)
     if forgetful:
         two.disk.data = before
-    again = world.restart(two, with_memory=True)
+    again = world.restart(two, with_memory=True, plain=True)
 
     assert (again.node.event_clock.time < FAR) is forgetful
     assert [violation.invariant for violation in watch.violations] == ["S8"] * forgetful

@@ -197,6 +197,7 @@ class Node:
         local, late = self._local_clock.enter(now, self.membership.timers.next_at())
         if late:
             self.membership.stalled(late, local)
+            self.event_log.runs.stalled(late, local)
         return local
 
     def receive_packet(self, data: bytes, addr: Address, now: float) -> None:

@@ -23,6 +23,8 @@ __all__ = ["ADVERTISED_FOR", "MAX_ADVERTISED", "Run", "Runs"]
 ADVERTISED_FOR = 72 * 3600.0
 """Seconds after a run's last event for which members are told that they missed it."""
 MAX_ADVERTISED = 8192
+LONG_STALL = 6 * 3600.0
+"""Seconds from which a stall counts towards the age of runs."""
 KNOWN_DIGESTS = 1024
 """Digests kept that need no pull."""
 
@@ -108,6 +110,21 @@ class Runs:
         if (run := runs.get(ident)) and seq > run.expired:
             runs[ident] = Run(run.origin, run.head, seq, run.last_at)
             self.changed[ident] = None
+
+    def stalled(self, seconds: float, now: float) -> None:
+        """Age all runs by a long stall, as by a downtime. Local time does not count it.
+
+        We would otherwise advertise runs that the others have forgotten meanwhile.
+        """
+        if seconds < LONG_STALL:
+            return
+        seconds = min(seconds, ADVERTISED_FOR)
+        for runs in (self.advertised, self._remembered):
+            for ident, run in runs.items():
+                runs[ident] = run._replace(last_at=run.last_at - seconds)
+                self.changed[ident] = None
+        self._by_age = sorted((run.last_at, ident) for ident, run in self.advertised.items())
+        self.trim(now)
 
     def trim(self, now: float) -> None:
         """Stop advertising old runs, and forget very old ones."""

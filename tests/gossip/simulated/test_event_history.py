@@ -7,6 +7,7 @@ import pytest
 from gossip.events import Gap, UserEvent
 from gossip.serf.event_log.runs import MAX_ADVERTISED
 from gossip.wire.user_event import stamped
+from simulations.world.network import Rejection
 from tests.support.event_pools import EventPool, Host, missed, numbers, payloads
 
 DAY = 24 * 3600.0
@@ -119,6 +120,24 @@ def test_a_member_that_was_down_for_seven_days_brings_no_old_event_back() -> Non
 
     pool.run(70)
     assert (numbers(other, sender), missed(other), payloads(back)) == (list(range(5)), [], [])
+
+
+def test_a_member_that_was_paused_for_seven_days_brings_no_old_event_back() -> None:
+    pool = EventPool(**HOURLY)
+    sender, other = pool.members(2)
+    pool.burst(sender, 5)
+    pool.run(1)
+    pool.network.firewall = lambda *_ends: Rejection.ICMP
+    pool.pause(sender, 7 * DAY)
+    pool.run(7 * DAY + 1)
+    pool.network.firewall = None
+
+    pool.join(sender, other)
+    pool.run(10)
+    pool.burst(sender, 1, first=5)
+
+    pool.run(70)
+    assert (numbers(other, sender), missed(other)) == (list(range(6)), [])
 
 
 def hear_of_runs(pool: EventPool, host: Host, count: int) -> None:

@@ -70,7 +70,12 @@ class Cursors(Checker):
                 cursor.may_be_lost = True
                 cursor.is_lost |= cursor.position > kept
         reader.disk = None if host.plain else disk
-        call_before(entries, "append", lambda new, _now: new.cursor and reader.entries.append(new))
+
+        def appending(entry: Entry, _now: float) -> None:
+            if entry.cursor is not None:
+                reader.entries.append(entry)
+
+        call_before(entries, "append", appending)
 
     def stopped(self, host: Host) -> None:
         self.audit(host)

@@ -41,6 +41,12 @@ def step(**fields: Any) -> dict[str, Any]:
     return {"at": 1, "do": "kill", "nodes": "all"} | fields
 
 
+def test_a_plan_cannot_have_more_plain_members_than_nodes() -> None:
+    assert Plan.parse({"nodes": 3, "plain": 3}).to_dict()["plain"] == 3
+    with pytest.raises(PlanError, match="plain 4 is not between 0 and 3"):
+        Plan.parse({"nodes": 3, "plain": 4})
+
+
 def test_a_toml_file_is_a_plan(tmp_path: Path) -> None:
     path = tmp_path / "plan.toml"
     path.write_text(TOML)

@@ -64,8 +64,6 @@ USER = bytes((MessageType.USER,))
 class _Join:
     """Announces a join once, after the first of its exchanges has succeeded."""
 
-    _then: Callable[[Exchange, float], None] | None = None
-
     def __init__(self, node: Node, then: Callable[[Exchange, float], None] | None = None) -> None:
         self._node = node
         self._then = then
@@ -199,6 +197,7 @@ class Node:
         local, late = self._local_clock.enter(now, self.membership.timers.next_at())
         if late:
             self.membership.stalled(late, local)
+            self.event_log.runs.stalled(late, local)
         return local
 
     def receive_packet(self, data: bytes, addr: Address, now: float) -> None:

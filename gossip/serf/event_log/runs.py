@@ -23,6 +23,8 @@ __all__ = ["ADVERTISED_FOR", "MAX_ADVERTISED", "Run", "Runs"]
 ADVERTISED_FOR = 72 * 3600.0
 """Seconds after a run's last event for which members are told that they missed it."""
 MAX_ADVERTISED = 8192
+LONG_STALL = 6 * 3600.0
+"""Seconds from which a stall counts towards the age of runs."""
 KNOWN_DIGESTS = 1024
 """Digests kept that need no pull."""
 
@@ -75,6 +77,17 @@ class Runs:
         run = self.advertised.get(ident) or self._remembered.get(ident)
         return run.head if run else 0
 
+    def may_have_forgotten(self, ident: bytes, last_at: float) -> bool:
+        """Whether an unknown run is older than all remembered ones, and there is no room for more.
+
+        A member that was away while many runs began still advertises such runs.
+        """
+        return (
+            len(self._remembered) >= MAX_ADVERTISED
+            and last_at < next(iter(self._remembered.values())).last_at
+            and self.get(ident) is None
+        )
+
     def advance(self, ident: bytes, origin: str, head: int, last_at: float) -> None:
         """Move a run's head. Call `trim` afterwards."""
         expired = 0
@@ -97,6 +110,21 @@ class Runs:
         if (run := runs.get(ident)) and seq > run.expired:
             runs[ident] = Run(run.origin, run.head, seq, run.last_at)
             self.changed[ident] = None
+
+    def stalled(self, seconds: float, now: float) -> None:
+        """Age all runs by a long stall, as by a downtime. Local time does not count it.
+
+        We would otherwise advertise runs that the others have forgotten meanwhile.
+        """
+        if seconds < LONG_STALL:
+            return
+        seconds = min(seconds, ADVERTISED_FOR)
+        for runs in (self.advertised, self._remembered):
+            for ident, run in runs.items():
+                runs[ident] = run._replace(last_at=run.last_at - seconds)
+                self.changed[ident] = None
+        self._by_age = sorted((run.last_at, ident) for ident, run in self.advertised.items())
+        self.trim(now)
 
     def trim(self, now: float) -> None:
         """Stop advertising old runs, and forget very old ones."""

@@ -165,7 +165,9 @@ class Dispatcher:
             await self._prepare_filter(route, call)
         if route.check is not None:
             route.check(call)
-        if route.blocks and call.parameters and call.waits:
+        if call.parameters and (
+            (route.blocks and call.waits) or (route.blocks_on_wait and call.get("wait"))
+        ):
             with self._gate.blocking_slot():
                 return await self._serve(route, call)
         if not route.writes:

@@ -29,6 +29,7 @@ OURS = frozenset(
         "/v1/agent/query/",
         "/v1/agent/record",
         "/v1/agent/stream",
+        "/v1/event/feed",
         "/v1/event/stream",
         "/v1/internal/acl",
         "/v1/internal/overview/catalog",

@@ -67,6 +67,7 @@ reserved_times = Private("_reserved")  # Snapshot
 
 cluster_stats = Private("_stats")  # Cluster
 datagrams = Private("_driver._datagrams")  # Cluster
+driver = Private("_driver")  # Cluster
 own_address = Private("_own_address")  # Cluster
 recorder = Private("_recorder")  # Cluster
 subscriptions = Private("_subscriptions")  # Cluster

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+from datetime import UTC, datetime
 from functools import cache, partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
@@ -15,11 +16,16 @@ from agent.http.error_responses import HttpError
 from agent.http.query import blocking, parse_truth
 from agent.http.unsupported import REMOTE_EXEC
 from agent.watches.progress import MISSED_HEADER, POSITION_HEADER
+from gossip.consul_events import fired_event
+from gossip.events import EventsMissed, Gap
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-__all__ = ["render_event", "routes"]
+    from agent.acl.rights import Rights
+    from gossip.serf.event_log.entries import Entry
+
+__all__ = ["render_entry", "render_event", "routes"]
 
 
 def routes() -> tuple[Route, ...]:
@@ -157,3 +163,27 @@ def render_event(event: UserEvent) -> dict[str, Any]:
         "Version": event.version,
         "LTime": event.ltime,
     }
+
+
+def render_entry(entry: Entry, event: UserEvent | None, rights: Rights | None) -> dict[str, Any]:
+    """Render an entry of the log. `event` is its decoded form, if the caller has that."""
+    if isinstance(entry, Gap):
+        return {"Cursor": entry.cursor, "Kind": "gap", "Count": entry.missed or None}
+    shows_origin = entry.run and (rights is None or rights.reads("node", entry.origin or ""))
+    sender = {
+        "Origin": entry.origin if shows_origin else None,
+        "Run": entry.run.hex() if entry.run else None,
+    }
+    if isinstance(entry, EventsMissed):
+        numbers = {"First": entry.first, "Last": entry.last, "Count": entry.count}
+        return {"Cursor": entry.cursor, "Kind": "missed", **sender, **numbers}
+    fields = render_event(event or fired_event(entry))
+    stamp = {"Seq": entry.seq, "FiredAt": _moment(entry.fired_at)}
+    return {"Cursor": entry.cursor, "Kind": "event", **fields, **sender, **stamp}
+
+
+def _moment(seconds: float | None) -> str | None:
+    if seconds is None:
+        return None
+    moment = datetime.fromtimestamp(seconds, UTC)
+    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")

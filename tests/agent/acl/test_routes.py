@@ -99,7 +99,7 @@ CASES = [
     ),
     Case("PUT agent/query/load", "event:write"),
     Case("PUT event/fire/deploy", "event:write"),
-    Case("GET event/list", "event:read", "deploy"),
+    *(Case(f"GET event/{path}", "event:read", "deploy") for path in ("list", "feed")),
     Case("PUT catalog/register", "node:write", body=NODE | {"Check": {"Name": "c"}}),
     Case("PUT catalog/register", "service:write", body=NODE | {"Service": {"Service": "db"}}),
     Case("PUT catalog/deregister", "node:write", body={"Node": "far"}),

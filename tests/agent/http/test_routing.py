@@ -167,6 +167,7 @@ METHODS = {
     "/v1/agent/service/deregister/": "PUT,GET,POST",
     "/v1/agent/service/maintenance/": "PUT",
     "/v1/event/fire/": "PUT",
+    "/v1/event/feed": "GET,HEAD",
     "/v1/event/list": "GET,HEAD",
     "/v1/event/stream": "GET,HEAD",
     "/v1/agent/stream": "GET,HEAD",

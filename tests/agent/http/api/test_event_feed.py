@@ -1,0 +1,152 @@
+"""/v1/event/feed"""
+
+import asyncio
+import json
+import time
+from datetime import datetime
+
+import pytest
+
+from agent.http.api import event_feed
+from agent.http.gate import GateLimits
+from tests.support.agents import eventually, running
+from tests.support.event_logs import miss, receive_plain
+from tests.support.forwarding import KEY, server
+
+FEED = "/v1/event/feed"
+
+
+async def page(agent, query=""):
+    answer = await agent.get(f"{FEED}?{query}")
+    assert answer.status == 200, answer.text
+    return answer.json["Entries"], answer.json["Cursor"]
+
+
+async def fire(agent, *names):
+    for name in names:
+        await agent.agent.user_events.fire(name)
+
+
+def names(entries):
+    return [entry.get("Name", entry["Kind"]) for entry in entries]
+
+
+async def test_each_kind_of_entry_has_its_fields(one):
+    await one.put("/v1/event/fire/deploy", b"v2")
+    await one.put("/v1/event/fire/filtered?node=other")
+    await receive_plain(one, 9, "plain")
+    await miss(one, "web-1", 3, 7)
+    (stamped, plain, missed), cursor = await page(one)
+    listed = (await one.get("/v1/event/list")).json
+
+    assert stamped.items() >= (listed[0] | {"Kind": "event", "Origin": "one", "Seq": 1}).items()
+    assert len(bytes.fromhex(stamped["Run"])) == 8
+    assert 0 < datetime.fromisoformat(stamped["FiredAt"]).timestamp() <= time.time() + 1
+    assert plain == listed[1] | {"Cursor": plain["Cursor"], "Kind": "event"} | dict.fromkeys(
+        ("Origin", "Run", "Seq", "FiredAt")
+    )
+    assert missed == {
+        "Cursor": cursor,
+        "Kind": "missed",
+        "Origin": "web-1",
+        "Run": "07" * 8,
+        "First": 3,
+        "Last": 7,
+        "Count": 5,
+    }
+    assert names((await page(one, "name=plain"))[0]) == ["plain", "missed"]
+
+
+async def test_a_cursor_survives_a_restart_and_a_foreign_one_gives_a_gap(tmp_path):
+    async with running(data_dir=str(tmp_path)) as agent:
+        _, empty = await page(agent)
+        await fire(agent, "a", "b", "c")
+        first, cursor = await page(agent, "limit=2")
+    async with running(data_dir=str(tmp_path)) as agent:
+        await fire(agent, "d")
+        assert names(first) + names((await page(agent, f"after={cursor}"))[0]) == list("abcd")
+        assert names((await page(agent, f"after={empty}"))[0]) == list("abcd")
+    async with running() as agent:
+        await fire(agent, "e")
+        entries, _ = await page(agent, f"after={cursor}")
+        assert (names(entries), entries[0]["Count"]) == (["gap", "e"], None)
+
+
+async def test_a_gap_counts_the_entries_that_expired():
+    async with running(event_log_size=1024) as agent:
+        _, cursor = await page(agent)
+        await fire(agent, *"abcde")
+        entries, _ = await page(agent, f"after={cursor}")
+        assert (names(entries), entries[0]["Count"]) == (["gap", "c", "d", "e"], 2)
+
+
+async def test_a_page_ends_at_its_size(one, monkeypatch):
+    await fire(one, *"abc")
+    monkeypatch.setattr(event_feed, "PAGE_BYTES", 400)
+    entries, cursor = await page(one)
+    assert (names(entries), names((await page(one, f"after={cursor}"))[0])) == (["a", "b"], ["c"])
+
+
+async def test_a_scan_passes_other_names_and_lets_other_tasks_run(one, monkeypatch):
+    monkeypatch.setattr(event_feed, "BATCH", 2)
+    await fire(one, *"aaaaaba")
+    feed, turns = one.agent.cluster.feed, []
+    read = feed.read
+
+    def noting(*arguments):
+        turns.append("read")
+        asyncio.get_running_loop().call_soon(turns.append, "other")
+        return read(*arguments)
+
+    monkeypatch.setattr(feed, "read", noting)
+    entries, cursor = await page(one, "name=b")
+    assert (names(entries), cursor) == (["b"], feed.end)
+    assert turns == ["read", "other"] * 4
+
+
+async def test_a_wait_takes_a_slot_and_ends_with_an_event_of_its_name():
+    async with running(limits=GateLimits(blocking=1)) as agent:
+        await fire(agent, "b")
+        assert (await page(agent, "after=now&wait=10ms"))[0] == []
+        waiting = asyncio.create_task(page(agent, "after=now&name=b&wait=1m"))
+        await eventually(lambda: agent.http.gate.blocked)
+        assert (await agent.get(f"{FEED}?after=now&wait=1m")).status == 429
+        assert (await page(agent, "after=now"))[0] == []
+        await fire(agent, "a", "b")
+        assert [entry["Seq"] for entry in (await waiting)[0]] == [3]
+
+
+@pytest.mark.parametrize(
+    "query", ["after=7", "after=%ff", "limit=0", "limit=-1", "limit=x", "wait=soon", "filter=a"]
+)
+async def test_malformed_input_is_400(one, query):
+    assert (await one.get(f"{FEED}?{query}")).status == 400
+
+
+async def test_blocking_the_list_blocks_the_feed():
+    async with running(http_config={"block_endpoints": ("/v1/event/list",)}) as agent:
+        assert (await agent.get(FEED)).status == 403
+
+
+async def test_a_token_limits_events_and_origins_also_after_a_wait():
+    acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
+    async with server("lead", "dc1", KEY, dev=True, **acls) as lead:
+
+        async def allow(rules):
+            body = json.dumps({"ID": "t", "Rules": rules}).encode()
+            assert (await lead.put("/v1/acl/update?token=master", body)).status == 200
+
+        await eventually(lambda: lead.store.catalog.instances("consul"))
+        await allow('event "a" { policy = "read" } node "web" { policy = "read" }')
+        await fire(lead, "a", "b")
+        await miss(lead, "web-1", 1, 1)
+        await miss(lead, "db-1", 1, 1)
+        entries, _ = await page(lead, "token=t")
+        assert names(entries) == ["a", "missed", "missed"]
+        assert [entry["Origin"] for entry in entries] == [None, "web-1", None]
+
+        waiting = asyncio.create_task(page(lead, "token=t&after=now&wait=1m"))
+        await eventually(lambda: lead.http.gate.blocked)
+        await allow('event "b" { policy = "read" }')
+        await fire(lead, "a", "b")
+        assert names((await waiting)[0]) == ["b"]

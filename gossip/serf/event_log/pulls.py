@@ -119,8 +119,17 @@ class Pulls:
     # Members
 
     def has_peer(self) -> bool:
-        """Whether a live member can answer a pull."""
-        return any(map(self._is_capable, self._node.membership.table))
+        """Whether another member can answer a pull, now or when it returns.
+
+        A failed member counts: the push/pull that ends a partition arrives before it has refuted.
+        """
+        membership = self._node.membership
+        return any(
+            record.status is not Status.LEFT
+            and record is not membership.own
+            and is_capable(record.info.meta)
+            for record in membership.table
+        )
 
     def _is_capable(self, record: Record) -> bool:
         return (

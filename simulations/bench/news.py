@@ -40,7 +40,7 @@ class News:
 
 _LOG = re.compile(
     rb"(?:(?<!wan: )serf: EventMember|(?<!agent\.wan): Member)(?P<change>Join|Leave|Left|Failed)(?:ed)?(?::| member=) ?(?P<member>[^\s/=]+)"
-    rb"|(?:Received event: user-event: |new event: event_name=|agent: event name=)(?P<event>\S+)"
+    rb"|(?:Received event: user-event: |new event: event_name=|(?:agent|user_events): event name=)(?P<event>\S+)"
     rb"|memberlist: Suspect (?P<suspect>\S+) has failed"
 )
 _VIEW = {Kind.JOINED, Kind.LEFT, Kind.FAILED}

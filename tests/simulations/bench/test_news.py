@@ -23,7 +23,7 @@ CONSUL = (
 OURS = (
     b"2026-01-01T01:14:03.000Z [INFO]  agent.wan: MemberJoined member=a.dc1 address=127.0.0.1\n"
     b"2026-01-01T01:14:04.000Z [INFO]  agent.lan: MemberJoined member=a address=127.0.0.1\n"
-    b"2026-01-01T01:14:05.000Z [DEBUG] agent.agent: event name=deploy id=7facadcd\n"
+    b"2026-01-01T01:14:05.000Z [DEBUG] agent.events.user_events: event name=deploy id=7facadcd\n"
     b"2026-01-01T01:14:06.000Z [INFO]  agent.lan: MemberFailed member=a address=127.0.0.1\n"
     b"2026-01-01T01:14:07.000Z [INFO]  agent.lan: MemberLeft member=b address=127.0.0.1\n"
     b"2026-01-01T01:14:08.000Z [INFO]  agent.lan: MemberUpdated member=b address=127.0.0.1\n"

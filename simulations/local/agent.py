@@ -184,3 +184,9 @@ class LocalAgent:
         for event in events:
             event["Payload"] = base64.b64decode(event["Payload"] or "")
         return events, answer.index
+
+    async def feed(self, after: str = "") -> tuple[list[dict[str, Any]], str]:
+        """One page of the event log, and the cursor behind it. An empty `after` is the log's start."""
+        query = f"?{urlencode({'after': after})}" if after else ""
+        page = (await self.call("GET", f"/v1/event/feed{query}")).json()
+        return page["Entries"], page["Cursor"]

@@ -1,4 +1,4 @@
-"""Kills a node at random moments and restarts it from its snapshot while events are fired.
+"""Kills a node or an agent at random moments and restarts it from its files while events are fired.
 
-It must not know the simulator or the agent.
+It must not know the simulator, and knows the agent only as a program.
 """

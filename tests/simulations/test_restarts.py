@@ -1,4 +1,4 @@
-"""A real process, killed at random instants and started again with its snapshot."""
+"""A real process, killed at random instants and started again with its files."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from gossip import Cluster, Config
 from simulations.restarts.cycles import Life, Report, Seen, check_life, run_cycles
+from simulations.restarts.feed import check_feed, kill_agent
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -24,6 +25,25 @@ async def test_r37_g18_kills_never_redeliver_persisted_events_or_corrupt_the_sna
     assert report.cycles == CYCLES
     assert report.events > 5 * CYCLES, "it showed something"
     assert report.worst_rejoin <= 35
+
+
+async def test_a_killed_agent_loses_repeats_and_reorders_no_event(tmp_path: Path) -> None:
+    report = await kill_agent(6, tmp_path, seed=1)
+
+    assert report.wrong == []
+    assert all(report.accepted.values()), "both senders fired"
+
+
+def test_feed_check_detects_notices_losses_repeats_and_disorder() -> None:
+    a, b = (
+        {"Kind": "event", "Name": name, "Run": "r", "Seq": seq} for seq, name in enumerate("ab", 1)
+    )
+
+    assert check_feed([a, b], "ab") == []
+    assert "a notice" in check_feed([{"Kind": "gap"}, a, b], "ab")[0]
+    assert "missing" in check_feed([a], "ab")[0]
+    assert "repeated" in check_feed([a, b, b | {"Run": None}], "ab")[0]
+    assert "follows" in check_feed([b, a], "ab")[0]
 
 
 def test_check_detects_redelivered_events() -> None:

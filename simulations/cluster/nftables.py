@@ -32,8 +32,8 @@ if TYPE_CHECKING:
 __all__ = ["Among", "Rule", "replace_rules"]
 
 _DROP, _ACCEPT = 0, 1
-_FORWARD = 2
-_TABLE, _CHAIN = b"experiment\0", b"forward\0"
+_INPUT, _FORWARD = 1, 2
+_TABLE, _CHAIN = b"experiment\0", b"faults\0"
 _REGISTER: Final = 1
 _SOURCE_OFFSET, _TARGET_OFFSET = 12, 16
 """Offsets of the addresses in an IPv4 header."""
@@ -59,12 +59,15 @@ class Rule:
     target: Among | None = None
     udp_only: bool = False
     rate: float = 1.0
+    port: int | None = None
+    """Limits the rule to this destination port."""
 
 
-def replace_rules(rules: Sequence[Rule], *, passing: str = "") -> None:
+def replace_rules(rules: Sequence[Rule], *, passing: str = "", local: bool = False) -> None:
     """Replace the rules for packets that this network namespace forwards.
 
     Packets leaving through interface `passing` are exempt, since they are filtered on return.
+    With `local`, the rules apply to the packets that the namespace receives, as on its loopback.
 
     Raises:
         OSError: the kernel rejected the change. The previous rules stay in force.
@@ -74,7 +77,7 @@ def replace_rules(rules: Sequence[Rule], *, passing: str = "") -> None:
     changes.add(NEW_TABLE, table)  # so that there is one to delete
     changes.add(DELETE_TABLE, table, flags=0)
     changes.add(NEW_TABLE, table)
-    hook = nest(4, number(1, _FORWARD), number(2, 0))
+    hook = nest(4, number(1, _INPUT if local else _FORWARD), number(2, 0))
     changes.add(
         NEW_CHAIN,
         table,
@@ -148,6 +151,9 @@ def _judged(rule: Rule, sets: dict[frozenset[str], int]) -> Iterator[bytes]:
                 number(4, identity),
                 number(5, int(side.all_but)),
             )
+    if rule.port is not None:  # bytes 2 and 3 of the UDP or TCP header
+        yield expression(b"payload", number(1, _REGISTER), number(2, 2), number(3, 2), number(4, 2))
+        yield _equals(struct.pack(">H", rule.port))
     if rule.udp_only:
         yield expression(b"meta", number(2, _L4_PROTOCOL), number(1, _REGISTER))
         yield _equals(bytes([socket.IPPROTO_UDP]))

@@ -13,7 +13,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from simulations.bench.news import Kind
-from simulations.bench.participant import SYSTEMS, Participant
+from simulations.bench.participant import (
+    OBSERVED,
+    RELEASE,
+    SYSTEMS,
+    AgentParticipant,
+    Participant,
+    SerfParticipant,
+)
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 
@@ -45,6 +52,12 @@ class Lab:
     """The packet counter. None without a private network namespace."""
     payload: bytes = b"x" * 30
     """The event payload. With a nine-letter name, a Serf message is about 72 bytes."""
+    release: Sequence[str] = ()
+    """The command that starts an agent of the system `RELEASE`."""
+    arguments: Sequence[str] = OBSERVED
+    """Further arguments of our agent and of that release."""
+    snapshots: bool = False
+    """Whether Serf agents keep a snapshot, from which they rejoin after a restart."""
 
     def read_traffic(self, receivers: Iterable[Participant] | None = None) -> Traffic | None:
         """Return the traffic so far, or None without a counter. `receivers` filters UDP."""
@@ -66,7 +79,7 @@ class Lab:
             try:
                 for number in range(1, (size or self.size) + 1):
                     kind = beside if beside and number % 2 else system
-                    participant = SYSTEMS[kind](f"{kind}-{number}", ports, Path(folder))
+                    participant = self._participant(kind, f"{kind}-{number}", ports, Path(folder))
                     participants.append(participant)
                     if self.traffic:
                         self.traffic.add_port(participant.gossip[1])
@@ -81,6 +94,15 @@ class Lab:
                 raise
             finally:
                 await asyncio.gather(*(participant.close() for participant in participants))
+
+    def _participant(self, kind: str, name: str, ports: Ports, folder: Path) -> Participant:
+        if kind == RELEASE:
+            return AgentParticipant(name, ports, folder, self.release, self.arguments)
+        if kind == "agent":
+            return AgentParticipant(name, ports, folder, arguments=self.arguments)
+        if kind == "serf" and self.snapshots:
+            return SerfParticipant(name, ports, folder, snapshot=True)
+        return SYSTEMS[kind](name, ports, folder)
 
 
 @dataclass

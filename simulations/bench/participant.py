@@ -19,13 +19,17 @@ from simulations.peers.consul import ConsulAgent
 from simulations.peers.serf import SerfAgent
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
     from pathlib import Path
 
     from simulations.local.ports import Ports
 
-__all__ = ["SYSTEMS", "Participant"]
+__all__ = ["OBSERVED", "RELEASE", "SYSTEMS", "Participant"]
 
+RELEASE = "release"
+"""The system that stands for another release of our agent."""
+OBSERVED = ("-log-level=debug",)
+"""The arguments with which our agent logs each user event."""
 START_WITHIN = 20.0
 CONNECTIONS = 64
 """Concurrent requests per agent. Consul allows 200 connections per client."""
@@ -65,7 +69,7 @@ class Participant(ABC):
 class SerfParticipant(Participant):
     """A genuine Serf agent, driven through its RPC."""
 
-    def __init__(self, name: str, ports: Ports, folder: Path) -> None:
+    def __init__(self, name: str, ports: Ports, folder: Path, *, snapshot: bool = False) -> None:
         self.news = NewsFeed(log_news)
         self._agent = SerfAgent(
             name,
@@ -73,6 +77,7 @@ class SerfParticipant(Participant):
             rpc_port=ports.take(),
             folder=folder,
             log_level="info",
+            arguments=[f"-snapshot={folder / name}.snapshot"] if snapshot else [],
             watch=self.news.watch,
         )
         self.name, self.gossip, self.process = name, self._agent.gossip, self._agent.process
@@ -131,17 +136,24 @@ class HttpParticipant(Participant):
 
 
 class AgentParticipant(HttpParticipant):
-    """Our full agent."""
+    """Our full agent, or the release that `command` starts."""
 
-    def __init__(self, name: str, ports: Ports, folder: Path) -> None:
+    def __init__(
+        self,
+        name: str,
+        ports: Ports,
+        folder: Path,
+        command: Sequence[str] = DEFAULT_COMMAND,
+        arguments: Sequence[str] = OBSERVED,
+    ) -> None:
         news = NewsFeed(log_news)
         agent = LocalAgent(
             name,
-            DEFAULT_COMMAND,
+            command,
             http_port=ports.take(),
             gossip_port=ports.take(),
             folder=folder / name,
-            arguments=["-log-level=debug"],
+            arguments=arguments,
             watch=news.watch,
         )
         super().__init__(agent, news)

@@ -14,26 +14,32 @@ import json
 import os
 import platform
 import sys
+import tempfile
 import time
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from simulations.bench.figures import FIGURES
 from simulations.bench.lab import Lab, to_stderr
 from simulations.bench.options import chosen
-from simulations.bench.participant import SYSTEMS
+from simulations.bench.participant import RELEASE, SYSTEMS
 from simulations.bench.report import Report
 from simulations.bench.traffic import TrafficCounter
 from simulations.local.namespace import isolate
 from simulations.local.usage import python_compiled
 from simulations.peers import PeerMissingError, find_peer
+from simulations.peers.release import release_command
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
+
+    from simulations.bench.figure import Figure
 
 EXAMPLES = """examples:
   python -m simulations.bench.peers -n 10                            everything, against Serf
   python -m simulations.bench.peers -n 30 -figures event,burst       two figures
   python -m simulations.bench.peers -figures start,idle -systems serf,consul,agent
+  python -m simulations.bench.peers -figures event -systems release,agent -release 6367c54
   python -m simulations.bench.peers -n 10 -format json > result.json
 
 The binaries are found through SERF_BIN and CONSUL_BIN or the search path. Above about 60 agents on
@@ -49,36 +55,64 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
+    return parse_with(parser, FIGURES, arguments)
+
+
+def parse_with(
+    parser: argparse.ArgumentParser, figures: Mapping[str, Figure], arguments: Sequence[str] | None
+) -> argparse.Namespace:
+    """Add the options of a comparison and parse them. The parser's own defaults take precedence."""
+    defaults = {
+        name: parser.get_default(name) or value
+        for name, value in (("systems", "serf,node"), ("seconds", 30.0), ("trials", 3))
+    }
+    systems = dict.fromkeys([*SYSTEMS, RELEASE])
     parser.add_argument(
         "-n", type=int, default=10, metavar="N", help="agents per pool (default 10)"
     )
     parser.add_argument(
         "-figures",
         "--figures",
-        default=",".join(FIGURES),
+        default=",".join(figures),
         metavar="A,B",
-        help=f"any of {', '.join(FIGURES)} (default all)",
+        help=f"any of {', '.join(figures)} (default all)",
     )
     parser.add_argument(
         "-systems",
         "--systems",
-        default="serf,node",
+        default=defaults["systems"],
         metavar="A,B",
-        help=f"any of {', '.join(SYSTEMS)} (default serf,node); node is our library alone",
+        help=f"any of {', '.join(systems)} (default %(default)s); node is our library alone",
     )
     parser.add_argument(
-        "-seconds", "--seconds", type=float, default=30.0, metavar="S", help="window (default 30)"
+        "-release",
+        "--release",
+        default="37a7845",
+        metavar="COMMIT|PATH",
+        help="the system release: a commit, or the path of an installed gossip (default %(default)s)",
     )
     parser.add_argument(
-        "-trials", "--trials", type=int, default=3, help="repetitions within a figure (default 3)"
+        "-seconds",
+        "--seconds",
+        type=float,
+        default=defaults["seconds"],
+        metavar="S",
+        help="window (default %(default)g)",
+    )
+    parser.add_argument(
+        "-trials",
+        "--trials",
+        type=int,
+        default=defaults["trials"],
+        help="repetitions within a figure (default %(default)s)",
     )
     parser.add_argument(
         "-rounds", "--rounds", type=int, default=1, help="repetitions of the whole run (default 1)"
     )
     parser.add_argument("-format", "--format", choices=("text", "json"), default="text")
     options = parser.parse_args(arguments)
-    options.figures = chosen(parser, "figures", options.figures, FIGURES)
-    options.systems = chosen(parser, "systems", options.systems, SYSTEMS)
+    options.figures = chosen(parser, "figures", options.figures, figures)
+    options.systems = chosen(parser, "systems", options.systems, systems)
     if options.n < 3:
         parser.error(f"-n {options.n} is below 3, where nothing spreads")
     if min(options.seconds, options.trials, options.rounds) <= 0:
@@ -86,7 +120,13 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     return options
 
 
-async def compare(options: argparse.Namespace, *, isolated: bool) -> Report:
+async def compare(
+    options: argparse.Namespace,
+    figures: Mapping[str, Figure],
+    release: Sequence[str],
+    *,
+    isolated: bool,
+) -> Report:
     """Measure the selected figures on the selected systems."""
     report = Report(
         options.systems,
@@ -98,11 +138,13 @@ async def compare(options: argparse.Namespace, *, isolated: bool) -> Report:
             "cores": os.cpu_count(),
             "python": platform.python_version(),
             "own_network": isolated,
+            "release": options.release if release else None,
         },
+        figures,
     )
     counter = TrafficCounter() if isolated else contextlib.nullcontext()
     with counter as traffic:
-        lab = Lab(options.n, options.seconds, options.trials, to_stderr, traffic)
+        lab = Lab(options.n, options.seconds, options.trials, to_stderr, traffic, release=release)
         turn = 0
         for number in range(1, options.rounds + 1):
             for name in options.figures:
@@ -110,7 +152,7 @@ async def compare(options: argparse.Namespace, *, isolated: bool) -> Report:
                 turn += 1
                 for system in order:
                     to_stderr(f"round {number} of {options.rounds}: {name}: {system}")
-                    report.add(name, system, await FIGURES[name].measure(lab, system))
+                    report.add(name, system, await figures[name].measure(lab, system))
         if traffic is not None and (lost := traffic.read().lost):
             to_stderr(
                 f"the packet counter missed {lost} packets: packet figures are lower bounds\n"
@@ -120,7 +162,11 @@ async def compare(options: argparse.Namespace, *, isolated: bool) -> Report:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command; returns its exit status."""
-    options = parse(arguments)
+    return run(parse(arguments), FIGURES)
+
+
+def run(options: argparse.Namespace, figures: Mapping[str, Figure]) -> int:
+    """Print the report or the error, and return the exit status."""
     try:
         for system in options.systems:
             if system in {"serf", "consul"}:
@@ -129,8 +175,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if not isolated:
             to_stderr("no private network namespace: packets are not counted\n")
         started = time.monotonic()
-        with python_compiled():
-            report = asyncio.run(compare(options, isolated=isolated))
+        with python_compiled(), tempfile.TemporaryDirectory(prefix="gossip-release-") as folder:
+            wanted = RELEASE in options.systems
+            release = release_command(options.release, Path(folder)) if wanted else ()
+            report = asyncio.run(compare(options, figures, release, isolated=isolated))
     except KeyboardInterrupt:
         print("\ninterrupted; all agents ended", file=sys.stderr)
         return 130

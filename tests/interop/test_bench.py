@@ -9,7 +9,9 @@ from typing import Any
 
 import pytest
 
+from simulations.bench.delivery import figures
 from simulations.bench.http import FULL
+from tests import ROOT
 
 pytestmark = pytest.mark.interop
 
@@ -18,10 +20,10 @@ async def run(bench: str, *arguments: str) -> dict[str, dict[str, Any]]:
     """The rows of a bench's report, by figure and quantity."""
     command = [sys.executable, "-m", f"simulations.bench.{bench}", "-format", "json", *arguments]
     child = await asyncio.create_subprocess_exec(
-        *command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE
+        *command, cwd=ROOT, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE
     )
     try:
-        async with asyncio.timeout(60):
+        async with asyncio.timeout(110):
             output, errors = await child.communicate()
     finally:
         if child.returncode is None:
@@ -62,3 +64,11 @@ async def test_consuls_http_is_measured_beside_ours_and_goals_are_judged(
     assert judged == {"members.core", "wake-health.p99", "fill.cold"} | {
         f"full.{endpoint}" for endpoint in FULL
     }
+
+
+async def test_every_figure_of_events_is_measured() -> None:
+    tiny = ("-n", "3", "-seconds", "0.2", "-missed", "20", "-log-size", "4096")
+    rows = await run("events", "-systems", "agent", *tiny)
+
+    declared = [f"{name}.{one.key}" for name, row in figures().items() for one in row.quantities]
+    assert [name for name, row in rows.items() if row["median"]["agent"] is not None] == declared

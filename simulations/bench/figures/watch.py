@@ -12,7 +12,10 @@ from simulations.bench.participant import HttpParticipant
 from simulations.local.usage import cpu_seconds
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from simulations.bench.lab import Lab
+    from simulations.bench.participant import Participant
 
 RATE = 50
 LISTED = 256
@@ -21,7 +24,7 @@ LISTED = 256
 
 async def measure(lab: Lab, system: str) -> Samples:
     """Fill the lists, then fire for one window without watchers and one with them."""
-    if system not in {"agent", "consul"}:
+    if system in {"serf", "node"}:
         return {}
     answers = 0
 
@@ -40,12 +43,12 @@ async def measure(lab: Lab, system: str) -> Samples:
         agents = [agent for agent in pool.agents if isinstance(agent, HttpParticipant)]
         events = max(1, round(RATE * lab.seconds))
         lab.say(f"{system}: firing without watchers")
-        await _cores_to_fire(agents, LISTED, lab.payload)
-        unwatched = await _cores_to_fire(agents, events, lab.payload)
+        await cores_to_fire(agents, LISTED, lab.payload)
+        unwatched = await cores_to_fire(agents, events, lab.payload)
         lab.say(f"{system}: firing with watchers")
         async with asyncio.TaskGroup() as group:
             watchers = [group.create_task(watch(agent.http)) for agent in agents]
-            watched = await _cores_to_fire(agents, events, lab.payload)
+            watched = await cores_to_fire(agents, events, lab.payload)
             for watcher in watchers:
                 watcher.cancel()
     return {
@@ -55,7 +58,7 @@ async def measure(lab: Lab, system: str) -> Samples:
     }
 
 
-async def _cores_to_fire(agents: list[HttpParticipant], events: int, payload: bytes) -> float:
+async def cores_to_fire(agents: Sequence[Participant], events: int, payload: bytes) -> float:
     """Fire at the first agent. Return the CPU seconds of all agents per `RATE` events."""
     started, before = time.monotonic(), sum(cpu_seconds(agent.process.pid) for agent in agents)
     for number in range(1, events + 1):

@@ -1,0 +1,30 @@
+"""The figures of `simulations.bench.events`, with goals relative to an earlier release.
+
+A figure must not know how its samples are reported.
+"""
+
+from simulations.bench.delivery import cost, speed
+from simulations.bench.figure import Figure
+
+__all__ = ["LOG_SIZE", "MISSED", "figures"]
+
+MISSED = 10_000
+LOG_SIZE = 4 << 20
+"""A quarter of the agent's default, which takes over a minute per system to fill ten times.
+
+With less, the agent's other buffers are still filling after twice this size.
+"""
+
+
+def figures(missed: int = MISSED, log_size: int = LOG_SIZE) -> dict[str, Figure]:
+    """Return the figures by name, in the order of the report."""
+    every = (
+        speed.SPREAD,
+        speed.LOSS,
+        speed.return_after(missed),
+        cost.IDLE,
+        cost.FIRE,
+        cost.WATCH,
+        cost.memory_with(log_size),
+    )
+    return {figure.name: figure for figure in every}

@@ -1,0 +1,141 @@
+"""The CPU, packets and memory that events cost. Agents log at their default level here."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import math
+import tempfile
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from aiohttp import web
+
+from simulations.bench.figure import Figure, Goal, Quantity, Samples
+from simulations.bench.figures import idle
+from simulations.bench.figures.event import WITHIN
+from simulations.bench.figures.watch import LISTED, RATE, cores_to_fire
+from simulations.bench.load import connected, encode, load
+from simulations.bench.participant import RELEASE, HttpParticipant
+from simulations.local.agent import HOST
+from simulations.local.usage import cpu_seconds, memory
+
+if TYPE_CHECKING:
+    from simulations.bench.lab import Lab
+    from simulations.bench.participant import Participant
+
+CONNECTIONS = 8
+FIRES_PER_SECOND = 1500
+"""Events that the figure `FIRE` fires for each second of the window."""
+LARGE = b"x" * 380
+"""A payload that nearly fills an event."""
+OVERHEAD = 256
+"""Bytes that the log counts for an event besides its name and payload."""
+
+
+async def _idle(lab: Lab, system: str) -> Samples:
+    return await idle.measure(replace(lab, arguments=()), system)
+
+
+async def _fire_many(agent: Participant, count: int, payload: bytes) -> None:
+    """Fire as fast as the agent accepts: over HTTP, or else through its own interface."""
+    if not isinstance(agent, HttpParticipant):
+        for _ in range(count):
+            await agent.fire("deploy", payload)
+        return
+    requests = iter([encode(agent.http, "PUT", "/v1/event/fire/deploy", payload)] * count)
+    async with connected(agent.http, CONNECTIONS) as clients:
+        await load(clients, lambda: next(requests, None), within=60 + count / 100)
+
+
+async def _fire(lab: Lab, system: str) -> Samples:
+    """The agent is alone, because a pool limits the rate of events."""
+    count, rates = math.ceil(FIRES_PER_SECOND * lab.seconds), []
+    async with replace(lab, arguments=()).pool(system, size=1, joined=False) as pool:
+        (agent,) = pool.agents
+        await _fire_many(agent, LISTED, lab.payload)
+        for _ in range(lab.trials):
+            before = cpu_seconds(agent.process.pid)
+            await _fire_many(agent, count, lab.payload)
+            rates.append(count / (cpu_seconds(agent.process.pid) - before))
+    return {"core": rates}
+
+
+async def _watch(lab: Lab, system: str) -> Samples:
+    """The watches post to this process: starting a program for each run would saturate the cores."""
+    if system not in {"agent", RELEASE}:
+        return {}
+    handled = 0
+
+    async def handle(request: web.BaseRequest) -> web.Response:
+        nonlocal handled
+        events = await request.json()
+        handled += sum(event["Name"] == "watched" for event in events)
+        return web.Response()
+
+    count = math.ceil(RATE * lab.seconds)
+    server = await asyncio.get_running_loop().create_server(web.Server(handle), HOST, 0)
+    with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
+        handler = {"path": f"http://{HOST}:{server.sockets[0].getsockname()[1]}/"}
+        watch = {"type": "event", "handler_type": "http", "http_handler_config": handler}
+        print(json.dumps({"watches": [watch]}), file=file, flush=True)
+        watching = replace(lab, arguments=[f"-config-file={file.name}"])
+        async with server, watching.pool(system) as pool:
+            await _fire_many(pool.agents[0], LISTED, lab.payload)
+            await pool.quiet(min(2.0, lab.seconds), "the lists fill")
+            cores = await cores_to_fire(pool.agents, count, lab.payload)
+            await pool.until(lambda: handled >= count * lab.size, WITHIN)
+    return {"cores": [cores], "handled": [100 * handled / count / lab.size]}
+
+
+async def _memory(log_size: int, lab: Lab, system: str) -> Samples:
+    arguments = [f"-event-log-size={log_size}"] if system == "agent" else []
+    filling = math.ceil(log_size / (len(LARGE) + OVERHEAD))
+    held = []
+    async with replace(lab, arguments=arguments).pool(system, size=1, joined=False) as pool:
+        (agent,) = pool.agents
+        for times in (2, 8):
+            await _fire_many(agent, times * filling, LARGE)
+            held.append(memory(agent.process.pid).rss / idle.MIB)
+    return {"twice": held[:1], "tenfold": held[1:], "growth": [held[1] / held[0]]}
+
+
+IDLE = Figure(
+    "idle",
+    idle.FIGURE.about,
+    (
+        Quantity("packets", "UDP packets each way", "/s", Goal(1.0, least=1.02, against=RELEASE)),
+        Quantity("cpu", "CPU", "s/min", Goal(1.05, against=RELEASE)),
+    ),
+    _idle,
+)
+FIRE = Figure(
+    "fire",
+    "events fired at one agent over HTTP, or Serf's RPC",
+    (Quantity("core", "per CPU second", "/s", Goal(0.85, above=True, against=RELEASE)),),
+    _fire,
+)
+WATCH = Figure(
+    "watch",
+    f"{RATE} events a second, with one event watch at each agent",
+    (
+        Quantity("cores", "CPU of all agents", "cores", Goal(1.0, against=RELEASE)),
+        Quantity("handled", "handled", "%", Goal(100, above=True, against=None)),
+    ),
+    _watch,
+)
+
+
+def memory_with(log_size: int) -> Figure:
+    """Return the figure of an agent whose log has this size."""
+    return Figure(
+        "memory",
+        f"resident memory of one agent, with a log of {log_size / idle.MIB:.3g} MiB",
+        (
+            Quantity("twice", "after twice that size was fired", "MiB"),
+            Quantity("tenfold", "after ten times that size", "MiB"),
+            Quantity("growth", "the second by the first", "", Goal(1.0, least=1.02, against=None)),
+        ),
+        partial(_memory, log_size),
+    )

@@ -1,0 +1,158 @@
+"""How soon events arrive: in a healthy pool, under packet loss, and at a member that returns."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import socket
+import time
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from gossip.wire.messages import Ping
+from simulations.bench.figure import Figure, Goal, Quantity, Samples
+from simulations.bench.figures.event import WITHIN
+from simulations.bench.figures.rate import delays_of
+from simulations.bench.figures.watch import RATE
+from simulations.bench.lab import SETTLE, share
+from simulations.bench.news import Kind
+from simulations.bench.participant import RELEASE
+from simulations.cluster.nftables import Rule, replace_rules
+
+if TYPE_CHECKING:
+    from simulations.bench.lab import Lab
+    from simulations.bench.participant import Participant
+
+APART = 0.4
+"""Seconds between single events."""
+LOST = 0.3
+PROBE_TIMEOUT = 0.5
+"""Seconds after which a member of a LAN pool stops waiting for a direct ack."""
+PING_INTERVAL = 0.02
+NONE = Goal(0, against=None)
+
+
+async def _spread(lab: Lab, system: str) -> Samples:
+    times = []
+    async with lab.pool(system, size=3 * lab.size) as pool:
+        for number in range(math.ceil(lab.trials * lab.seconds / APART)):
+            due = time.monotonic() + APART
+            sender = pool.agents[number % len(pool.agents)]
+            times.append((await pool.spread(sender, f"ev{number:07}", pool.agents, WITHIN))[-1])
+            await asyncio.sleep(due - time.monotonic())
+    return {"all": [1000 * seconds for seconds in times]}
+
+
+async def _loss(lab: Lab, system: str) -> Samples:
+    if lab.traffic is None:
+        return {}  # packets are dropped only in a namespace of our own
+    fired: dict[str, float] = {}
+    async with lab.pool(system) as pool:
+        sender, *others = pool.agents
+        replace_rules([Rule(udp_only=True, rate=LOST)], local=True)
+        try:
+            started = time.monotonic()
+            for number in range(math.ceil(RATE * lab.seconds)):
+                await asyncio.sleep(started + number / RATE - time.monotonic())
+                name = f"ev{number:07}"
+                fired[name] = time.monotonic()
+                await sender.fire(name, lab.payload)
+            delays = await delays_of(pool, fired, others)
+        finally:
+            replace_rules([], local=True)
+    return {
+        "lost": [delays.count(math.inf)],
+        "disordered": [sum(map(_disordered, others))],
+        "p99": [share(delays, 0.99)],
+    }
+
+
+def _disordered(agent: Participant) -> int:
+    """Count the deliveries that repeat an event or follow a later one. Names sort by age."""
+    count, newest = 0, ""
+    for news in agent.news.all():
+        if news.kind is Kind.EVENT:
+            count += news.subject <= newest
+            newest = max(newest, news.subject)
+    return count
+
+
+async def _return(missed: int, lab: Lab, system: str) -> Samples:
+    """Kill one of three members, fire, and restart it. It is back when it first answers a ping."""
+    async with replace(lab, snapshots=True).pool(system, size=3) as pool:
+        sender, _, victim = pool.agents
+        await pool.spread(sender, "before", pool.agents, WITHIN)
+        await asyncio.sleep(SETTLE)  # snapshots are written in the background
+        await victim.close()
+        lab.say(f"{system}: firing {missed} events")
+        names = {f"ev{number:07}" for number in range(missed)}
+        for name in sorted(names):
+            await sender.fire(name, lab.payload)
+        await asyncio.sleep(SETTLE)
+        acks: list[tuple[float, float]] = []
+        async with asyncio.TaskGroup() as group:
+            pinging = group.create_task(_ping(victim, acks))
+            await victim.start()
+            await pool.until(lambda: bool(acks), WITHIN)
+            await pool.until(lambda: names <= victim.news.first(Kind.EVENT).keys(), WITHIN)
+            pinging.cancel()
+    times = [victim.news.first(Kind.EVENT).get(name, math.inf) for name in names]
+    if not acks:
+        raise RuntimeError(f"{victim.name} answered no ping after its restart")
+    return {
+        "lost": [times.count(math.inf)],
+        "whole": [max(0.0, max(times) - acks[0][0])],
+        "ack": [1000 * max(seconds for _, seconds in acks[1:] or acks)],
+    }
+
+
+async def _ping(agent: Participant, acks: list[tuple[float, float]]) -> None:
+    """Ping until cancelled. From the first ack on, append the end and the duration of each ping."""
+    loop = asyncio.get_running_loop()
+    while True:
+        sent, answered = time.monotonic(), False
+        with socket.socket(type=socket.SOCK_DGRAM) as udp:
+            udp.settimeout(0)
+            udp.connect(agent.gossip)
+            udp.send(Ping(1, agent.name).encode())
+            with contextlib.suppress(OSError):
+                async with asyncio.timeout(2 * PROBE_TIMEOUT):
+                    answered = bool(await loop.sock_recv(udp, 65536))
+        if answered or acks:
+            now = time.monotonic()
+            acks.append((now, now - sent if answered else math.inf))
+        await asyncio.sleep(PING_INTERVAL)
+
+
+SPREAD = Figure(
+    "spread",
+    "single events in a pool of three times the size",
+    (Quantity("all", "at all members", "ms", Goal(1.0, against=RELEASE)),),
+    _spread,
+)
+LOSS = Figure(
+    "loss",
+    f"{RATE} events a second from one sender, at {LOST:.0%} UDP loss",
+    (
+        Quantity("lost", "deliveries missing", "", NONE),
+        Quantity("disordered", "deliveries out of order", "", NONE),
+        Quantity("p99", "99 % of deliveries within", "s", Goal(1.0, against=None)),
+    ),
+    _loss,
+)
+
+
+def return_after(missed: int) -> Figure:
+    """Return the figure of a member that misses this many events."""
+    return Figure(
+        "return",
+        f"a member restarts after it missed {missed} events",
+        (
+            Quantity("lost", f"missing after {WITHIN:g} s", "", NONE),
+            Quantity("whole", "from its first ack until it has all", "s", Goal(2.0, against=None)),
+            Quantity("ack", "slowest ack", "ms", Goal(1000 * PROBE_TIMEOUT, against=None)),
+        ),
+        partial(_return, missed),
+    )

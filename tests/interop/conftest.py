@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
@@ -10,9 +11,11 @@ import pytest
 
 from gossip import Cluster, Config
 from simulations.local.ports import Ports
-from simulations.peers import ConsulAgent, SerfAgent
+from simulations.peers import ConsulAgent, PeerMissingError, SerfAgent
+from simulations.peers.release import release_command
+from tests import ROOT
 from tests.support.forwarding import no_sync  # noqa: F401 - a fixture
-from tests.support.peers import require
+from tests.support.peers import missing, require
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -32,6 +35,16 @@ def genuine_serf() -> str:
 def genuine_consul() -> str:
     """Consul's binary, for tests that need only its command line."""
     return require("consul")
+
+
+@pytest.fixture(scope="session")
+def old_release(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
+    """The command that starts an agent of release 0.2.0, which has no event log."""
+    release = os.environ.get("OLD_GOSSIP_BIN", "37a7845")
+    try:
+        return release_command(release, tmp_path_factory.mktemp("release"), ROOT)
+    except PeerMissingError as error:
+        missing(str(error))
 
 
 @pytest.fixture

@@ -226,7 +226,6 @@ class Route:
     Attributes:
         access: the permissions that the token needs while ACLs are on.
         blocks: the route supports blocking queries; see `agent.http.query.blocking`.
-        blocks_on_wait: the route has no index, and blocks if ``?wait=`` is given.
         forwards: where requests are served.
         max_body: the largest body that is forwarded, in bytes.
         body: returns the body to forward, for routes where `max_body` is not enough.
@@ -249,7 +248,6 @@ class Route:
     handler: Callable[[Call], Awaitable[Reply]]
     access: Access
     blocks: bool = False
-    blocks_on_wait: bool = False
     forwards: Forwards = Forwards.NEVER
     max_body: int = 0
     body: Callable[[Call], Awaitable[bytes]] | None = None

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from agent.acl.resolver import TokenResolver
 from agent.events.merged_events import BACKLOG
 from agent.events.recent import EventBuffer
-from agent.events.user_events import NEW_LEADER, UserEvents
+from agent.events.user_events import UserEvents
 from agent.forward.cache import Cache
 from agent.forward.forwarder import Forwarder
 from agent.local.anti_entropy.catalogs import ForwardedCatalog
@@ -40,12 +40,13 @@ from agent.pools.wan import WanPool
 from agent.process.file_limit import SpareFiles
 from gossip.errors import GossipError
 from gossip.events import (
+    MemberFailed,
     MemberJoined,
+    MemberLeft,
+    MemberReaped,
     MemberUpdated,
     NameConflictLost,
-    QueryReceived,
 )
-from gossip.events import UserEvent as SerfEvent
 from gossip.serf.outgoing_queries import MAX_OPEN_QUERIES
 from gossip.system.tasks import Tasks
 
@@ -63,12 +64,15 @@ if TYPE_CHECKING:
     from gossip.aio import Cluster
     from gossip.api.subscriptions import Subscription
     from gossip.config import Config
-    from gossip.events import Event, Member
+    from gossip.events import Member, MemberEvent
 
 __all__ = ["Agent"]
 
 log = logging.getLogger(__name__)
 
+_FOLLOWED: tuple[type[MemberEvent | NameConflictLost], ...] = (
+    MemberJoined, MemberLeft, MemberFailed, MemberUpdated, MemberReaped, NameConflictLost,
+)  # fmt: skip
 MAX_ASKING = 64
 """Limit on the open queries of HTTP clients, whose replies are collected in memory."""
 OWN_QUERIES = 8
@@ -195,6 +199,7 @@ class Agent:
             self.events,
             config.node_name,
             lambda: (one.entry for one in self.local.services.values()),
+            on_new_leader=self.sync.compare_soon,
         )
         self._asking: Counter[bool] = Counter()  # by whether the client uses Serf's RPC
         self._leaving: asyncio.Task[None] | None = None
@@ -216,7 +221,7 @@ class Agent:
             await self.leading.open()
         await self.local.start()
         before_bind()
-        events = self.cluster.subscribe(limit=BACKLOG)  # a rejoin may deliver events at once
+        events = self.cluster.subscribe(limit=BACKLOG, kinds=_FOLLOWED)  # before a rejoin
         if self.config.dev:
             warn_when_joined(self.pools, self._tasks)
         for pool in self.pools:
@@ -502,15 +507,10 @@ class Agent:
                 Value(server.name),
             )
 
-    async def _follow_events(self, events: Subscription[Event]) -> None:
+    async def _follow_events(self, events: Subscription[MemberEvent | NameConflictLost]) -> None:
         announced = self.cluster.local_address
         async for event in events:
             match event:
-                case SerfEvent():
-                    if event.name == NEW_LEADER:
-                        self.sync.compare_soon()
-                case QueryReceived():
-                    pass  # answered by its registered handler
                 case NameConflictLost():
                     log.error("another node has our name, shutting down name=%s", event.name)
                     self._finish(1)

@@ -57,7 +57,10 @@ class UserEvents:
         kept: EventBuffer,
         node_name: str,
         services: Callable[[], Iterable[ServiceEntry]],
+        *,
+        on_new_leader: Callable[[], None] = lambda: None,
     ) -> None:
+        self._on_new_leader = on_new_leader
         self.cluster = cluster
         self.kept = kept
         self._node_name = node_name
@@ -122,7 +125,9 @@ class UserEvents:
         name = received.name
         if not name.startswith(INTERNAL_PREFIX):
             return False
-        if not name.startswith(EVENT_PREFIX) and name != NEW_LEADER:
+        if name == NEW_LEADER:
+            self._on_new_leader()
+        elif not name.startswith(EVENT_PREFIX):
             log.warning("unknown internal event name=%s", Value(name))
         try:
             event = self.read(received)

@@ -106,7 +106,8 @@ class EventFeed:
         self._start = log.entries.end
         if self.hides is not None:
             log.hides = self._hides
-        self.release(log.entries.mark)
+        self._released = log.entries.mark
+        self._wake()
 
     def _hides(self, event: UserEvent) -> bool:
         try:
@@ -119,9 +120,12 @@ class EventFeed:
         """Show the entries up to a mark."""
         if mark > self._released:
             self._released = mark
-            self._waiters.wake(None)
-            for listener in self.listeners:
-                listener.set()
+            self._wake()
+
+    def _wake(self) -> None:
+        self._waiters.wake(None)
+        for listener in self.listeners:
+            listener.set()
 
     def has_released(self, mark: Mark) -> bool:
         """Whether the entries up to a mark are shown."""
@@ -167,13 +171,14 @@ class LogSubscription(Subscription[Any]):
         self._page: deque[Entry] = deque()
         self._is_behind = False
         feed.listeners.add(self._ready)
+        self._ready.set()
 
     async def __anext__(self) -> Any:
         while not (self._items or self._missed):
             if self._is_behind and not self._page and not self._closed:
                 await asyncio.sleep(0)
-            self._ready.clear()
-            if not self._page:
+            if not self._page and (self._ready.is_set() or self._is_behind or self._closed):
+                self._ready.clear()
                 self._read()
             while self._page:
                 entry = self._page.popleft()

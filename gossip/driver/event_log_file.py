@@ -118,7 +118,7 @@ class EventLogWriter:
         if not existed:  # spares a first start the sync of a rewrite
             with contextlib.suppress(OSError):  # the rewrite reports it
                 image = self._stored.image(self._machine.clock(), self._machine.wall())
-                self._file.append(image(), sync=False)
+                self._file.append(b"".join(image), sync=False)
                 self._whole = False
         return True
 
@@ -153,18 +153,20 @@ class EventLogWriter:
         finally:  # also after cancellation or a timeout
             self._worker.end(self._file.close)
             self._release_until(self._entries.mark)
+            if self._timer is not None:
+                self._timer.cancel()
 
     def _write_if_needed(self, node: Node) -> None:
         stored, file, now = self._stored, self._file, node.local_time
         if self._whole or stored.must_be_rewritten(file.size, node.config.event_retention, now):
-            encode = stored.image(now, self._machine.wall())
+            frames = stored.image(now, self._machine.wall())
             self._stats["event_log_rewrites"] += 1
-            self._submit(lambda: file.rewrite(encode()))
+            self._submit(lambda: file.rewrite(frames))
             self._whole = False
         elif stored.unsaved:
-            encode = stored.take(now, self._machine.wall())
+            frames = stored.take(now, self._machine.wall())
             self._stats["event_log_writes"] += 1
-            self._submit(lambda: file.append(encode(), sync=False))
+            self._submit(lambda: file.append(b"".join(frames), sync=False))
 
     def _submit(self, work: Callable[[], None]) -> None:
         self._idle.clear()
@@ -203,7 +205,13 @@ class EventLogWriter:
         self._timer = self._timer or self._loop.call_at(first, self._on_deadline)
 
     def _on_deadline(self) -> None:
+        """Release what is overdue. The timer outlives its entries, so that a stream needs few."""
         self._timer = None
+        if self._deadlines is None:
+            return
+        if self._deadlines[0] > self._loop.time():
+            self._set_deadline()
+            return
         self._is_late = not self._idle.is_set()
         self._release_until(self._entries.mark)
 
@@ -211,8 +219,6 @@ class EventLogWriter:
         if mark <= self._released:
             return
         self._released = mark
-        if self._timer is not None:
-            self._timer.cancel()
         rest = self._deadlines[1] if self._deadlines and mark < self._entries.mark else 0.0
-        self._timer, self._deadlines = None, (rest, 0.0) if rest else None
+        self._deadlines = (rest, 0.0) if rest else None
         self._release(mark)

@@ -195,7 +195,7 @@ class SnapshotWriter:
             self._whole = False
             data = self.history.image(snapshot)
             self._stats["snapshot_rewrites"] += 1
-            self._submit(lambda: file.rewrite(data))
+            self._submit(lambda: file.rewrite([data]))
         else:
             data = snapshot.take()
             self._stats["snapshot_writes"] += 1

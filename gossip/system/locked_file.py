@@ -13,6 +13,7 @@ from gossip.system.files import create_private, make_private_folder, sync_folder
 from gossip.system.ownership import problem_with, problem_with_file
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
     from pathlib import Path
 
 __all__ = ["InUseError", "LockedFile"]
@@ -85,7 +86,7 @@ class LockedFile:
         if sync:
             os.fsync(self._file)
 
-    def rewrite(self, data: bytes) -> None:
+    def rewrite(self, pieces: Iterable[bytes]) -> None:
         """Replace the file atomically.
 
         Raises:
@@ -95,7 +96,10 @@ class LockedFile:
         file = create_private(new_path)
         try:
             self._lock(file)  # before the rename, so that no other node locks it first
-            _write(file, data)
+            size = 0
+            for data in pieces:
+                _write(file, data)
+                size += len(data)
             os.fsync(file)
             new_path.replace(self._path)
         except OSError:
@@ -106,7 +110,7 @@ class LockedFile:
         if self._file >= 0:
             os.close(self._file)
         self._file = file
-        self.size = self.image_size = len(data)
+        self.size = self.image_size = size
         sync_folder(self._path.parent)
 
     def close(self) -> None:

@@ -247,7 +247,7 @@ def _replay(data: bytes) -> bool:
 def _load(data: bytes) -> bool:
     stored, again = (StoredLog(EventLog(Config.lan("me"), bytes([n]))) for n in range(2))
     stored.load(data, 0.0, 0.0)
-    again.load(stored.image(0.0, 0.0)(), 0.0, 0.0)
+    again.load(b"".join(stored.image(0.0, 0.0)), 0.0, 0.0)
     if again.damaged or again.log.entries.retained != stored.log.entries.retained:
         raise AssertionError("the event log does not survive a round trip")
     return stored.damaged
@@ -272,13 +272,13 @@ def _answers() -> list[PullAnswer]:
 def _event_logs() -> list[bytes]:
     log = EventLog(Config.lan("me"), b"")
     stored = StoredLog(log)
-    files = [stored.image(0.0, 0.0)()]
+    files = [b"".join(stored.image(0.0, 0.0))]
     for seq in range(1, 4):
         log.runs.advance(RUN, "ann", seq, 0.0)
         log.add(_stamped(seq), 0.0, hidden=seq == 2)
         log.add_notice("bob", b"an other", seq, seq, 0.0)
-        files.append(files[-1] + stored.take(0.0, 0.0)())
-    return [*files, stored.image(0.0, 0.0)()]
+        files.append(files[-1] + b"".join(stored.take(0.0, 0.0)))
+    return [*files, b"".join(stored.image(0.0, 0.0))]
 
 
 def _messages() -> list[Ack | Alive | Dead | IndirectPing | Nack | Ping | Suspect | UserMessage]:

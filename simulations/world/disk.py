@@ -78,9 +78,9 @@ class Disk:
             len(self.events), node.config.event_retention, now
         ):
             self._events_whole, self.events_sound = False, True
-            self.events = bytearray(stored.image(now, wall)())
+            self.events = bytearray(b"".join(stored.image(now, wall)))
         elif stored.unsaved:
-            self.events += stored.take(now, wall)()
+            self.events += b"".join(stored.take(now, wall))
 
     def look(self, world: World) -> None:
         """Schedule a write if the snapshot has unsaved changes."""

@@ -31,7 +31,7 @@ from gossip.serf.event_log.runs import ADVERTISED_FOR
 from gossip.wire.user_event import stamped
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Iterable, Iterator
 
     from gossip.serf.event_log.entries import Entry
     from gossip.serf.event_log.log import EventLog
@@ -64,7 +64,7 @@ class _Kind(IntEnum):
 class StoredLog:
     """Turns the changes of an `EventLog` into bytes for its file, and loads such a file.
 
-    `now` is the node's time and `wall` the Unix time. `take` and `image` return a function that does
+    `now` is the node's time and `wall` the Unix time. `take` and `image` return iterators that do
     the encoding and may run in any thread.
 
     Attributes:
@@ -102,15 +102,15 @@ class StoredLog:
         # With a retention of 0, only a file of an earlier start holds entries.
         return self._rewritten_at is None or 0 < retention <= now - self._rewritten_at
 
-    def take(self, now: float, wall: float) -> Callable[[], bytes]:
+    def take(self, now: float, wall: float) -> Iterator[bytes]:
         """Take the changes since the last call, to append them."""
         entries, runs = self.log.entries, self.log.runs
         new = list(islice(reversed(entries.retained), entries.appended - self._appended))[::-1]
         changed = [(ident, run) for ident in runs.changed if (run := runs.get(ident))]
         head, end = self._head(changed, now, wall), entries.end
-        return lambda: _frame(head | {"entries": self._rows(new), "end": end})
+        return (_frame(head | {"entries": self._rows(part), "end": end}) for part in [new])
 
-    def image(self, now: float, wall: float) -> Callable[[], bytes]:
+    def image(self, now: float, wall: float) -> Iterator[bytes]:
         """Take the whole log, to replace the file."""
         entries = self.log.entries
         retained, total = list(entries.retained), entries.end
@@ -118,16 +118,15 @@ class StoredLog:
         head |= {"version": VERSION, "starts": list(entries.starts.items()), "total": total}
         self._expired, self._rewritten_at = entries.appended - len(retained), now
 
-        def encode() -> bytes:
+        def encode() -> Iterator[bytes]:
             end = total - sum(entry.cursor is not None for _, entry in retained)
-            frames = [MAGIC, _frame(head | {"end": end})]
+            yield MAGIC + _frame(head | {"end": end})
             for at in range(0, len(retained), FRAME_ENTRIES):
                 part = retained[at : at + FRAME_ENTRIES]
                 end += sum(entry.cursor is not None for _, entry in part)
-                frames.append(_frame({"entries": self._rows(part), "end": end}))
-            return b"".join(frames)
+                yield _frame({"entries": self._rows(part), "end": end})
 
-        return encode
+        return encode()
 
     def _head(self, runs: Iterable[tuple[bytes, Run]], now: float, wall: float) -> dict[str, Any]:
         """Return the keys other than the entries, and mark everything as saved."""

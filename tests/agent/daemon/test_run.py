@@ -70,7 +70,8 @@ class Process:
         deadline = time.monotonic() + seconds
         assert self.process.stdout is not None
         while time.monotonic() < deadline:
-            line = self.process.stdout.readline()
+            # Unbuffered, because `end` reads the pipe itself and would miss buffered lines.
+            line = self.process.stdout.buffer.raw.readline().decode()
             assert line, f"ended without {pattern!r}: {self.lines} {self.process.stderr}"
             self.lines.append(line.rstrip("\n"))
             if found := re.search(pattern, line):

@@ -186,6 +186,7 @@ async def test_a_damaged_file_gives_a_warning_and_a_gap(file, caplog, damage, sh
     assert sum("is damaged" in message for message in caplog.messages) == 1
 
 
+@pytest.mark.promise("Payloads of user events are stored unencrypted")
 async def test_a_retention_of_0_keeps_payloads_off_the_disk_and_removes_older_ones(file):
     async with Cluster(config("member"), event_log=file) as member:
         await fire(member, [0], b"secret")

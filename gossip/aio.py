@@ -214,6 +214,7 @@ class Cluster(PoolInsight):
         if self._node is not None:
             self._node.close_queries(self._clock())
             self._publish_events(self._node)
+            self._history.look(self._node)  # or the next start would repeat those events
         if self._event_log is not None:
             await self._event_log.close()
         self._publisher.close()

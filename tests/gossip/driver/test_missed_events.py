@@ -76,6 +76,22 @@ async def test_each_restart_delivers_exactly_the_events_fired_meanwhile(
         assert [event.name async for event in events] == missed
 
 
+async def test_events_in_the_ring_wait_for_no_pull_at_a_member_without_a_log(
+    pool: Cluster, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pool.node.user_events.answers, "answer", lambda *_: None)
+    got: list[str] = []
+    await fire(pool, "old", 3)
+    async with run(file, got) as member:
+        await member.join([address(pool)])
+    missed = await fire(pool, "missed", 10)
+
+    async with run(file, got) as member:
+        await member.join([address(pool)])
+
+    assert got == missed
+
+
 async def test_events_fired_during_a_run_alone_hide_none_of_the_pools(
     pool: Cluster, file: Path
 ) -> None:

@@ -153,7 +153,6 @@ class UserEvents:
             # After an upgrade, the snapshot tells which events were handled already.
             replay_from = max(state.event_ltime - node.config.event_buffer, 0)
             self._set_floor(node.ring.min_time if node.ring.min_time > 1 else replay_from)
-        self._start_runs(state, now)
         stripped = []
         for ltime, events in sorted(state.events, key=itemgetter(0)):
             for index, (name, payload) in enumerate(events):
@@ -168,17 +167,6 @@ class UserEvents:
         if state.sender:
             self.pulls.see(state.sender, state.digest, now)
         self.pulls.settle(now)
-
-    def _start_runs(self, state: StateSync, now: float) -> None:
-        """Start a newcomer's runs where the ring shows them crossing the floor, without a pull."""
-        log = self._log
-        if log.settled or not log.floor:
-            return
-        below = {one[0][:2] for (ltime, _), one in state.stamps.items() if ltime < log.floor}
-        for (ltime, _), ((run, seq, _, origin), age, _) in state.stamps.items():
-            is_first = ltime >= log.floor and (run, seq - 1) in below and not log.runs.head(run)
-            if is_first and self.ordering.expect(run, origin, seq, now - age, now):
-                self.ordering.start_after(run, seq - 1, now)
 
     def _take_stripped(self, events: list[UserEvent], now: float) -> None:
         take = self._deliver

@@ -38,6 +38,8 @@ async def run(file: Path | None, got: list[str], *, leave: bool = True) -> Async
     async with Cluster(config("member"), snapshot=file) as member:
         events = member.subscribe(kinds=(UserEvent,))
         yield member
+        if member.member("pool") is not None:  # events wait until it knows where their runs start
+            await until(lambda: member.node.event_log.settled)
         if leave:
             await member.leave()
     got[:] = [event.name async for event in events]
@@ -71,25 +73,10 @@ async def test_each_restart_delivers_exactly_the_events_fired_meanwhile(
             elif way == "is joined":
                 await pool.join([address(member)])
             await until(lambda member=member: member.member("pool") is not None)
+            await until(lambda member=member: member.node.event_log.settled)  # events wait for it
             if way != "rejoins":
                 await member.leave()
         assert [event.name async for event in events] == missed
-
-
-async def test_events_in_the_ring_wait_for_no_pull_at_a_member_without_a_log(
-    pool: Cluster, file: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(pool.node.user_events.answers, "answer", lambda *_: None)
-    got: list[str] = []
-    await fire(pool, "old", 3)
-    async with run(file, got) as member:
-        await member.join([address(pool)])
-    missed = await fire(pool, "missed", 10)
-
-    async with run(file, got) as member:
-        await member.join([address(pool)])
-
-    assert got == missed
 
 
 async def test_events_fired_during_a_run_alone_hide_none_of_the_pools(

@@ -95,6 +95,22 @@ class Step:
     """A force-leave forgets the member at once."""
     udp_only: bool = False
     """A cut lets streams pass."""
+    program: str = ""
+    """A kill, pause or restart affects only this program."""
+    command: tuple[str, ...] = ()
+    """An expectation is met when this exits with 0."""
+    within: float = 0.0
+    """Seconds in which an expectation must be met once."""
+    throughout: float = 0.0
+    """Seconds for which an expectation must hold."""
+    alive: str = ""
+    """The selector of the members that the nodes are expected to see alive."""
+    failed: str = ""
+    """The selector of the members that the nodes are expected to see failed."""
+    left: str = ""
+    """The selector of the members that the nodes are expected to see as having left."""
+    event: str = ""
+    """The name of an event that the nodes are expected to have."""
 
     @property
     def lasting(self) -> float:
@@ -133,6 +149,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     "rotate_key": ((), ()),
     "plaintext": (("nodes",), ("count",)),
     "poison": (("nodes",), ("rate", "seconds")),
+    "expect": (("nodes",), ("command", "within", "throughout", "alive", "failed", "left", "event")),
 }
 """The actions, implemented in `simulations.campaign.faults` and `simulations.cluster.faults`.
 
@@ -147,9 +164,19 @@ _TYPES: Final[dict[str, type | tuple[type, ...]]] = {
     "at": (int, float), "do": str, "nodes": str, "to": str, "seconds": (int, float),
     "rate": (int, float), "delay": (int, float), "jitter": (int, float), "name": str,
     "payload": str, "count": int, "tags": dict, "with_memory": bool, "new_address": bool,
-    "machine": bool, "prune": bool, "udp_only": bool,
+    "machine": bool, "prune": bool, "udp_only": bool, "within": (int, float),
+    "throughout": (int, float), "alive": str, "failed": str, "left": str, "event": str,
 }  # fmt: skip
 _DEFAULTS: Final = {f.name: f.default for f in fields(Step)}
+
+
+@dataclass(frozen=True, kw_only=True)
+class PlannedProgram:
+    """A command that runs beside the agent of some nodes."""
+
+    name: str
+    command: tuple[str, ...]
+    nodes: str = "all"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -167,6 +194,9 @@ class Plan:
     """The pool has a key."""
     plain: int = 0
     """How many of the last initial nodes handle events as Serf does. Only in the simulator."""
+    servers: int = 0
+    """How many of the first nodes are servers."""
+    programs: tuple[PlannedProgram, ...] = ()
     steps: tuple[Step, ...] = ()
 
     def __post_init__(self) -> None:

@@ -11,6 +11,9 @@ from simulations.local.agent import ALIVE, FAILED
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
+    from pathlib import Path
+
+    from simulations.cluster.outcomes import ProgramRun, Verdict
 
 __all__ = ["Deed", "Fired", "Record", "figures"]
 
@@ -74,6 +77,14 @@ class Record:
         """Additional measurements, such as CPU time."""
         self.problems: list[str] = []
         """Steps that did not work, and why."""
+        self.verdicts: list[Verdict] = []
+        self.runs: list[ProgramRun] = []
+        self.guests: set[str] = set()
+        """Members that are not nodes of the plan, such as programs that embed the library."""
+        self.logs: dict[tuple[str, str], Path] = {}
+        """Log files by node and program. The agent's program is the empty string."""
+        self.epoch = 0.0
+        """The Unix time of second 0, for finding lines in the logs."""
 
     # Recording
 

@@ -1,0 +1,69 @@
+"""What became of a plan's programs and expectations. Times are those of the `Record`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from simulations.local.agent import STATUS
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+__all__ = ["Claim", "ProgramRun", "Verdict"]
+
+
+@dataclass(slots=True)
+class ProgramRun:
+    """One run of a program on one node."""
+
+    program: str
+    node: str
+    began: float
+    """0 for a program that was started before the first step."""
+    ended: float | None = None
+    """None if it ran to the end of the plan."""
+    status: int | None = None
+    """The exit status if it ended by itself, negative for a signal. None if a step ended it."""
+    output: str = ""
+    """Its last output, if it ended by itself."""
+    pauses: list[tuple[float, float]] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class Verdict:
+    """The result of one ``expect`` step on one node."""
+
+    step: int
+    """The step's index in the plan."""
+    node: str
+    """Empty if the step selected no running node, which is unmet."""
+    at: float
+    until: float | None = None
+    """When it was decided. None if the run was interrupted before."""
+    met: bool = False
+    why: str = ""
+    """One line on why it is unmet, such as ``exit status 1`` or ``sees node-002 alive``."""
+    output: str = ""
+    """The last output of its command."""
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """An expectation without a command, with its selectors resolved."""
+
+    statuses: Mapping[str, int]
+    """The status that each of these members must have."""
+    event: str = ""
+    """The name of an event that must have arrived."""
+
+    def objection(self, view: Mapping[str, int], *, has_event: bool) -> str:
+        """Say why the claim is false at a node with this `view`. Empty if it is true."""
+        wrong = [
+            f"sees {name} {STATUS[view[name]]}" if name in view else f"does not know {name}"
+            for name, status in self.statuses.items()
+            if view.get(name) != status
+        ]
+        if self.event and not has_event:
+            wrong.append(f"lacks the event {self.event}")
+        return ", ".join(wrong)

@@ -1,0 +1,225 @@
+"""The keeper: a small program that runs one command on request and owns all that it starts.
+
+Orphans become the keeper's children, so it finds a command's descendants even if they made
+themselves daemons. It kills them all when its input ends, which Linux does if the owner dies.
+The owner (`simulations.local.program`) and the keeper exchange lines of JSON::
+
+    owner  -> keeper   the settings; then "start", "kill", "pause" or "resume"
+    keeper -> owner    {"pid": N} or {"errno": N} after a start, and {} after another request
+    keeper -> owner    {"status": N, "output": text} whenever the command has ended
+
+It imports only the standard library, and runs without ``site`` to start quickly.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import json
+import os
+import select
+import signal
+import sys
+import time
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+MAX_LINE = 16384
+"""Bytes. A longer line of output is logged in pieces."""
+LAST_OUTPUT = 4096
+"""Bytes at the end of a run's output that the owner gets."""
+PAUSE_WITHIN = 0.5
+"""Seconds to wait until stopped processes rest. One that waits for a disk takes longer."""
+_PR_SET_CHILD_SUBREAPER = 36
+
+
+class Log:
+    """Output as lines that start with the time. At `limit` bytes the file becomes `earlier`."""
+
+    def __init__(self, path: str, earlier: str, limit: int) -> None:
+        self.last = b""
+        self._path, self._earlier, self._limit = path, earlier, limit
+        self._unfinished = b""
+
+    def add(self, data: bytes) -> None:
+        """Log the complete lines."""
+        self.last = (self.last + data)[-LAST_OUTPUT:]
+        *lines, self._unfinished = (self._unfinished + data).split(b"\n")
+        if len(self._unfinished) > MAX_LINE:
+            lines.append(self._unfinished)
+            self._unfinished = b""
+        self._write(lines)
+
+    def flush(self) -> None:
+        """Log a last line that has no line end."""
+        if self._unfinished:
+            self._write([self._unfinished])
+            self._unfinished = b""
+
+    def _write(self, lines: list[bytes]) -> None:
+        now = time.time()
+        second = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(now))
+        stamp = b"%s.%03dZ " % (second.encode(), now % 1 * 1000)
+        try:
+            with open(self._path, "ab") as file:  # noqa: PTH123 - pathlib slows the start
+                if not file.tell() or file.tell() < self._limit:
+                    file.write(b"".join(stamp + line + b"\n" for line in lines))
+                    return
+            os.replace(self._path, self._earlier)  # noqa: PTH105
+            self._write([b"(earlier output is in %s)" % os.fsencode(self._earlier), *lines])
+        except OSError:  # a full disk must not leave the command without its keeper
+            pass
+
+
+def descendants() -> dict[int, bytes]:
+    """Return the state of each process below this one, by pid."""
+    children: dict[int, list[tuple[int, bytes]]] = {}
+    for name in filter(str.isdecimal, os.listdir("/proc")):  # noqa: PTH208
+        try:
+            with open(f"/proc/{name}/stat", "rb", buffering=0) as file:  # noqa: PTH123
+                state, parent = file.read(512).rpartition(b")")[2].split()[:2]
+        except (OSError, ValueError):  # it just ended
+            continue
+        children.setdefault(int(parent), []).append((int(name), state))
+    found = children.pop(os.getpid(), [])
+    for pid, _ in found:
+        found += children.pop(pid, [])
+    return dict(found)
+
+
+def send_signal(pid: int, number: int) -> bool:
+    """Signal a process. Return false if it has ended or belongs to another user."""
+    try:
+        os.kill(pid, number)
+    except (ProcessLookupError, PermissionError):
+        return False
+    return True
+
+
+def tell(**message: object) -> None:
+    """Send a message to the owner, if it still lives."""
+    try:  # noqa: SIM105 - contextlib slows the start
+        os.write(1, json.dumps(message).encode() + b"\n")
+    except BrokenPipeError:
+        pass
+
+
+class Keeper:
+    """Runs the command of `settings`. Its public methods are the owner's requests."""
+
+    def __init__(self, settings: dict[str, Any]) -> None:
+        self._command: list[str] = settings["command"]
+        self._folder: str = settings["folder"]
+        self._log = Log(*settings["log"])
+        self._pid = 0
+        self.output, self._sink = os.pipe()
+        os.set_blocking(self.output, False)
+
+    def start(self) -> dict[str, int]:
+        """Start the command, after ending what an earlier run left behind."""
+        self.kill()
+        self._log.last = b""
+        try:
+            os.chdir(self._folder)
+            self._pid = os.posix_spawnp(
+                self._command[0],
+                self._command,
+                os.environ,
+                file_actions=[
+                    (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
+                    (os.POSIX_SPAWN_DUP2, self._sink, 1),
+                    (os.POSIX_SPAWN_DUP2, self._sink, 2),
+                ],
+                setsid=True,  # so that a script's `kill 0` spares the keeper
+                setsigdef=(signal.SIGPIPE, signal.SIGXFSZ, signal.SIGINT, signal.SIGQUIT),
+            )
+        except OSError as error:
+            return {"errno": error.errno or 0}
+        return {"pid": self._pid}
+
+    def kill(self) -> None:
+        """Kill all descendants and wait for them."""
+        while self.reap():
+            if not sum(send_signal(pid, signal.SIGKILL) for pid in descendants()):
+                break
+            time.sleep(0.001)
+
+    def pause(self) -> None:
+        """Stop all descendants, including those that are forked meanwhile."""
+        deadline = time.monotonic() + PAUSE_WITHIN
+        while time.monotonic() < deadline:
+            working = [pid for pid, state in descendants().items() if state not in b"TtZX"]
+            if not sum(send_signal(pid, signal.SIGSTOP) for pid in working):
+                break
+
+    def resume(self) -> None:
+        """Let all descendants go on."""
+        for pid in descendants():
+            send_signal(pid, signal.SIGCONT)
+
+    def read(self) -> None:
+        """Log the output that waits: at most the content of the pipe."""
+        try:  # noqa: SIM105
+            self._log.add(os.read(self.output, 1 << 16))
+        except BlockingIOError:
+            pass
+
+    def reap(self) -> bool:
+        """Collect ended children, and report the command's end. Return whether children are left."""
+        while True:
+            try:
+                pid, status = os.waitpid(-1, os.WNOHANG)
+            except ChildProcessError:
+                return False
+            if not pid:
+                return True
+            if pid == self._pid:
+                self._pid = 0
+                self.read()
+                self._log.flush()
+                output = self._log.last.decode(errors="replace")
+                tell(status=os.waitstatus_to_exitcode(status), output=output)
+
+
+def serve(keeper: Keeper) -> None:
+    """Carry out requests until the input ends. The owner sends one at a time."""
+    woken, wake = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+    signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
+    signal.signal(signal.SIGCHLD, lambda *_: None)
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    tell()
+    while True:
+        ready = select.select([0, woken, keeper.output], [], [])[0]
+        if keeper.output in ready:
+            keeper.read()
+        if woken in ready:
+            os.read(woken, 4096)
+            keeper.reap()
+        if 0 in ready:
+            if not (line := sys.stdin.buffer.readline()):
+                return
+            tell(**(getattr(keeper, json.loads(line))() or {}))
+
+
+def main() -> None:
+    """Read the settings, enter the network namespace and serve the owner."""
+    settings = json.loads(sys.stdin.buffer.readline() or sys.exit())
+    libc = ctypes.CDLL(None, use_errno=True)
+    libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    if (namespace := settings["namespace"]) is not None:
+        if libc.setns(namespace, 0):
+            tell(errno=ctypes.get_errno())
+            return
+        os.close(namespace)
+    os.environ.clear()
+    os.environ.update(settings["environment"])
+    keeper = Keeper(settings)
+    try:
+        serve(keeper)
+    finally:
+        keeper.kill()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,174 @@
+"""A user's command as a process that can be killed and paused with everything that it started."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import signal
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+__all__ = ["LOG_LIMIT", "Program", "earlier_log"]
+
+LOG_LIMIT = 4 << 20
+"""Bytes after which a log is begun anew. One earlier file is kept."""
+_KEEPER = (sys.executable, "-I", "-S", str(Path(__file__).with_name("keeper.py")))
+
+
+def earlier_log(log: Path) -> Path:
+    """Return the file that holds the output before that of `log`."""
+    return log.with_suffix(".earlier.log")
+
+
+class Program:
+    """A command that runs under `simulations.local.keeper`. Always call `close`.
+
+    Nothing that the command starts outlives this process, even after SIGKILL. The command can be
+    started again, which costs this process no fork. Each line of `log` starts with the UTC time.
+
+    Attributes:
+        pid: the process id of the latest run.
+        running: the command has started and not ended. It may be paused.
+        exit_status: of the latest run, negative for a signal. None while it runs.
+        output: the end of the output of the latest run, once it has ended.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        command: Sequence[str],
+        *,
+        folder: Path,
+        log: Path,
+        environment: Mapping[str, str],
+        namespace: int | None = None,
+        on_exit: Callable[[int], None] | None = None,
+    ) -> None:
+        """Describe the program without starting it.
+
+        Args:
+            name: identifies the program in error messages.
+            command: program and arguments, which no shell sees.
+            folder: the working directory.
+            log: the file that output is appended to.
+            environment: variables added to those of this process.
+            namespace: the descriptor of a network namespace to run in.
+            on_exit: called with the exit status if the command ends without `kill` or `close`.
+        """
+        self.name = name
+        self.log = log = log.absolute()
+        self.pid = 0
+        self.running = False
+        self.exit_status: int | None = None
+        self.output = ""
+        self._settings = {
+            "command": list(command),
+            "folder": str(folder.absolute()),
+            "log": [str(log), str(earlier_log(log)), LOG_LIMIT],
+            "environment": {**os.environ, **environment},
+            "namespace": namespace,
+        }
+        self._descriptors = () if namespace is None else (namespace,)
+        self._executable = command[0]
+        self._on_exit = on_exit
+        self._keeper: asyncio.subprocess.Process | None = None
+        self._listening: asyncio.Task[None] | None = None
+        self._answers: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
+        self._turn = asyncio.Lock()
+        self._ended = asyncio.Event()
+        self._killed = False
+
+    async def start(self) -> None:
+        """Start the command, killing an earlier run. Raise OSError if it cannot be executed."""
+        await self._request("start")
+
+    async def kill(self) -> None:
+        """Kill the command and its descendants, and wait until they are gone."""
+        await self._request("kill")
+
+    async def pause(self) -> None:
+        """Stop the command and its descendants with SIGSTOP."""
+        await self._request("pause")
+
+    async def resume(self) -> None:
+        """Let the command and its descendants go on."""
+        await self._request("resume")
+
+    async def wait(self) -> int | None:
+        """Wait until the command has ended. Return its exit status, or None if it never ran."""
+        while self.running:
+            await self._ended.wait()
+        return self.exit_status
+
+    async def close(self) -> None:
+        """Kill everything and end the keeper. Safe to call twice."""
+        await self._request("close")
+
+    async def _request(self, request: str) -> None:
+        # A caller that is cancelled must not leave an answer for the next one.
+        answer = await asyncio.shield(self._carry_out(request))
+        if number := answer.get("errno"):
+            raise OSError(number, f"cannot start {self._executable}: {os.strerror(number)}")
+
+    async def _carry_out(self, request: str) -> dict[str, Any]:
+        async with self._turn:
+            if self._keeper is None and request == "start":
+                self.log.parent.mkdir(parents=True, exist_ok=True)
+                self._keeper = keeper = await asyncio.create_subprocess_exec(
+                    *_KEEPER,
+                    stdin=asyncio.subprocess.PIPE,
+                    stdout=asyncio.subprocess.PIPE,
+                    pass_fds=self._descriptors,
+                    start_new_session=True,
+                )
+                self._answers = asyncio.Queue()
+                self._listening = asyncio.create_task(self._listen(keeper))
+                if refusal := await self._ask(keeper, self._settings):
+                    return refusal
+            if self._keeper is None:
+                return {}
+            self._killed |= request not in {"pause", "resume"}
+            if request != "close":
+                return await self._ask(self._keeper, request)
+            assert self._keeper.stdin is not None and self._listening is not None  # noqa: S101, PT018
+            self._keeper.stdin.close()
+            await self._listening
+            return {}
+
+    async def _ask(self, keeper: asyncio.subprocess.Process, request: object) -> dict[str, Any]:
+        assert keeper.stdin is not None  # noqa: S101 - it is a pipe
+        keeper.stdin.write(json.dumps(request).encode() + b"\n")
+        return await self._answers.get()
+
+    async def _listen(self, keeper: asyncio.subprocess.Process) -> None:
+        assert keeper.stdout is not None and keeper.stdin is not None  # noqa: S101, PT018 - pipes
+        async for line in keeper.stdout:
+            message = json.loads(line)
+            if "status" in message:
+                self._note_end(message["status"], message["output"])
+                continue
+            if "pid" in message:
+                self.pid, self.running, self._killed = message["pid"], True, False
+                self.exit_status, self.output = None, ""
+                self._ended.clear()
+            self._answers.put_nowait(message)
+        keeper.stdin.close()
+        status = await keeper.wait()
+        self._keeper = None
+        self._answers.put_nowait({})
+        if self.running:  # somebody killed the keeper
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.killpg(self.pid, signal.SIGKILL)
+            self._note_end(status, "")
+
+    def _note_end(self, status: int, output: str) -> None:
+        self.running, self.exit_status, self.output = False, status, output
+        self._ended.set()
+        if not self._killed and self._on_exit is not None:
+            self._on_exit(status)

@@ -102,7 +102,7 @@ class FirstByte(_Layer):
 
     def _refuse(self, reason: str) -> None:
         self._stats["refused_tls"] += 1
-        peer = self._transport.get_extra_info("peername")
+        peer = self._transport.get_extra_info("peername") or ("",)  # none after a reset
         log.warning("refused reason=tls from=%s error=%s", peer[0], Value(reason))
 
 

@@ -104,12 +104,22 @@ class Streams:
             _report(error, exchange, self._clock())
             self._wake()
             return
-        self._zones.member_address(writer.get_extra_info("peername"))  # records the peer's zone
+        if self._peer_of(writer) is None:
+            writer.transport.abort()
+            exchange.fail("the connection was reset", self._clock())
+            self._wake()
+            return
         exchange.connected(self._clock())
         await self._converse(exchange, reader, writer)
 
+    def _peer_of(self, writer: asyncio.StreamWriter) -> Address | None:
+        """Return the peer and record its zone. None if the connection was reset as it opened."""
+        peer = writer.get_extra_info("peername")
+        return self._zones.member_address(peer) if peer else None
+
     def _on_connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        exchange = self._accept(self._zones.member_address(writer.get_extra_info("peername")))
+        peer = self._peer_of(writer)
+        exchange = self._accept(peer) if peer else None
         if exchange is None:
             writer.transport.abort()
             return

@@ -25,6 +25,7 @@ __all__ = ["PATIENCE", "Testbed"]
 
 PATIENCE = 300.0
 """Seconds to wait for something that must happen. Speed is not under test."""
+_LINES_SHOWN = 30
 _ALARMING = re.compile(rb".*(Traceback \(most recent|CRITICAL|unhandled: ).*")
 
 
@@ -101,8 +102,10 @@ class Testbed:
                 offset = log.seek(self._log_offsets.get(one.name, 0))
                 text = log.read()
             self._log_offsets[one.name] = offset + text.rfind(b"\n") + 1
-            for line in filter(_ALARMING.match, text.splitlines()):
-                raise ViolationError(f"{one.name} logged: {line.decode(errors='replace')}")
+            lines = text.splitlines()
+            for at in (at for at, line in enumerate(lines) if _ALARMING.match(line)):
+                shown = b"\n    ".join(lines[at : at + _LINES_SHOWN]).decode(errors="replace")
+                raise ViolationError(f"{one.name} logged: {shown}")
 
     def _server(self, n: int, gossip: list[int]) -> LocalAgent:
         name, config = f"server{n + 1}", self._folder / "servers.json"

@@ -1,9 +1,11 @@
 """Real sockets report why a connection was refused."""
 
+import asyncio
 import socket
 
 import pytest
 
+from gossip import Cluster, Config, JoinError
 from gossip.system import dialing
 from gossip.system.sockets import bound_socket
 from tests.support import internals
@@ -32,3 +34,26 @@ async def test_without_an_error_queue_the_cause_stays_unknown(monkeypatch):
 
 def test_a_rejecting_firewall_is_recognised():
     run_in_own_network("hosts", "tests/gossip/driver/firewall_cases.py", within=100)
+
+
+@pytest.mark.parametrize("side", ["dialing", "listening"])
+async def test_a_connection_that_is_reset_as_it_opens_is_an_ordinary_failure(
+    side, monkeypatch, caplog
+):
+    """Such a socket has no peer, so asyncio's transport has no `peername`."""
+    real = asyncio.StreamWriter.get_extra_info
+
+    def without_peer(writer, name, default=None):
+        is_listening = real(writer, "sockname") == seed.local_address
+        is_reset = name == "peername" and is_listening == (side == "listening")
+        return None if is_reset else real(writer, name, default)
+
+    async with (
+        Cluster(Config.local("seed", bind="127.0.0.1", port=0)) as seed,
+        Cluster(Config.local("joiner", bind="127.0.0.1", port=0)) as joiner,
+    ):
+        monkeypatch.setattr(asyncio.StreamWriter, "get_extra_info", without_peer)
+        with pytest.raises(JoinError):
+            await joiner.join([f"127.0.0.1:{seed.local_address[1]}"])
+
+    assert not [record for record in caplog.records if record.exc_info]

@@ -28,7 +28,7 @@ from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from typing import Any
 
-from gossip import Cluster, Config, Gap, MemberJoined, MemberStatus, UserEvent
+from gossip import Cluster, Config, EventsMissed, Gap, MemberJoined, MemberStatus, UserEvent
 
 BIND = os.environ.get("POOL_BIND", "127.0.0.1")
 SEED_PORT = int(os.environ.get("POOL_SEED_PORT", "7950"))
@@ -99,8 +99,7 @@ class Worker:
         """Store an item, then invalidate it here and in the other workers."""
         await asyncio.to_thread(database, "REPLACE INTO items VALUES (?, ?)", name, value)
         self.invalidate(name)
-        # Without the ID, simultaneous events of two workers for one name would count as one.
-        await self.cluster.fire("invalidate", f"{name} {uuid.uuid4()}".encode(), coalesce=False)
+        await self.cluster.fire("invalidate", name.encode(), coalesce=False)
 
     def invalidate(self, name: str | None = None) -> None:
         """Drop one entry from the cache, or all."""
@@ -112,12 +111,12 @@ class Worker:
 
     async def follow_events(self) -> None:
         """Apply invalidations, and drop the whole cache when some may have been missed."""
-        async with self.cluster.subscribe(kinds=(UserEvent, MemberJoined)) as events:
+        async with self.cluster.subscribe(kinds=(UserEvent, EventsMissed, MemberJoined)) as events:
             async for event in events:
                 match event:
                     case UserEvent(name="invalidate", payload=payload):
-                        self.invalidate(payload.decode(errors="replace").partition(" ")[0])
-                    case Gap() | MemberJoined():
+                        self.invalidate(payload.decode(errors="replace"))
+                    case Gap() | EventsMissed() | MemberJoined():
                         self.invalidate()
 
     def status(self) -> Message:

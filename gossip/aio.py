@@ -152,6 +152,7 @@ class Cluster(PoolInsight):
         self._loop = asyncio.get_running_loop()
         self._ended = asyncio.get_running_loop().create_future()
         machine = self._machine = machine_of(self.config.name)
+        machine.on_kill(self.close)
         try:
             keyring = await self._keyring()
             if (path := self._snapshot_path) is not None:  # before anything is sent or received

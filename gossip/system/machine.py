@@ -19,6 +19,7 @@ from gossip.system.worker import Worker
 
 if TYPE_CHECKING:
     import socket
+    from collections.abc import Awaitable, Callable
 
 __all__ = ["Machine", "SimulatesMachines", "machine_of"]
 
@@ -67,6 +68,9 @@ class Machine:
     def watch_network(self) -> socket.socket | None:
         """Return a socket that reports changes; see `gossip.system.interfaces.watch_network`."""
         return watch_network()
+
+    def on_kill(self, close: Callable[[], Awaitable[None]]) -> None:
+        """Have a simulated kill call the method `close`. After a real one, the kernel cleans up."""
 
 
 @runtime_checkable

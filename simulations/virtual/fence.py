@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import _socket
 import errno
+import re
 import socket
+import subprocess
 import threading
 from contextlib import suppress
 from functools import wraps
@@ -24,7 +26,7 @@ __all__ = ["Simulation", "lower_fence", "raise_fence"]
 
 _ADVICE = (
     "is simulated, so a real socket cannot reach it. In virtual time, use gossip.Cluster, "
-    "asyncio.open_connection, or the loop's create_connection with a host and port"
+    "asyncio.open_connection, or an asyncio client such as aiohttp on the test's loop"
 )
 
 
@@ -122,6 +124,18 @@ def _check_name_info(address: tuple[object, ...], flags: int) -> None:
         _check_lookup(address[0])
 
 
+def _check_command(_process: object, command: object = None, *_: object) -> None:
+    """Refuse a command that names a machine's address. The fence cannot follow a child process."""
+    words = set(re.findall(r"[\d.]+", str(command)))
+    with _lock:
+        simulations = list(_simulations)
+    for simulation in simulations:
+        for machine in list(getattr(simulation, "machines", {}).values()):
+            if machine.ip in words:
+                message = f'{machine.ip} is simulated, so a child process cannot reach it. Use kind="processes"'
+                raise OSError(errno.EOPNOTSUPP, message)
+
+
 _CHECKS: tuple[tuple[object, str, Callable[..., None]], ...] = (
     (socket.socket, "connect", _check_destination),
     (socket.socket, "connect_ex", _check_destination),
@@ -132,4 +146,5 @@ _CHECKS: tuple[tuple[object, str, Callable[..., None]], ...] = (
     (socket, "gethostbyname_ex", _check_name),
     (socket, "gethostbyaddr", _check_lookup),
     (socket, "getnameinfo", _check_name_info),
+    (subprocess.Popen, "__init__", _check_command),
 )

@@ -5,31 +5,29 @@ Programs run unchanged and deterministically. ``asyncio.sleep(3600)`` returns im
 Real sockets, processes, threads and ``time.monotonic`` are not simulated, and real sockets cannot
 reach simulated addresses: see `simulations.virtual.fence`.
 
-Tasks started within `on_machine` belong to that machine and stop while it is paused.
+Tasks started within `on_machine` belong to that machine. They stop while it is paused, and end when
+it is killed.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import ipaddress
 import random
 import selectors
-import socket
 from collections import Counter
 from contextvars import Context, ContextVar, copy_context
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from simulations.virtual.fence import lower_fence, raise_fence
-from simulations.virtual.machine import VirtualMachine, VirtualSocket
+from simulations.virtual.machine import VirtualMachine
+from simulations.virtual.sockets import SocketMethods
 from simulations.virtual.wires import Wires
 from simulations.world.network import Network, Weather
 from simulations.world.trace import Trace
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
-
-    from simulations.virtual.transports import VirtualServer
 
 __all__ = ["START", "StalledError", "VirtualLoop"]
 
@@ -41,6 +39,7 @@ DEFAULT_LIMIT = 3600.0
 _T = TypeVar("_T")
 _NOBODY = Context()
 """The context of network callbacks, which belong to no machine."""
+_WAKERS = {"asyncio.futures", "asyncio.tasks", "asyncio.timeouts"}
 _machine: ContextVar[VirtualMachine | None] = ContextVar("machine", default=None)
 
 
@@ -51,7 +50,7 @@ class StalledError(AssertionError):
 class _Call:
     """A callback that is deferred while its machine is paused."""
 
-    __slots__ = ("args", "callback", "context", "handle")
+    __slots__ = ("args", "callback", "context", "handle", "life")
 
     def __init__(
         self, callback: Callable[..., object], args: tuple[Any, ...], context: Context
@@ -60,6 +59,8 @@ class _Call:
         self.args = args
         self.context = context
         self.handle: asyncio.Handle | None = None
+        self.life: int | None = None
+        """The life of the machine that a timer is limited to."""
 
 
 class _Selector(selectors.DefaultSelector):
@@ -78,7 +79,7 @@ class _Selector(selectors.DefaultSelector):
         return []
 
 
-class VirtualLoop(asyncio.SelectorEventLoop):
+class VirtualLoop(SocketMethods):
     """An event loop with a virtual clock, machines and network.
 
     Args:
@@ -103,8 +104,6 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         """Every packet in order."""
         self.wires = Wires(self)
         self.machines: dict[str, VirtualMachine] = {}
-        self.dns: dict[str, list[str]] = {}
-        """Further host names, each with its machine names or IP addresses. Change it at will."""
         self._now = START
         raise_fence(self)
 
@@ -153,7 +152,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return machine
 
     def simulates(self, host: str, port: object = None) -> bool:
-        """Whether `host` is a machine's name, in its /24 network, or bound. Any thread may call this.
+        """Whether `host` is a machine's name, in its /24 network, or was bound. Thread-safe.
 
         Loopback is shared with real servers, so there only the bound ports count.
         """
@@ -163,17 +162,48 @@ class VirtualLoop(asyncio.SelectorEventLoop):
             for machine in list(self.machines.values())
         ) or any(
             ip == host and (bound == port or not (ip.startswith("127.") or ip == "::1"))
-            for _, (ip, bound) in list(self.wires.bound)
+            for ip, bound in list(self.wires.used)
         )
 
     @contextlib.contextmanager
-    def on_machine(self, machine: VirtualMachine) -> Iterator[None]:
-        """Assign the tasks and sockets created in this block to `machine`."""
+    def on_machine(self, machine: VirtualMachine | None) -> Iterator[None]:
+        """Assign the tasks and sockets created in this block to `machine`, or to none."""
+        visitors, task = machine.visitors if machine else [], asyncio.current_task(self)
+        visitors.append(task)
         token = _machine.set(machine)
         try:
             yield
         finally:
-            _machine.reset(token)
+            visitors.remove(task)
+            with contextlib.suppress(ValueError):  # a kill closed the coroutine from outside
+                _machine.reset(token)
+
+    @property
+    def current(self) -> VirtualMachine | None:
+        """The machine of the caller, if it has one."""
+        return _machine.get()
+
+    def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
+        """Start a task that belongs to the current machine."""
+        task = super().create_task(coro, **options)
+        context = options.get("context")
+        if machine := _machine.get() if context is None else context.get(_machine):
+            machine.tasks[task] = None
+            task.add_done_callback(machine.tasks.pop, context=_NOBODY)
+        return task
+
+    def tasks_of(self, machine: VirtualMachine) -> list[asyncio.Task[Any]]:
+        """Return the unfinished tasks of a machine, in an order that is the same in every run."""
+        # From Python 3.12, libraries such as aiohttp make eager tasks without `create_task`.
+        eager = [
+            task
+            for task in asyncio.all_tasks(self)
+            if getattr(task, "get_context", Context)().get(_machine) is machine
+            and task not in machine.tasks
+            and task not in machine.visitors
+        ]
+        eager.sort(key=lambda task: (len(task.get_name()), task.get_name()))
+        return [task for task in (*machine.tasks, *eager) if not task.done()]
 
     def here(self) -> VirtualMachine:
         """Return the current machine, which defaults to ``test``."""
@@ -201,9 +231,12 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     ) -> asyncio.TimerHandle:
         """Schedule a callback, deferring it while its machine is paused."""
         context = context or copy_context()
-        if context.get(_machine) is None:
+        if (machine := context.get(_machine)) is None:
             return super().call_at(when, callback, *args, context=context)
         call = _Call(callback, args, context)
+        # The sleeps and timeouts of asyncio only wake a task, which may be one that a kill spares.
+        if getattr(callback, "__module__", None) not in _WAKERS:
+            call.life = machine.life
         handle = super().call_at(when, self._run_on_machine, call, context=context)
         call.handle = handle
         return handle
@@ -211,7 +244,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def _run_on_machine(self, call: _Call) -> None:
         machine = _machine.get()
         assert call.handle is not None  # noqa: S101 - set when it was booked
-        if call.handle.cancelled():
+        if call.handle.cancelled() or (machine and call.life not in {None, machine.life}):
             return
         if machine is not None and machine.paused:
             machine.parked.append(call)
@@ -228,71 +261,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         for call in parked:
             super().call_soon(self._run_on_machine, call, context=call.context)
 
-    # Networking and executors
-
-    async def create_datagram_endpoint(  # type: ignore[override]
-        self,
-        protocol_factory: Callable[[], asyncio.DatagramProtocol],
-        local_addr: tuple[str, int] | None = None,
-        remote_addr: tuple[str, int] | None = None,
-        *,
-        sock: Any = None,
-        **_: Any,
-    ) -> tuple[asyncio.DatagramTransport, asyncio.DatagramProtocol]:
-        """A socket for datagrams on the present machine."""
-        peer = (await self.getaddrinfo(*remote_addr[:2]))[0][4] if remote_addr else None
-        if sock is None:
-            sock = self.here().bind(socket.SOCK_DGRAM, *(local_addr or ("0.0.0.0", 0)))  # noqa: S104
-        protocol = protocol_factory()
-        return self.wires.open_datagrams(_simulated(sock), protocol, peer), protocol
-
-    async def create_server(  # type: ignore[override]
-        self,
-        protocol_factory: Callable[[], asyncio.Protocol],
-        host: str | None = None,
-        port: int | None = None,
-        *,
-        sock: Any = None,
-        **_: Any,
-    ) -> VirtualServer:
-        """Accept connections on the present machine."""
-        if sock is None:
-            sock = self.here().bind(socket.SOCK_STREAM, host or "0.0.0.0", port or 0)  # noqa: S104
-        return self.wires.listen(_simulated(sock), protocol_factory)
-
-    async def create_connection(  # type: ignore[override]
-        self,
-        protocol_factory: Callable[[], asyncio.Protocol],
-        host: str | None = None,
-        port: int | None = None,
-        *,
-        ssl: Any = None,
-        **_: Any,
-    ) -> tuple[asyncio.Transport, asyncio.Protocol]:
-        """Connect from the present machine."""
-        if host is None or port is None or ssl:
-            raise NotImplementedError(
-                "a virtual loop connects to a host and port, without TLS or a real socket"
-            )
-        infos = await self.getaddrinfo(host, port)
-        protocol = protocol_factory()
-        transport = await self.wires.connect(self.here(), (infos[0][4][0], port), protocol)
-        return transport, protocol
-
-    async def getaddrinfo(self, host: Any, port: Any, **_: Any) -> list[Any]:
-        """Resolve a name in `dns`, an IP address, a machine name or ``localhost``."""
-        return [self._address_info(one, port) for one in self.dns.get(host) or [host]]
-
-    def _address_info(self, host: Any, port: Any) -> tuple[Any, ...]:
-        try:
-            ip = str(ipaddress.ip_address(str(host).partition("%")[0]))
-        except ValueError:
-            machine = self.machines.get(str(host))
-            if machine is None and host != "localhost":
-                raise socket.gaierror(socket.EAI_NONAME, f"no machine is called {host}") from None
-            ip = machine.ip if machine else "127.0.0.1"
-        family = socket.AF_INET6 if ":" in ip else socket.AF_INET
-        return family, socket.SOCK_STREAM, 6, "", (ip, int(port or 0))
+    # Executors
 
     def run_in_executor(  # type: ignore[override]
         self, executor: object, func: Callable[..., _T], *args: Any
@@ -313,9 +282,3 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
         self.call_soon(work)
         return future
-
-
-def _simulated(sock: object) -> VirtualSocket:
-    if not isinstance(sock, VirtualSocket):
-        raise NotImplementedError("a virtual loop takes addresses to bind, not real sockets")
-    return sock

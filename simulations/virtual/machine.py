@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import socket
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
+from weakref import WeakMethod
 
 from gossip.system.machine import Machine
 from gossip.system.worker import Worker
@@ -12,12 +15,12 @@ from gossip.wire.address import normal_ip
 from simulations.world.disk import EPOCH
 
 if TYPE_CHECKING:
-    import asyncio
     import random
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from gossip.wire.address import Address
     from simulations.virtual.loop import VirtualLoop, _Call
+    from simulations.virtual.transports import Stream
     from simulations.world.host import Host
 
 __all__ = ["VirtualMachine", "VirtualSocket"]
@@ -25,16 +28,29 @@ __all__ = ["VirtualMachine", "VirtualSocket"]
 WILDCARDS = {"0.0.0.0", "::", ""}  # noqa: S104 - compared, not bound
 FIRST_EPHEMERAL = 32768
 NO_FILE = 2**30
+MAX_CANCELS = 100
+"""How often a kill cancels a task before it closes the task's coroutine."""
+INSTANT = 1e-6
+"""Seconds of a sleep that lasts until every task waits, because only then time advances."""
 
 
 class VirtualSocket:
-    """A fake bound socket with the interface that asyncio-dgram needs."""
+    """A fake socket with the interface that libraries use on a transport's socket."""
 
-    def __init__(self, machine: VirtualMachine, kind: socket.SocketKind, address: Address) -> None:
+    proto = 0
+
+    def __init__(
+        self,
+        machine: VirtualMachine,
+        kind: socket.SocketKind,
+        address: Address,
+        peer: Address | None = None,
+    ) -> None:
         self.machine = machine
         self.address = address
         self.type = kind
         self.family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
+        self._peer = peer
 
     def fileno(self) -> int:
         """Return a descriptor that no real file has."""
@@ -43,6 +59,16 @@ class VirtualSocket:
     def getsockname(self) -> tuple[Any, ...]:
         """The bound address, in the form of its family."""
         return self.address if self.family == socket.AF_INET else (*self.address, 0, 0)
+
+    def getpeername(self) -> Address:
+        """The address of a connection's other end."""
+        if self._peer is None:
+            raise OSError(errno.ENOTCONN, "the simulated socket is not connected")
+        return self._peer
+
+    def getsockopt(self, *_: object) -> int:
+        """Return 0 for every option."""
+        return 0
 
     def setsockopt(self, *_: object) -> None:
         """Ignore socket options."""
@@ -88,6 +114,9 @@ class VirtualMachine(Machine):
         down: outgoing data is dropped.
         loss_in, loss_out, delay: faults of the network interface.
         parked: the deferred callbacks.
+        life: changes with each kill. Timers of an earlier life do not fire.
+        tasks, sockets, streams: what a kill ends, in the order of creation.
+        visitors: the tasks from elsewhere that are in an `on_machine` block. A kill spares them.
     """
 
     def __init__(self, loop: VirtualLoop, name: str, ip: str, rng: random.Random) -> None:
@@ -101,7 +130,13 @@ class VirtualMachine(Machine):
         self.loss_out = 0.0
         self.delay = 0.0
         self.parked: list[_Call] = []
+        self.life = 0
+        self.tasks: dict[asyncio.Task[Any], None] = {}
         self.sockets: dict[VirtualSocket, None] = {}
+        self.streams: dict[Stream, None] = {}
+        self.visitors: list[asyncio.Task[Any] | None] = []
+        self._closers: list[WeakMethod[Callable[[], Awaitable[None]]]] = []
+        self._killing = asyncio.Lock()
 
     def __repr__(self) -> str:
         return f"<VirtualMachine {self.name} {self.ip}>"
@@ -144,6 +179,7 @@ class VirtualMachine(Machine):
         sock = VirtualSocket(self, kind, (host, port))
         self.sockets[sock] = None
         wires.bound[kind, sock.address] = sock
+        wires.used.add(sock.address)
         return cast("socket.socket", sock)
 
     async def connect(
@@ -163,6 +199,10 @@ class VirtualMachine(Machine):
 
     def watch_network(self) -> None:
         """Watch nothing, because the address never changes."""
+
+    def on_kill(self, close: Callable[[], Awaitable[None]]) -> None:
+        """Call the method `close` in the next kill, to release file locks and end subscriptions."""
+        self._closers = [*(closer for closer in self._closers if closer()), WeakMethod(close)]
 
     def release(self, sock: VirtualSocket) -> None:
         """Unbind a closed socket."""
@@ -185,3 +225,46 @@ class VirtualMachine(Machine):
         if self.paused:
             self.paused = False
             self._loop.unpark(self)
+
+    async def kill(self) -> None:
+        """End everything on the machine. The caller must not be one of its tasks.
+
+        Python cannot drop a task, so tasks are cancelled while the machine is disconnected.
+
+        Raises:
+            RuntimeError: a task catches every exception and goes on.
+        """
+        async with self._killing:
+            self.down = True
+            self.life += 1
+            try:
+                await self._end_tasks()
+                closers, self._closers = self._closers, []
+                for closer in closers:
+                    if close := closer():
+                        await close()
+            finally:
+                self.down = False
+                self.life += 1  # for the timers that the cancelled tasks have set
+
+    async def _end_tasks(self) -> None:
+        for attempt in range(MAX_CANCELS + 2):
+            tasks = self._loop.tasks_of(self)
+            for task in tasks:
+                if attempt == MAX_CANCELS and (coroutine := task.get_coro()):
+                    with suppress(Exception):
+                        coroutine.close()
+                task.cancel()
+            self._loop.wires.disconnect(self)
+            self.resume()
+            await asyncio.sleep(INSTANT)
+            for task in tasks:
+                if task.done() and not task.cancelled():
+                    task.exception()  # a killed program reports no errors
+            if not (self._loop.tasks_of(self) or self.sockets):
+                return
+        names = ", ".join(task.get_name() for task in self._loop.tasks_of(self))
+        raise RuntimeError(
+            f"cannot kill {self.name}: virtual time ends tasks by cancelling them, "
+            f"and these catch every exception: {names}"
+        )

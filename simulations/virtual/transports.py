@@ -9,16 +9,21 @@ As with TCP, a cut does not break a connection: segments are sent again, in orde
 from __future__ import annotations
 
 import asyncio
+import errno
+import socket
 from collections import deque
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Any
+from functools import partial
+from typing import TYPE_CHECKING, Any, cast
+
+from simulations.virtual.machine import VirtualSocket
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from gossip.wire.address import Address
     from simulations.virtual.loop import VirtualLoop
-    from simulations.virtual.machine import VirtualMachine, VirtualSocket
+    from simulations.virtual.machine import VirtualMachine
 
 __all__ = ["Stream", "VirtualServer"]
 
@@ -27,6 +32,8 @@ LAST_RETRY = 3.2
 """Retry delays across a cut double from FIRST_RETRY up to this many seconds."""
 EPSILON = 1e-6
 """The minimum gap between segments in seconds, which keeps them in order."""
+WINDOW = 1 << 20
+"""Bytes that the other end may leave unread before the writer is asked to pause."""
 
 
 class VirtualServer(asyncio.AbstractServer):
@@ -43,7 +50,8 @@ class VirtualServer(asyncio.AbstractServer):
 
     def accept(self, stream: Stream) -> None:
         """Serve a connection that was made."""
-        stream.begin(self._factory())
+        if not stream.is_closing():
+            stream.begin(self._factory())
 
     @property
     def sockets(self) -> tuple[VirtualSocket, ...]:
@@ -83,27 +91,36 @@ class Stream(asyncio.Transport):
     def __init__(
         self, loop: VirtualLoop, machine: VirtualMachine, address: Address, peer: Address
     ) -> None:
-        super().__init__({"sockname": address, "peername": peer})
+        sock = VirtualSocket(machine, socket.SOCK_STREAM, address, peer)
+        super().__init__({"sockname": address, "peername": peer, "socket": sock})
         self._loop = loop
         self.machine = machine
         self.address = address
         self.peer: Stream | None = None
-        self._protocol: asyncio.Protocol | None = None
+        self.context = copy_context()
+        """The protocol is called in this context, so that its machine's faults apply."""
+        self.established: asyncio.Future[None] | None = None
+        """What the dialing end waits for."""
+        self._protocol: Any = None
         self.arrived_until = 0.0
         self._outgoing: deque[Callable[[], None]] = deque()
         self._stuck = False
         self._closing = False
-        self._lost = False
         self._ended = False
+        self._peer_ended = False
+        self._peer_gone = False
         self._reading = False  # buffer input until the connection is established
-        self._unread: list[Callable[[], None]] = []
+        self._unread: deque[bytes] = deque()  # an empty item is the end of the input
+        self._in_flight = 0  # bytes that the other end has not read yet
+        self._writing = True
 
-    def begin(self, protocol: asyncio.Protocol) -> None:
+    def begin(self, protocol: asyncio.BaseProtocol) -> None:
         """Attach the protocol to the established connection."""
+        if self._closing:
+            raise ConnectionResetError(errno.ECONNRESET, "connection reset by peer")
         self._protocol = protocol
-        if not self._lost:  # the connection may have been aborted
-            protocol.connection_made(self)
-            self.resume_reading()
+        self.resume_reading()
+        protocol.connection_made(self)
 
     # Delivery
 
@@ -130,34 +147,83 @@ class Stream(asyncio.Transport):
             peer.arrived_until = at
             loop.call_unbound(at - loop.time(), self._outgoing.popleft())
 
-    def receive(self, action: Callable[[], None]) -> None:
-        """Run `action` now, or queue it while reading is paused."""
-        if self._reading:
-            action()
+    def receive(self, data: bytes) -> None:
+        """Queue bytes from the other end for the protocol. No bytes mean the end of the input."""
+        if not self._closing:
+            self._peer_ended = not data
+            self._unread.append(data)
+            self._soon(self._read)
+        elif data:
+            self._send_reset()
+
+    def _read(self) -> None:
+        try:
+            while self._unread and self._reading and not self._closing:
+                if data := self._unread.popleft():
+                    self._feed(data)
+                elif not self._protocol.eof_received():
+                    self.close()
+        except Exception as error:  # as in asyncio, a protocol's error ends the connection
+            self._lose(error)
+            self._send_reset()
+            raise
+
+    def _feed(self, data: bytes) -> None:
+        if isinstance(self._protocol, asyncio.BufferedProtocol):
+            buffer = memoryview(self._protocol.get_buffer(len(data)))
+            if rest := data[len(buffer) :]:
+                self._unread.appendleft(rest)
+                data = data[: len(buffer)]
+            buffer[: len(data)] = data
+            buffer.release()
+            self._protocol.buffer_updated(len(data))
         else:
-            self._unread.append(action)
-
-    def data(self, data: bytes) -> None:
-        """Bytes from the other end."""
-        if self._protocol is not None and not self._lost:
             self._protocol.data_received(data)
+        if self.peer is not None:
+            self.peer.acknowledge(len(data))
 
-    def eof(self) -> None:
-        """The other end sends nothing more."""
-        if self._protocol is None or self._lost:
-            return
-        if not self._protocol.eof_received():
-            self.close()
+    def acknowledge(self, size: int) -> None:
+        """The other end has read this many bytes."""
+        self._in_flight -= size
+        if not self._writing:
+            self._soon(self._resume_writing)
+
+    def _resume_writing(self) -> None:
+        if not (self._writing or self._closing) and self._in_flight <= WINDOW:
+            self._writing = True
+            self._protocol.resume_writing()
 
     def reset(self) -> None:
-        """The other end is gone."""
-        self._lose(ConnectionResetError("connection reset by peer"))
+        """The other end is gone. After the end of the input, only a writer notices."""
+        self._peer_gone = True
+        if not (self._peer_ended and self._writing):
+            self._soon(self._lose, ConnectionResetError("connection reset by peer"))
+
+    def _send_reset(self) -> None:
+        if self.peer is not None and not self._peer_gone:
+            self._peer_gone = True
+            self.carry(self.peer.reset)
+
+    def kill(self) -> None:
+        """Close as the kernel does for a killed process: with a reset if input is unread."""
+        error = ConnectionAbortedError(errno.ECONNABORTED, f"{self.machine.name} was killed")
+        if self.established is not None and not self.established.done():
+            self.established.set_exception(error)
+        if any(self._unread) or self._protocol is None:
+            self._send_reset()
+        else:
+            self.write_eof()
+        self._lose(error)
 
     def _lose(self, error: Exception | None) -> None:
-        if not self._lost:
-            self._lost = self._closing = True
+        if not self._closing:
+            self._closing = True
+            self.machine.streams.pop(self, None)
             if self._protocol is not None:
-                self._loop.call_soon(self._protocol.connection_lost, error)
+                self._soon(self._protocol.connection_lost, error)
+
+    def _soon(self, callback: Callable[..., object], *args: object) -> None:
+        self._loop.call_soon(callback, *args, context=self.context)
 
     # The Transport interface
 
@@ -166,17 +232,23 @@ class Stream(asyncio.Transport):
         peer = self.peer
         if self._closing or self._ended or peer is None or not data or self.machine.down:
             return
+        if self._peer_gone:
+            self._lose(BrokenPipeError(errno.EPIPE, "the other end has closed the connection"))
+            return
         loop = self._loop
         loop.trace.add(loop.time(), "stream", self.machine.name, peer.machine.name, bytes(data))
         for chunk in loop.network.chunks(bytes(data)):
-            self.carry(_bound(peer, chunk))
+            self._in_flight += len(chunk)
+            self.carry(partial(peer.receive, chunk))
+        if self._writing and self._in_flight > WINDOW:
+            self._writing = False
+            self._protocol.pause_writing()
 
     def write_eof(self) -> None:
         """Close the sending direction."""
         if not self._ended and self.peer is not None:
             self._ended = True
-            peer = self.peer
-            self.carry(lambda: peer.receive(peer.eof))
+            self.carry(partial(self.peer.receive, b""))
 
     def can_write_eof(self) -> bool:
         """Return True: half-close is supported."""
@@ -187,14 +259,14 @@ class Stream(asyncio.Transport):
         if not self._closing:
             self.write_eof()
             self._lose(None)
+            if any(self._unread):
+                self._send_reset()
 
     def abort(self) -> None:
         """Reset the connection."""
-        if not self._lost:
-            peer = self.peer
+        if not self._closing:
             self._lose(None)
-            if peer is not None:
-                self.carry(peer.reset)
+            self._send_reset()
 
     def is_closing(self) -> bool:
         """Whether it was closed, here or by the other end."""
@@ -207,9 +279,8 @@ class Stream(asyncio.Transport):
     def resume_reading(self) -> None:
         """Deliver the buffered data and continue reading."""
         self._reading = True
-        unread, self._unread = self._unread, []
-        for action in unread:
-            self.receive(action)
+        if self._unread:
+            self._soon(self._read)
 
     def is_reading(self) -> bool:
         """Return whether incoming data is being delivered."""
@@ -217,24 +288,19 @@ class Stream(asyncio.Transport):
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
         """Replace the protocol."""
-        assert isinstance(protocol, asyncio.Protocol)  # noqa: S101 - a stream protocol
         self._protocol = protocol
 
     def get_protocol(self) -> asyncio.BaseProtocol:
         """Return the protocol."""
-        assert self._protocol is not None  # noqa: S101 - set by `begin`
-        return self._protocol
+        return cast("asyncio.BaseProtocol", self._protocol)
 
     def get_write_buffer_size(self) -> int:
-        """Return 0: writes never block."""
-        return 0
+        """Return the bytes that do not fit into the window."""
+        return max(0, self._in_flight - WINDOW)
+
+    def get_write_buffer_limits(self) -> tuple[int, int]:
+        """Return zeros: the writer pauses as soon as the window is full."""
+        return 0, 0
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """Ignore the limits: writes never block."""
-
-
-def _bound(peer: Stream, chunk: bytes) -> Callable[[], None]:
-    def arrive() -> None:
-        peer.receive(lambda: peer.data(chunk))
-
-    return arrive
+        """Ignore the limits."""

@@ -33,6 +33,8 @@ class Wires:
     def __init__(self, loop: VirtualLoop) -> None:
         self._loop = loop
         self.bound: dict[tuple[socket.SocketKind, Address], VirtualSocket] = {}
+        self.used: set[Address] = set()
+        """Every address that was ever bound. It stays simulated while its server is down."""
         self._datagrams: dict[Address, _Datagrams] = {}
         self._servers: dict[Address, VirtualServer] = {}
         self._next_port = 49152
@@ -41,6 +43,14 @@ class Wires:
         """Return whether an address is unbound for `kind`, or for both UDP and TCP."""
         kinds = (socket.SOCK_DGRAM, socket.SOCK_STREAM) if kind is None else (kind,)
         return not any((kind, address) in self.bound for kind in kinds)
+
+    def disconnect(self, machine: VirtualMachine) -> None:
+        """Close the connections and sockets of a machine that is being killed."""
+        for stream in list(machine.streams):
+            stream.kill()
+        for sock in list(machine.sockets):
+            owners = self._servers if sock.type == socket.SOCK_STREAM else self._datagrams
+            owners.get(sock.address, sock).close()
 
     # Datagrams
 
@@ -97,17 +107,25 @@ class Wires:
         """As ``asyncio.open_connection``, from a machine."""
         reader = asyncio.StreamReader(loop=self._loop)
         protocol = asyncio.StreamReaderProtocol(reader, loop=self._loop)
-        transport = await self.connect(machine, address, protocol)
+        transport = await self.connect(machine, address)
+        transport.begin(protocol)
         return reader, asyncio.StreamWriter(transport, protocol, reader, self._loop)
 
-    async def connect(
-        self, machine: VirtualMachine, address: Address, protocol: asyncio.Protocol
-    ) -> asyncio.Transport:
-        """Open a connection; returns when the other machine has accepted it.
+    def destination(self, machine: VirtualMachine, address: Address) -> Address:
+        """Return `address`, or the machine's own if loopback means one of its servers."""
+        own = machine.ip, address[1]
+        local = address[0] == "127.0.0.1" and address not in self._servers and own in self.used
+        return own if local else address
+
+    async def connect(self, machine: VirtualMachine, address: Address) -> Stream:
+        """Open a connection; returns when the other machine has accepted it. Call `begin` on it.
 
         Raises:
             ConnectionRefusedError: nobody listens there.
         """
+        if machine.down:  # the kill cancels the caller meanwhile
+            await asyncio.sleep(1)
+        address = self.destination(machine, address)
         self._next_port = self._next_port + 1 if self._next_port < 65535 else 49152
         near = Stream(self._loop, machine, (machine.source_ip(), self._next_port), address)
         owner = self._owner(address, machine)
@@ -117,21 +135,25 @@ class Wires:
             raise ConnectionRefusedError(f"no route to {address[0]}:{address[1]}")
         far = Stream(self._loop, owner, address, near.address)
         near.peer, far.peer = far, near
+        near.established = accepted
+        machine.streams[near] = None
 
         def answered(*, refused: bool) -> None:
             if accepted.done():
                 return
             if refused:
+                machine.streams.pop(near, None)
                 accepted.set_exception(PortClosedError(f"{address[0]}:{address[1]} refused"))
             else:
-                near.begin(protocol)
                 accepted.set_result(None)
 
         def reached() -> None:  # the kernel accepts even if the process is paused
             server = self._servers.get(address)
             far.carry(lambda: answered(refused=server is None))
             if server is not None:
-                self._loop.call_soon(server.accept, far, context=server.context)
+                far.machine, far.context = server.sock.machine, server.context.copy()
+                far.machine.streams[far] = None
+                self._loop.call_soon(server.accept, far, context=far.context)
 
         near.carry(reached)
         try:

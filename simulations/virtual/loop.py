@@ -123,7 +123,10 @@ class VirtualLoop(SocketMethods):
             raise StalledError(f"nothing is left to happen{self._waiting()}")
         if self._now + seconds > self.limit_at:
             self._now, self.limit_at = self.limit_at, float("inf")  # leave time for cleanup
-            raise StalledError(f"not over at {self._now - START:g} virtual s{self._waiting()}")
+            raise StalledError(
+                f"not over at {self._now - START:g} virtual s (virtual time does not wait for "
+                f"threads, child processes or real sockets){self._waiting()}"
+            )
         self._now += seconds
 
     def _waiting(self) -> str:

@@ -216,9 +216,15 @@ class VirtualMachine(Machine):
 
     # Faults
 
-    def pause(self) -> None:
-        """Defer the machine's callbacks until `resume`."""
+    def pause(self, seconds: float | None = None) -> None:
+        """Defer the machine's callbacks for `seconds`, or until `resume` or a kill."""
         self.paused = True
+        if seconds is not None:
+            self._loop.call_unbound(seconds, self._end_pause, self.life)
+
+    def _end_pause(self, life: int) -> None:
+        if life == self.life:
+            self.resume()
 
     def resume(self) -> None:
         """Resume the machine and run its deferred callbacks."""
@@ -243,6 +249,7 @@ class VirtualMachine(Machine):
                 for closer in closers:
                     if close := closer():
                         await close()
+                await self._end_tasks()  # closing may have started more
             finally:
                 self.down = False
                 self.life += 1  # for the timers that the cancelled tasks have set
@@ -251,9 +258,9 @@ class VirtualMachine(Machine):
         for attempt in range(MAX_CANCELS + 2):
             tasks = self._loop.tasks_of(self)
             for task in tasks:
-                if attempt == MAX_CANCELS and (coroutine := task.get_coro()):
+                if attempt == MAX_CANCELS:
                     with suppress(Exception):
-                        coroutine.close()
+                        task.get_coro().close()
                 task.cancel()
             self._loop.wires.disconnect(self)
             self.resume()
@@ -261,7 +268,7 @@ class VirtualMachine(Machine):
             for task in tasks:
                 if task.done() and not task.cancelled():
                     task.exception()  # a killed program reports no errors
-            if not (self._loop.tasks_of(self) or self.sockets):
+            if not self._loop.tasks_of(self):
                 return
         names = ", ".join(task.get_name() for task in self._loop.tasks_of(self))
         raise RuntimeError(

@@ -160,7 +160,7 @@ class SocketMethods(asyncio.SelectorEventLoop):
                 return
         await super().sock_connect(sock, address)
 
-    def _real(self, sock: socket.socket) -> socket.socket:
+    def _real(self, sock: socket.socket | VirtualSocket) -> socket.socket:
         if isinstance(sock, VirtualSocket) or sock in self._dialed:
             _refuse("a simulated connection needs a transport, as from asyncio.open_connection")
         return sock

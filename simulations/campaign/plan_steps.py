@@ -1,0 +1,299 @@
+"""The steps of a plan: their fields, their selectors and the checks of a single step."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import asdict, dataclass, field, fields
+from math import isfinite
+from typing import TYPE_CHECKING, Any, Final
+
+from gossip.errors import GossipError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+    from random import Random
+
+MAX_SECONDS = 30 * 24 * 3600.0
+_NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,128}")
+_COUNTED: Final = frozenset({"first", "last", "random", "dead"})
+
+
+class PlanError(GossipError):
+    """A plan is invalid. The message names the field, its value and the limit."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Step:
+    """One scheduled action. Fields that the action does not use keep their defaults."""
+
+    at: float
+    """Seconds since the start."""
+    do: str
+    """One of `ACTIONS`."""
+    nodes: str = ""
+    """The selector of the affected nodes."""
+    to: str = ""
+    """The other side of a one-way cut, the member of a force-leave, or the peers of a join."""
+    seconds: float = 0.0
+    """The duration. 0 means until `heal`."""
+    rate: float = 0.0
+    """A probability."""
+    delay: float = 0.0
+    """Seconds."""
+    jitter: float = 0.0
+    """Seconds."""
+    name: str = "event"
+    """The event or query name."""
+    payload: str = ""
+    """The event or query payload."""
+    count: int = 1
+    """The number of events or packets to send at once, or of dead addresses in the seed name."""
+    tags: dict[str, str] = field(default_factory=dict)
+    """New tags."""
+    with_memory: bool = False
+    """A restarted process finds its snapshot."""
+    new_address: bool = False
+    """A restarted process has another address."""
+    machine: bool = False
+    """Kill the whole machine, so that connections time out instead of being refused."""
+    prune: bool = False
+    """A force-leave forgets the member at once."""
+    udp_only: bool = False
+    """A cut lets streams pass."""
+    program: str = ""
+    """A kill, pause or restart affects only this program. A command gets its port and folder."""
+    command: tuple[str, ...] = ()
+    """An expectation is met when this exits with 0."""
+    within: float = 0.0
+    """Seconds in which an expectation must be met once."""
+    throughout: float = 0.0
+    """Seconds for which an expectation must hold."""
+    alive: str = ""
+    """The selector of the members that the nodes are expected to see alive."""
+    failed: str = ""
+    """The selector of the members that the nodes are expected to see failed."""
+    left: str = ""
+    """The selector of the members that the nodes are expected to see as having left."""
+    event: str = ""
+    """The name of an event that the nodes are expected to have."""
+
+    @property
+    def lasting(self) -> float:
+        """The planned duration in seconds, or 0 for an instantaneous step."""
+        return self.seconds if self.do != "jump" else 0.0
+
+    def names(self) -> list[str]:
+        """Split `nodes` into names, for actions such as ``join`` that take only names."""
+        return [name.strip() for name in self.nodes.split(",")]
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the step as a plan file has it, omitting defaults."""
+        given = {k: v for k, v in asdict(self).items() if k in _ALWAYS or v != _default(k)}
+        return given | ({"command": list(self.command)} if self.command else {})
+
+
+ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
+    # action: (required fields, optional fields)
+    "join": (("nodes",), ("to",)),
+    "leave": (("nodes",), ()),
+    "force_leave": (("nodes", "to"), ("prune",)),
+    "kill": (("nodes",), ("machine", "program")),
+    "restart": (("nodes",), ("with_memory", "new_address", "program")),
+    "reuse_address": (("nodes",), ()),
+    "pause": (("nodes", "seconds"), ("program",)),
+    "slow": (("nodes", "delay"), ("seconds",)),
+    "jump": (("nodes", "seconds"), ()),
+    "fire": (("nodes",), ("name", "payload", "count")),
+    "tags": (("nodes", "tags"), ()),
+    "ask": (("nodes",), ("name", "payload")),
+    "disk_full": (("nodes",), ("seconds",)),
+    "disk_damage": (("nodes",), ()),
+    "loss": (("rate",), ("nodes", "seconds")),
+    "duplicate": (("rate",), ("seconds",)),
+    "reorder": (("rate",), ("delay", "seconds")),
+    "delay": (("delay",), ("jitter", "seconds")),
+    "cut": (("nodes", "to"), ("udp_only", "seconds")),
+    "partition": (("nodes",), ("to", "seconds")),
+    "seed_name": ((), ("nodes", "count", "seconds")),
+    "heal": ((), ()),
+    "rotate_key": ((), ()),
+    "plaintext": (("nodes",), ("count",)),
+    "poison": (("nodes",), ("rate", "seconds")),
+    "expect": (
+        ("nodes",),
+        ("command", "within", "throughout", "alive", "failed", "left", "event", "program"),
+    ),
+}
+"""The actions, implemented in `simulations.campaign.faults` and `simulations.cluster.faults`.
+
+``join`` starts a new or stopped node without a snapshot. A running node joins the peers in ``to``.
+``seed_name`` makes the seed name give each node itself, ``nodes`` and ``count`` dead addresses.
+``reuse_address`` kills a node and gives its address to a node of another pool, until it restarts.
+"""
+
+_ALWAYS = ("at", "do")
+SELECTORS = ("nodes", "to", "alive", "failed", "left")
+_CLAIMS = ("alive", "failed", "left", "event")
+_TYPES: Final[dict[str, type | tuple[type, ...]]] = {
+    "at": (int, float), "do": str, "nodes": str, "to": str, "seconds": (int, float),
+    "rate": (int, float), "delay": (int, float), "jitter": (int, float), "name": str,
+    "payload": str, "count": int, "tags": dict, "with_memory": bool, "new_address": bool,
+    "machine": bool, "prune": bool, "udp_only": bool, "within": (int, float),
+    "throughout": (int, float), "alive": str, "failed": str, "left": str, "event": str,
+    "program": str, "command": list,
+}  # fmt: skip
+_DEFAULTS: Final = {f.name: f.default for f in fields(Step)}
+
+
+def select(selector: str, running: Sequence[str], dead: Sequence[str], rng: Random) -> list[str]:
+    """Resolve a valid selector to node names. `running` must be in start order."""
+    kind, _, count = selector.partition(":")
+    number = int(count) if count else 1
+    match kind:
+        case "all":
+            return list(running)
+        case "first":
+            return list(running[:number])
+        case "last":
+            return list(running[-number:])
+        case "random":
+            return rng.sample(list(running), min(number, len(running)))
+        case "dead":
+            return rng.sample(list(dead), min(number, len(dead)))
+        case _:
+            names = [name.strip() for name in selector.split(",")]
+            known = {*running, *dead}
+            return [name for name in names if name in known]
+
+
+def _default(key: str) -> object:
+    return {} if key == "tags" else _DEFAULTS[key]
+
+
+def as_table(data: object, where: str) -> Mapping[str, Any]:
+    """Return `data`, which must be a table."""
+    if not isinstance(data, dict):
+        raise PlanError(f"{where} is {type(data).__name__}, not a table")
+    return data
+
+
+def check_type(value: object, kind: type | tuple[type, ...], where: str) -> None:
+    """Reject a value of another type. A bool is not a number."""
+    wrong_bool = isinstance(value, bool) and kind is not bool
+    if wrong_bool or not isinstance(value, kind):
+        wanted = kind.__name__ if isinstance(kind, type) else "number"
+        raise PlanError(f"{where} {value!r} is {type(value).__name__}, not {wanted}")
+
+
+def parse_step(data: object, where: str) -> Step:
+    """Build a step from a decoded table, checking the types of its fields."""
+    table = as_table(data, where)
+    for key in _ALWAYS:
+        if key not in table:
+            raise PlanError(f"{where} has no {key}")
+    given = dict(table)
+    for key, value in table.items():
+        if key not in _TYPES:
+            raise PlanError(f"{where}.{key} is unknown; a step has {', '.join(_TYPES)}")
+        if key in SELECTORS:
+            given[key] = parse_selector(value, f"{where}.{key}")
+        elif key == "command":
+            given[key] = parse_command(value, f"{where}.{key}")
+        else:
+            check_type(value, _TYPES[key], f"{where}.{key}")
+    for tag, value in table.get("tags", {}).items():
+        check_type(value, str, f"{where}.tags.{tag}")
+    return Step(**given)
+
+
+def parse_selector(value: object, where: str) -> str:
+    """Return a selector as text. A list of names is joined with commas."""
+    if not isinstance(value, list):
+        check_type(value, str, where)
+        return str(value)
+    for number, name in enumerate(value):
+        check_type(name, str, f"{where}[{number}]")
+    return ",".join(value)
+
+
+def parse_command(value: object, where: str) -> tuple[str, ...]:
+    """Return a list of strings as a command."""
+    if not isinstance(value, list):
+        raise PlanError(
+            f'{where} {value!r} is {type(value).__name__}, not a list such as ["python", "app.py"]; '
+            'for a shell, write ["sh", "-c", "..."]'
+        )
+    for number, argument in enumerate(value):
+        check_type(argument, str, f"{where}[{number}]")
+    check_command(value, where)
+    return tuple(value)
+
+
+def check_command(command: Sequence[str], where: str) -> None:
+    """Reject a command that no system can execute."""
+    if not command or not command[0]:
+        raise PlanError(f"{where} names no executable")
+    for number, argument in enumerate(command):
+        if re.search("[\0\ud800-\udfff]", argument):
+            raise PlanError(f"{where}[{number}] {argument!r} contains NUL or invalid Unicode")
+
+
+def check_step(step: Step, where: str, seconds: float) -> None:
+    """Reject a step that is invalid in any plan that lasts `seconds`."""
+    if step.do not in ACTIONS:
+        raise PlanError(f"{where}.do {step.do!r} is not one of {', '.join(ACTIONS)}")
+    needed, allowed = ACTIONS[step.do]
+    for f in fields(Step):
+        given = getattr(step, f.name) != _default(f.name) if f.name not in _ALWAYS else True
+        if f.name in needed and not given:
+            raise PlanError(f"{where}: {step.do} needs {f.name}")
+        if given and f.name not in (*_ALWAYS, *needed, *allowed):
+            raise PlanError(f"{where}.{f.name} does not apply to {step.do}")
+    for key, least, most in (
+        ("at", 0, seconds), ("seconds", 0, MAX_SECONDS), ("rate", 0, 1.0), ("delay", 0, 3600.0),
+        ("jitter", 0, 3600.0), ("count", 1, 100_000), ("within", 0, MAX_SECONDS),
+        ("throughout", 0, MAX_SECONDS),
+    ):  # fmt: skip
+        value = getattr(step, key)
+        if not isfinite(value) or not least <= value <= most:
+            raise PlanError(f"{where}.{key} {value} is not between {least} and {most:g}")
+    for key in SELECTORS:
+        check_selector(getattr(step, key), f"{where}.{key}")
+    if step.do == "join" and names_in(step.nodes) != step.names():
+        raise PlanError(f"{where}.nodes {step.nodes!r}: join takes names")
+    _check_combination(step, where)
+
+
+def _check_combination(step: Step, where: str) -> None:
+    for key in ("machine", "with_memory", "new_address", *_CLAIMS):
+        if step.program and getattr(step, key):
+            raise PlanError(f"{where}: {key} concerns the node and does not combine with program")
+    claims = [key for key in _CLAIMS if getattr(step, key)]
+    if step.do == "expect" and not claims and not step.command:
+        raise PlanError(f"{where}: expect needs command, or some of {', '.join(_CLAIMS)}")
+    if step.command:
+        check_command(step.command, f"{where}.command")
+        if claims:
+            raise PlanError(f"{where}: {claims[0]} does not combine with command; use two steps")
+
+
+def names_in(selector: str) -> list[str]:
+    """Return the explicit names in a selector, if any."""
+    if not selector or selector == "all" or selector.partition(":")[0] in _COUNTED:
+        return []
+    return [name.strip() for name in selector.split(",")]
+
+
+def check_selector(selector: str, where: str) -> None:
+    """Reject text that is not a selector."""
+    kind, colon, count = selector.partition(":")
+    if kind in _COUNTED and not colon:  # the count defaults to 1
+        return
+    if colon:
+        good = kind in _COUNTED and count.isdecimal() and int(count) > 0
+    else:
+        good = all(_NAME.fullmatch(name) for name in names_in(selector))
+    if not good:
+        raise PlanError(
+            f"{where} {selector!r} is not a selector: names, all, first:N, last:N, random:N or dead:N"
+        )

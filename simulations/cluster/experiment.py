@@ -11,6 +11,7 @@ from statistics import fmean
 from typing import TYPE_CHECKING
 
 from simulations.campaign.plan import PlanError
+from simulations.cluster.expectations import Expectations
 from simulations.cluster.faults import RealFaults, check, needs_machines, needs_mounts, needs_relay
 from simulations.cluster.machines import TUN, Router, private_mounts
 from simulations.cluster.network import Network
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Mapping
     from pathlib import Path
 
-    from simulations.campaign.plan import Plan
+    from simulations.campaign.plan import Plan, Step
 
 __all__ = ["ONE_WAY", "Interrupted", "Row", "run_processes"]
 
@@ -64,7 +65,9 @@ class Interrupted(KeyboardInterrupt):
         self.record = record
 
 
-def run_processes(plan: Plan, on_progress: Callable[[Row], None], *, idle: float = 0.0) -> Record:
+def run_processes(
+    plan: Plan, on_progress: Callable[[Row], None], *, idle: float = 0.0, logs: Path | None = None
+) -> Record:
     """Run a plan on processes and clean up afterwards, even on failure.
 
     Call this before starting threads: it moves the process into private namespaces if the plan
@@ -74,16 +77,17 @@ def run_processes(plan: Plan, on_progress: Callable[[Row], None], *, idle: float
         plan: the plan to run.
         on_progress: receives a progress row after each step and every five seconds.
         idle: seconds to wait after joining, while probes measure the latency.
+        logs: the folder for the logs of agents and programs. Without it, they are discarded.
 
     Raises:
-        PlanError: a step is not supported here. Nothing was started.
+        PlanError: a step is not supported here, or an executable is missing. Nothing was started.
         OSError, RuntimeError, TimeoutError: the cluster failed to start.
         Interrupted: Ctrl-C or SIGTERM stopped the run.
     """
     check(plan)
     with ScratchFolder("gossip-") as folder:
         router = _router_for(plan)
-        experiment = _Experiment(plan, folder, router, on_progress)
+        experiment = _Experiment(plan, folder, router, on_progress, logs)
         return asyncio.run(_interruptible(experiment, idle))
 
 
@@ -123,17 +127,26 @@ class _Experiment:
     """The state of one run. See `run_processes` for the arguments."""
 
     def __init__(
-        self, plan: Plan, folder: Path, router: Router | None, on_progress: Callable[[Row], None]
+        self,
+        plan: Plan,
+        folder: Path,
+        router: Router | None,
+        on_progress: Callable[[Row], None],
+        logs: Path | None,
     ) -> None:
         self._plan = plan
         self._on_progress = on_progress
         self._doing = "starting"
         self._ports = Ports()
-        self._observer = Observer()
-        self._pool = Pool(plan, folder, self._ports, router, self._observer)
+        self._observer = Observer(step.event for step in plan.steps if step.event)
+        self._pool = Pool(plan, folder, self._ports, router, self._observer, logs=logs)
         self._network = Network(router, self._pool.addresses, folder)
         self._record = Record("processes")
         self._faults = RealFaults(self._pool, self._network, self._observer, self._record)
+        self._expectations = Expectations(plan, self._pool, self._observer, self._record)
+        self._record.runs = self._pool.runs
+        if logs is not None:
+            self._record.logs = self._pool.logs.files
 
     @contextlib.asynccontextmanager
     async def started(self) -> AsyncIterator[None]:
@@ -144,14 +157,18 @@ class _Experiment:
             stack.push_async_callback(self._network.close)
             stack.push_async_callback(self._observer.close)
             stack.push_async_callback(self._faults.close)
+            stack.push_async_callback(self._expectations.close)
             if needs_relay(self._plan):
                 await self._network.start_relay()
             reporter = asyncio.create_task(self._report_periodically())
             stack.callback(reporter.cancel)
+            stack.callback(asyncio.create_task(self._pool.logs.rotate_periodically()).cancel)
             await self._pool.begin()
             self._doing = "joining"
             await self._settle(JOIN_WITHIN)
             self._record.facts["seconds to start and join"] = self._observer.now
+            await self._expectations.prepare()
+            await self._pool.begin_programs()
             yield
 
     def so_far(self) -> Record | None:
@@ -175,12 +192,12 @@ class _Experiment:
         cpu = self._pool.cpu_seconds()
         steps: set[asyncio.Task[None]] = set()
         try:
-            for step in sorted(self._plan.steps, key=lambda step: step.at):
+            for number, step in sorted(enumerate(self._plan.steps), key=lambda item: item[1].at):
                 await asyncio.sleep(step.at - observer.now)
                 # A slow step, such as a restart, must not delay the next one.
-                steps.add(asyncio.create_task(self._faults.do(step)))
+                steps.add(asyncio.create_task(self._do(number, step)))
                 await asyncio.sleep(0)
-                self._say(f"{step.do} {step.nodes}".strip())
+                self._say(" ".join(filter(None, (step.do, step.program, step.nodes))))
             await asyncio.sleep(self._plan.seconds - observer.now)
             await asyncio.gather(*steps)
             self._note_cost(cpu)
@@ -196,7 +213,14 @@ class _Experiment:
             record.length = record.length or observer.now
             for task in steps:
                 task.cancel()
+            await asyncio.gather(*steps, return_exceptions=True)
         return record
+
+    async def _do(self, number: int, step: Step) -> None:
+        if step.do == "expect":
+            await self._expectations.decide(number, step)
+        else:
+            await self._faults.do(step)
 
     def _note_cost(self, before: Mapping[int, float]) -> None:
         """How much processor time was used, in percent of one core."""

@@ -17,10 +17,12 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 from simulations.campaign.faults import stranger_packet
-from simulations.campaign.plan import PlanError, select
+from simulations.campaign.plan import PlanError
 from simulations.cluster.network import among
 from simulations.cluster.nftables import Rule
 from simulations.cluster.pool import check_settings
+from simulations.cluster.programs import check_executables
+from simulations.cluster.servers import check_servers
 from simulations.world.disk import damaged
 
 if TYPE_CHECKING:
@@ -60,6 +62,8 @@ def check(plan: Plan) -> None:
     for number, step in enumerate(plan.steps):
         if reason := _IMPOSSIBLE.get(step.do):
             raise PlanError(f"steps[{number}]: {step.do} is for the simulator only, {reason}")
+    check_executables(plan)
+    check_servers(plan)
 
 
 def needs_machines(plan: Plan) -> str:
@@ -113,19 +117,17 @@ class RealFaults:
         """Run one step now. Record a failure, since later steps may depend on this one."""
         at = self._observer.now
         try:
-            whom = list(await self._steps[step.do](step))
+            whom = list(await (self._on_program if step.program else self._steps[step.do])(step))
         except (OSError, RuntimeError) as error:
             self._record.problems.append(f"{at:.1f} s {step.do} {step.nodes}: {error}")
             return
-        self._record.did(at, at + step.lasting, step.do, [host.name for host in whom])
+        what = f"{step.do} {step.program}".strip()
+        self._record.did(at, at + step.lasting, what, [host.name for host in whom])
 
     # Selection and timing
 
     def _chosen(self, selector: str) -> list[Host]:
-        hosts = self._pool.hosts
-        running = [host.name for host in hosts.values() if host.running]
-        dead = [host.name for host in hosts.values() if not host.running]
-        return [hosts[name] for name in select(selector, running, dead, self._rng)]
+        return self._pool.select(selector, self._rng)
 
     def _chosen_running(self, selector: str) -> list[Host]:
         return [host for host in self._chosen(selector) if host.running]
@@ -205,18 +207,27 @@ class RealFaults:
 
     async def _do_pause(self, step: Step) -> list[Host]:
         hosts = self._chosen_running(step.nodes)
-        loop = asyncio.get_running_loop()
+        now = self._observer.now
         for host in hosts:
-            host.agent.process.pause()
-            host.paused_until = max(host.paused_until, loop.time() + step.seconds)
-            now = self._observer.now
             self._record.paused(host.name, now, now + step.seconds)
-            self._later(step.seconds, lambda host=host: self._resume(host))  # type: ignore[misc]
+        await asyncio.gather(*(self._pause(host, step) for host in hosts))
         return hosts
 
-    async def _resume(self, host: Host) -> None:
-        if asyncio.get_running_loop().time() >= host.paused_until - 0.001:
-            host.agent.process.resume()
+    async def _pause(self, host: Host, step: Step) -> None:
+        self._later(step.seconds, host.resume)  # its timer starts after the pause has begun
+        await host.pause(step.seconds, step.program)
+
+    async def _on_program(self, step: Step) -> list[Host]:
+        """Kill, pause or restart one program on the selected nodes that run."""
+        name = step.program
+        hosts = [host for host in self._pool.select(step.nodes, self._rng, name) if host.running]
+        if step.do == "kill":
+            await asyncio.gather(*(host.programs[name].kill() for host in hosts))
+        elif step.do == "pause":
+            await asyncio.gather(*(self._pause(host, step) for host in hosts))
+        else:
+            await asyncio.gather(*(self._pool.start_program(host, name) for host in hosts))
+        return hosts
 
     async def _do_disk_full(self, step: Step) -> list[Host]:
         hosts = self._chosen(step.nodes)
@@ -309,9 +320,7 @@ class RealFaults:
         self._heals += 1
         await self._network.heal()
         await self._empty_disks(self._pool.hosts.values())
-        for host in self._pool.running():
-            host.paused_until = 0.0
-            host.agent.process.resume()
+        await asyncio.gather(*(host.resume(early=True) for host in self._pool.running()))
 
     def _put_rules(self, faults: dict[str, list[Rule]], seconds: float) -> None:
         for name, rules in faults.items():

@@ -18,6 +18,8 @@ from gossip.serf.coordinates import Coordinate, distance
 from simulations.local.agent import ALIVE
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from simulations.cluster.record import Record
     from simulations.local.agent import LocalAgent
 
@@ -34,12 +36,17 @@ class Observer:
 
     Attributes:
         views: member statuses, by observing agent.
+        events: which of the `awaited` event names have arrived, by agent.
         record: receives the observations after `begin`.
         begun: the monotonic time of `begin`, or of construction until then.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, awaited: Iterable[str] = ()) -> None:
         self.views: dict[str, dict[str, int]] = {}
+        self.events: dict[str, set[str]] = {}
+        self._awaited = set(awaited)
+        self._nodes: set[str] = set()
+        self._changes: dict[str, asyncio.Event] = {}
         self.record: Record | None = None
         self.begun = time.monotonic()
         self._tasks: dict[str, list[asyncio.Task[None]]] = {}
@@ -50,6 +57,10 @@ class Observer:
         self.begun = time.monotonic()
         self.record = record
         self._cpu = time.process_time()
+        record.epoch = time.time()
+        for by, view in self.views.items():
+            for guest in sorted(view.keys() - self._nodes):
+                self._saw(by, guest, view[guest], 0.0)
 
     @property
     def now(self) -> float:
@@ -64,6 +75,8 @@ class Observer:
     def follow(self, agent: LocalAgent) -> None:
         """Watch an agent that was just started."""
         self.views[agent.name] = {}
+        self.events[agent.name] = set()
+        self._nodes.add(agent.name)
         self._tasks[agent.name] = [
             asyncio.create_task(self._follow(agent, "/v1/agent/members", self._members)),
             asyncio.create_task(self._follow(agent, "/v1/event/list", self._events)),
@@ -76,6 +89,15 @@ class Observer:
         for task in self._tasks.pop(agent.name, ()):
             task.cancel()
         self.views.pop(agent.name, None)
+        self._notify(agent.name)
+
+    async def change_at(self, name: str) -> None:
+        """Wait until an agent's view or events may have changed."""
+        await self._changes.setdefault(name, asyncio.Event()).wait()
+
+    def _notify(self, name: str) -> None:
+        if change := self._changes.pop(name, None):
+            change.set()
 
     async def close(self) -> None:
         """Stop watching all agents."""
@@ -90,8 +112,9 @@ class Observer:
         return all(self.alive(name) == names for name in names)
 
     def alive(self, name: str) -> set[str]:
-        """Return the members that an agent sees alive."""
-        return {about for about, status in self.views.get(name, {}).items() if status == ALIVE}
+        """Return the nodes that an agent sees alive. Members that were never followed are guests."""
+        view = self.views.get(name, {})
+        return {about for about, status in view.items() if status == ALIVE} & self._nodes
 
     async def _follow(self, agent: LocalAgent, path: str, take: Any) -> None:
         index = 0
@@ -103,6 +126,7 @@ class Observer:
                 at = self.now
                 index = answer.index
                 take(agent.name, json.loads(answer.body), at)
+                self._notify(agent.name)
             except (
                 OSError,
                 ValueError,
@@ -120,11 +144,18 @@ class Observer:
         seen = {member["Name"]: int(member["Status"]) for member in members}
         for about in sorted(seen.keys() | view.keys()):
             status = seen.get(about, 0)
-            if view.get(about, 0) != status and self.record is not None:
-                self.record.saw(by, about, status, at)
+            if view.get(about, 0) != status:
+                self._saw(by, about, status, at)
         self.views[by] = seen
 
+    def _saw(self, by: str, about: str, status: int, at: float) -> None:
+        if self.record is not None:
+            if about not in self._nodes:
+                self.record.guests.add(about)
+            self.record.saw(by, about, status, at)
+
     def _events(self, at_node: str, events: list[dict[str, Any]], at: float) -> None:
+        self.events[at_node] |= self._awaited.intersection(event["Name"] for event in events)
         if self.record is not None:
             for event in events:
                 self.record.arrived(event["ID"], at_node, at)

@@ -1,4 +1,4 @@
-"""The agent processes of an experiment. With a router, each has its own network namespace."""
+"""The nodes of an experiment: agents and programs. With a router, each has a network namespace."""
 
 from __future__ import annotations
 
@@ -7,30 +7,37 @@ import base64
 import contextlib
 import json
 import shutil
+import time
 from typing import TYPE_CHECKING, Any, Final
 
 from gossip.wire.address import join_host_port
 from simulations.campaign.faults import FIRST_KEY
-from simulations.campaign.plan import PlanError
+from simulations.campaign.plan import PlanError, select
 from simulations.campaign.seeds import SEEDS
 from simulations.cluster.cluster import DEFAULT_COMMAND
+from simulations.cluster.logs import Logs
 from simulations.cluster.machines import mount_memory
-from simulations.local.agent import LocalAgent
+from simulations.cluster.programs import NodeProgram, search_path
+from simulations.cluster.servers import Servers
+from simulations.local.agent import HOST, LocalAgent
+from simulations.local.program import Program
 from simulations.local.usage import cpu_seconds
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
+    from random import Random
 
     from simulations.campaign.plan import Plan
     from simulations.cluster.machines import Machine, Router
     from simulations.cluster.observe import Observer
+    from simulations.cluster.outcomes import ProgramRun
     from simulations.local.ports import Ports
 
 __all__ = ["Host", "Pool", "check_settings"]
 
-GOSSIP_PORT = 7946
-"""The port for nodes that have their own address."""
+GOSSIP_PORT, HTTP_PORT = 7946, 8500
+"""The ports for nodes that have their own address."""
 DISK = 4 << 20
 """A node's disk size in bytes, for plans with a disk_full step."""
 START_WITHIN = 60.0
@@ -60,6 +67,8 @@ class Host:
         running: the process is up or paused, and has not begun to leave.
         leaving: the node was asked to leave and has not been killed since.
         paused_until: the monotonic time at which the pause ends.
+        answers: the agent has answered since its latest start, so programs may run.
+        programs: the node's programs by name, in the order of the plan.
     """
 
     def __init__(self, agent: LocalAgent, machine: Machine | None, tags: dict[str, str]) -> None:
@@ -68,7 +77,9 @@ class Host:
         self.running = False
         self.leaving = False
         self.paused_until = 0.0
+        self.answers = False
         self.tags = tags
+        self.programs: dict[str, NodeProgram] = {}
 
     @property
     def name(self) -> str:
@@ -85,21 +96,58 @@ class Host:
         """The node's data folder."""
         return self.agent.folder / "data"
 
+    @property
+    def namespace(self) -> int | None:
+        """The descriptor of the node's network namespace, if it has one."""
+        return None if self.machine is None else self.machine.namespace
+
+    async def pause(self, seconds: float, program: str = "") -> None:
+        """Stop the whole node, or only one program. Call `resume` after `seconds`."""
+        paused = self.programs[program] if program else self
+        paused.paused_until = max(paused.paused_until, time.monotonic() + seconds)
+        if program:
+            await self.programs[program].pause(seconds)
+        else:
+            self.agent.process.pause()
+            await asyncio.gather(*(one.pause(seconds) for one in self.programs.values()))
+
+    async def resume(self, *, early: bool = False) -> None:
+        """Resume the processes whose pauses are over, or with `early` all of them."""
+        programs, now = self.programs.values(), time.monotonic() + 0.001
+        if early:
+            self.paused_until = 0.0
+            for program in programs:
+                program.paused_until = 0.0
+        if self.paused_until <= now:
+            self.agent.process.resume()
+            await asyncio.gather(*(one.resume() for one in programs if one.paused_until <= now))
+
 
 class Pool:
     """Starts and stops the nodes of a plan.
 
-    `folder` holds data, logs and Unix sockets, so its path must be short. Without a `router`, the
-    nodes share loopback and use `ports`.
+    `folder` holds data and Unix sockets, so its path must be short. It also holds the logs, unless
+    `logs` names another folder. Without a `router`, the nodes share loopback and use `ports`.
     """
 
     def __init__(
-        self, plan: Plan, folder: Path, ports: Ports, router: Router | None, observer: Observer
+        self,
+        plan: Plan,
+        folder: Path,
+        ports: Ports,
+        router: Router | None,
+        observer: Observer,
+        *,
+        logs: Path | None = None,
     ) -> None:
         self.hosts: dict[str, Host] = {}
         self.key = FIRST_KEY
         """The gossip key of nodes that start, if the plan is encrypted."""
+        self.runs: list[ProgramRun] = []
+        self.logs = Logs(logs or folder / "logs")
         self._plan = plan
+        self._servers = Servers(plan, ports)
+        self._places = {program.name: plan.nodes_of(program) for program in plan.programs}
         self._folder = folder
         self._ports = ports
         self._router = router
@@ -114,23 +162,74 @@ class Pool:
         """The address of every node."""
         return {host.name: host.address for host in self.hosts.values()}
 
+    def select(self, selector: str, rng: Random, program: str = "") -> list[Host]:
+        """Resolve a selector among all nodes, or among those that have `program`."""
+        hosts = [host for host in self.hosts.values() if not program or program in host.programs]
+        running = [host.name for host in hosts if host.running]
+        dead = [host.name for host in hosts if not host.running]
+        return [self.hosts[name] for name in select(selector, running, dead, rng)]
+
+    def environment(self, host: Host, program: str = "") -> dict[str, str]:
+        """Return the variables for a command on a node, as `program` or its first one gets them."""
+        seeds = dict.fromkeys([host, *self.running()[:SEEDS]])
+        variables = {
+            "PATH": search_path(),
+            "PYTHONUNBUFFERED": "1",  # or the log lacks what a killed program printed last
+            "CONSUL_HTTP_ADDR": join_host_port(HOST, host.agent.http[1]),
+            "GOSSIP_NODE": host.name,
+            "GOSSIP_ADDRESS": host.address,
+            "GOSSIP_SEEDS": ",".join(join_host_port(*seed.agent.gossip) for seed in seeds),
+            "GOSSIP_SHARED": str(self._folder / "+shared"),
+        }
+        if self._plan.encrypted:
+            variables["GOSSIP_KEY"] = base64.b64encode(self.key).decode()
+        if own := host.programs.get(program or next(iter(host.programs), "")):
+            peers = [
+                join_host_port(other.address, other.programs[own.name].port)
+                for other in self.hosts.values()
+                if own.name in other.programs
+            ]
+            variables |= {
+                "PORT": str(own.port),
+                "GOSSIP_FOLDER": str(own.folder),
+                "GOSSIP_PEERS": ",".join(peers),
+            }
+        return variables
+
     async def begin(self) -> None:
-        """Start the plan's nodes at once; they join through the first ones.
+        """Start the agents of the plan's nodes at once; they join through the first ones.
 
         Raises:
             RuntimeError, TimeoutError: one of them did not start.
             OSError: the system refuses a machine or a port.
         """
         hosts = [await self._add(name) for name in self._plan.names]
+        places = [(host.address, host.namespace) for host in hosts]
+        await self._servers.start_store(self._folder / "+etcd", places, self.logs)
         seeds = hosts[:SEEDS]
         await asyncio.gather(*(self._start(host, seeds) for host in seeds))
         await asyncio.gather(*(self._start(host, seeds) for host in hosts[SEEDS:]))
+
+    async def begin_programs(self) -> None:
+        """Start the first programs, once the servers can be used. Raises as `begin` does."""
+        await self._servers.ready([host.agent for host in self.running()])
+        (self._folder / "+shared").mkdir()  # no node has such a name
+        await asyncio.gather(*(self._start_programs(host) for host in self.running()))
 
     async def start(self, name: str) -> Host:
         """Start a node of a new name; it joins through the oldest ones."""
         host = await self._add(name)
         await self._start(host, self.running()[:SEEDS])
+        await self._start_programs(host)
         return host
+
+    async def start_program(self, host: Host, name: str) -> None:
+        """Start one program of a node, killing it if it runs. On a paused node it is paused."""
+        if host.answers:  # otherwise it starts with the node
+            program = host.programs[name]
+            await program.start(self.environment(host, name), host.namespace)
+            if (rest := host.paused_until - time.monotonic()) > 0:
+                await program.pause(rest)
 
     async def restart(self, host: Host, *, with_memory: bool, new_address: bool) -> None:
         """Start a node's process again, killing it if it runs."""
@@ -143,21 +242,28 @@ class Pool:
                 old.close()
         if not with_memory and host.data.exists():
             for entry in host.data.iterdir():
-                shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
+                if not entry.name.startswith("catalog.db"):  # it survives, as etcd's data does
+                    shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
         await self._start(host, [seed for seed in self.running()[:SEEDS] if seed is not host])
+        await self._start_programs(host)
 
     async def kill(self, host: Host) -> None:
-        """Kill a node's process, even if it is in the middle of leaving."""
-        host.running = host.leaving = False
+        """Kill a node's agent and programs, even if it is in the middle of leaving."""
+        host.running = host.leaving = host.answers = False
         host.paused_until = 0.0  # a pause does not carry over to the next process
         self._observer.forget(host.agent)
+        programs = asyncio.gather(*(program.kill() for program in host.programs.values()))
         if host.agent.process.running:
             await host.agent.process.kill()
+        await programs
 
     async def leave(self, host: Host) -> None:
-        """Make a node leave and exit. It may be killed or restarted in the meantime."""
-        host.running, host.leaving = False, True
+        """Stop a node's programs, then make it leave. It may be killed or restarted meanwhile."""
+        host.running, host.leaving, host.answers = False, True, False
         self._observer.forget(host.agent)
+        await asyncio.gather(*(program.stop() for program in host.programs.values()))
+        if not host.leaving:
+            return
         try:
             await host.agent.leave(within=LEAVE_WITHIN)
         except OSError:
@@ -178,7 +284,10 @@ class Pool:
 
     async def close(self) -> None:
         """Kill all processes and release their namespaces."""
-        await asyncio.gather(*(host.agent.process.close() for host in self.hosts.values()))
+        hosts = self.hosts.values()
+        await asyncio.gather(*(one.close() for host in hosts for one in host.programs.values()))
+        await asyncio.gather(*(host.agent.process.close() for host in hosts))
+        await self._servers.close()
         for host in self.hosts.values():
             if host.machine is not None:
                 host.machine.close()
@@ -201,7 +310,20 @@ class Pool:
         if self._small_disks:
             host.data.mkdir(parents=True, exist_ok=True)
             mount_memory(host.data, DISK)
+        for planned in self._plan.programs:
+            if name in self._places[planned.name]:
+                log = self.logs.of(name, planned.name)
+                process = Program(
+                    planned.name, planned.command, folder=self._plan.folder, log=log, environment={}
+                )
+                folder = host.agent.folder / "programs" / planned.name
+                host.programs[planned.name] = NodeProgram(
+                    name, process, self._ports.take(), folder, runs=self.runs, clock=self._clock
+                )
         return host
+
+    def _clock(self) -> float:
+        return 0.0 if self._observer.record is None else self._observer.now
 
     async def _place(self, host: Host, machine: Machine) -> None:
         host.machine = machine
@@ -216,7 +338,9 @@ class Pool:
                 "host": machine.address,
                 "namespace": machine.namespace,
             }
-        return LocalAgent(
+        if self._plan.has_commands:
+            place["http_port"] = self._ports.take() if machine is None else HTTP_PORT
+        agent = LocalAgent(
             name,
             DEFAULT_COMMAND,
             http_socket=folder / "http",
@@ -225,6 +349,13 @@ class Pool:
             fork=True,
             **place,
         )
+        agent.process.log = self.logs.of(name)
+        return agent
+
+    async def _start_programs(self, host: Host) -> None:
+        if host.running and not host.answers:  # another step may have ended or started the node
+            host.answers = True
+            await asyncio.gather(*(self.start_program(host, name) for name in host.programs))
 
     async def _start(self, host: Host, seeds: Iterable[Host]) -> None:
         self._write_configuration(host, seeds)
@@ -241,7 +372,7 @@ class Pool:
         if not addresses and path.exists():
             addresses = json.loads(path.read_text())["retry_join"]
         values: dict[str, Any] = {
-            "addresses": {"http": host.agent.url},
+            "addresses": {"http": host.agent.url + f" {HOST}" * self._plan.has_commands},
             "retry_join": addresses,
             "retry_interval": "1s",
             "tags": host.tags,
@@ -253,9 +384,7 @@ class Pool:
         }
         if "reconnect_timeout" in settings:
             values["reconnect_timeout"] = f"{settings['reconnect_timeout']}s"
-        if any(step.do == "rotate_key" for step in self._plan.steps):
-            # Only servers change keys; without a WAN pool they gossip as the others do.
-            values |= {"server": True, "ports": {"serf_wan": -1, "server": -1}}
+        values |= self._servers.configuration(host.name)
         if self._plan.encrypted:
             values["encrypt"] = base64.b64encode(self.key).decode()
         path.write_text(json.dumps(values))

@@ -4,7 +4,8 @@ Orphans become the keeper's children, so it finds a command's descendants even i
 themselves daemons. It kills them all when its input ends, which Linux does if the owner dies.
 The owner (`simulations.local.program`) and the keeper exchange lines of JSON::
 
-    owner  -> keeper   the settings; then "start", "kill", "pause" or "resume"
+    owner  -> keeper   the settings; then ["start", command, variables], or one of
+                       ["terminate"], ["kill"], ["pause"] and ["resume"]
     keeper -> owner    {"pid": N} or {"errno": N} after a start, and {} after another request
     keeper -> owner    {"status": N, "output": text} whenever the command has ended
 
@@ -72,20 +73,44 @@ class Log:
             pass
 
 
-def descendants() -> dict[int, bytes]:
-    """Return the state of each process below this one, by pid."""
-    children: dict[int, list[tuple[int, bytes]]] = {}
-    for name in filter(str.isdecimal, os.listdir("/proc")):  # noqa: PTH208
-        try:
-            with open(f"/proc/{name}/stat", "rb", buffering=0) as file:  # noqa: PTH123
-                state, parent = file.read(512).rpartition(b")")[2].split()[:2]
-        except (OSError, ValueError):  # it just ended
-            continue
-        children.setdefault(int(parent), []).append((int(name), state))
-    found = children.pop(os.getpid(), [])
-    for pid, _ in found:
-        found += children.pop(pid, [])
-    return dict(found)
+def read_proc(path: str) -> bytes:
+    """Return a file below ``/proc``, or nothing if its process has just ended."""
+    try:
+        with open(f"/proc/{path}", "rb", buffering=0) as file:  # noqa: PTH123
+            return file.read()
+    except OSError:
+        return b""
+
+
+def status_of(pid: int) -> list[bytes]:
+    """Return the state of a process and the pid of its parent."""
+    return read_proc(f"{pid}/stat").rpartition(b")")[2].split()[:2] or [b"X", b"0"]
+
+
+def children_of(pid: int) -> list[int]:
+    """Return the children of all threads of a process."""
+    try:
+        threads = os.listdir(f"/proc/{pid}/task")  # noqa: PTH208
+    except OSError:
+        return []
+    return [
+        int(n) for thread in threads for n in read_proc(f"{pid}/task/{thread}/children").split()
+    ]
+
+
+def descendants() -> list[int]:
+    """Return the processes below this one, parents first."""
+    found = [os.getpid()]
+    if os.access("/proc/thread-self/children", os.R_OK):
+        for pid in found:
+            found += children_of(pid)
+    else:  # this kernel does not list children, so read all processes, which is slow
+        children: dict[int, list[int]] = {}
+        for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):  # noqa: PTH208
+            children.setdefault(int(status_of(pid)[1]), []).append(pid)
+        for pid in found:
+            found += children.pop(pid, [])
+    return found[1:]
 
 
 def send_signal(pid: int, number: int) -> bool:
@@ -106,37 +131,45 @@ def tell(**message: object) -> None:
 
 
 class Keeper:
-    """Runs the command of `settings`. Its public methods are the owner's requests."""
+    """Runs one command at a time. Its public methods are the owner's requests."""
 
     def __init__(self, settings: dict[str, Any]) -> None:
-        self._command: list[str] = settings["command"]
+        self._environment: dict[str, str] = settings["environment"]
         self._folder: str = settings["folder"]
         self._log = Log(*settings["log"])
         self._pid = 0
         self.output, self._sink = os.pipe()
         os.set_blocking(self.output, False)
 
-    def start(self) -> dict[str, int]:
+    def start(self, command: list[str], variables: dict[str, str]) -> dict[str, int]:
         """Start the command, after ending what an earlier run left behind."""
         self.kill()
         self._log.last = b""
+        environment = self._environment | variables
+        os.environ["PATH"] = environment.get("PATH", os.defpath)  # the search uses our own
         try:
             os.chdir(self._folder)
             self._pid = os.posix_spawnp(
-                self._command[0],
-                self._command,
-                os.environ,
+                command[0],
+                command,
+                environment,
                 file_actions=[
                     (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
                     (os.POSIX_SPAWN_DUP2, self._sink, 1),
                     (os.POSIX_SPAWN_DUP2, self._sink, 2),
                 ],
-                setsid=True,  # so that a script's `kill 0` spares the keeper
+                setpgroup=0,  # so that a script's `kill 0` spares the keeper
                 setsigdef=(signal.SIGPIPE, signal.SIGXFSZ, signal.SIGINT, signal.SIGQUIT),
             )
         except OSError as error:
             return {"errno": error.errno or 0}
         return {"pid": self._pid}
+
+    def terminate(self) -> None:
+        """Send SIGTERM to all descendants, and let paused ones handle it."""
+        for pid in descendants():
+            send_signal(pid, signal.SIGTERM)
+        self.resume()
 
     def kill(self) -> None:
         """Kill all descendants and wait for them."""
@@ -149,7 +182,7 @@ class Keeper:
         """Stop all descendants, including those that are forked meanwhile."""
         deadline = time.monotonic() + PAUSE_WITHIN
         while time.monotonic() < deadline:
-            working = [pid for pid, state in descendants().items() if state not in b"TtZX"]
+            working = [pid for pid in descendants() if status_of(pid)[0] not in b"TtZX"]
             if not sum(send_signal(pid, signal.SIGSTOP) for pid in working):
                 break
 
@@ -199,7 +232,8 @@ def serve(keeper: Keeper) -> None:
         if 0 in ready:
             if not (line := sys.stdin.buffer.readline()):
                 return
-            tell(**(getattr(keeper, json.loads(line))() or {}))
+            request, *arguments = json.loads(line)
+            tell(**(getattr(keeper, request)(*arguments) or {}))
 
 
 def main() -> None:
@@ -212,8 +246,6 @@ def main() -> None:
             tell(errno=ctypes.get_errno())
             return
         os.close(namespace)
-    os.environ.clear()
-    os.environ.update(settings["environment"])
     keeper = Keeper(settings)
     try:
         serve(keeper)

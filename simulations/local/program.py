@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import json
 import os
 import signal
@@ -33,6 +34,7 @@ class Program:
     started again, which costs this process no fork. Each line of `log` starts with the UTC time.
 
     Attributes:
+        command, environment, namespace: as given. A change applies to the next start.
         pid: the process id of the latest run.
         running: the command has started and not ended. It may be paused.
         exit_status: of the latest run, negative for a signal. None while it runs.
@@ -63,19 +65,19 @@ class Program:
         """
         self.name = name
         self.log = log = log.absolute()
+        self.command = command
+        self.environment = environment
+        self.namespace = namespace
         self.pid = 0
         self.running = False
         self.exit_status: int | None = None
         self.output = ""
         self._settings = {
-            "command": list(command),
             "folder": str(folder.absolute()),
             "log": [str(log), str(earlier_log(log)), LOG_LIMIT],
-            "environment": {**os.environ, **environment},
-            "namespace": namespace,
+            "environment": dict(os.environ),
         }
-        self._descriptors = () if namespace is None else (namespace,)
-        self._executable = command[0]
+        self._entered = namespace
         self._on_exit = on_exit
         self._keeper: asyncio.subprocess.Process | None = None
         self._listening: asyncio.Task[None] | None = None
@@ -84,9 +86,17 @@ class Program:
         self._ended = asyncio.Event()
         self._killed = False
 
+    async def prepare(self) -> None:
+        """Start only the keeper, which takes most of the time of a first `start`."""
+        await self._request("prepare")
+
     async def start(self) -> None:
         """Start the command, killing an earlier run. Raise OSError if it cannot be executed."""
         await self._request("start")
+
+    async def terminate(self) -> None:
+        """Send SIGTERM to the command and its descendants, without waiting for their end."""
+        await self._request("terminate")
 
     async def kill(self) -> None:
         """Kill the command and its descendants, and wait until they are gone."""
@@ -113,33 +123,44 @@ class Program:
     async def _request(self, request: str) -> None:
         # A caller that is cancelled must not leave an answer for the next one.
         answer = await asyncio.shield(self._carry_out(request))
-        if number := answer.get("errno"):
-            raise OSError(number, f"cannot start {self._executable}: {os.strerror(number)}")
+        if request in {"prepare", "start"} and (number := answer.get("errno")):
+            what = self.command[0] if self.command else self.name
+            hint = "; a script needs a first line such as #!/bin/sh" * (number == errno.ENOEXEC)
+            raise OSError(number, f"cannot start {what}: {os.strerror(number)}{hint}")
 
     async def _carry_out(self, request: str) -> dict[str, Any]:
         async with self._turn:
-            if self._keeper is None and request == "start":
-                self.log.parent.mkdir(parents=True, exist_ok=True)
-                self._keeper = keeper = await asyncio.create_subprocess_exec(
-                    *_KEEPER,
-                    stdin=asyncio.subprocess.PIPE,
-                    stdout=asyncio.subprocess.PIPE,
-                    pass_fds=self._descriptors,
-                    start_new_session=True,
-                )
-                self._answers = asyncio.Queue()
-                self._listening = asyncio.create_task(self._listen(keeper))
-                if refusal := await self._ask(keeper, self._settings):
-                    return refusal
-            if self._keeper is None:
+            starts = request in {"prepare", "start"}
+            self._killed |= request not in {"prepare", "pause", "resume"}
+            if request == "close" or (starts and self.namespace != self._entered):
+                await self._end_keeper()
+            if starts and self._keeper is None and (refusal := await self._start_keeper()):
+                return refusal
+            if self._keeper is None or request == "prepare":
                 return {}
-            self._killed |= request not in {"pause", "resume"}
-            if request != "close":
-                return await self._ask(self._keeper, request)
+            if request != "start":
+                return await self._ask(self._keeper, [request])
+            return await self._ask(self._keeper, [request, [*self.command], {**self.environment}])
+
+    async def _start_keeper(self) -> dict[str, Any]:
+        self.log.parent.mkdir(parents=True, exist_ok=True)
+        self._entered = namespace = self.namespace
+        self._keeper = keeper = await asyncio.create_subprocess_exec(
+            *_KEEPER,
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.PIPE,
+            pass_fds=() if namespace is None else (namespace,),
+            start_new_session=True,
+        )
+        self._answers = asyncio.Queue()
+        self._listening = asyncio.create_task(self._listen(keeper))
+        return await self._ask(keeper, self._settings | {"namespace": namespace})
+
+    async def _end_keeper(self) -> None:
+        if self._keeper is not None:
             assert self._keeper.stdin is not None and self._listening is not None  # noqa: S101, PT018
             self._keeper.stdin.close()
             await self._listening
-            return {}
 
     async def _ask(self, keeper: asyncio.subprocess.Process, request: object) -> dict[str, Any]:
         assert keeper.stdin is not None  # noqa: S101 - it is a pipe
@@ -161,7 +182,7 @@ class Program:
         keeper.stdin.close()
         status = await keeper.wait()
         self._keeper = None
-        self._answers.put_nowait({})
+        self._answers.put_nowait({"errno": errno.ECHILD})
         if self.running:  # somebody killed the keeper
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.killpg(self.pid, signal.SIGKILL)

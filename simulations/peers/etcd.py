@@ -22,15 +22,21 @@ __all__ = ["EtcdCluster", "EtcdMember"]
 
 SOCKET = "client.sock:0"
 """etcd 3.4 and 3.5 accept only a relative socket name that looks like host:port."""
+Place = tuple[str, int | None]
+"""An IP address, and the descriptor of the network namespace that has it."""
+_HERE: Place = ("127.0.0.1", None)
 
 
 class EtcdMember:
     """One member. `address` is ``host:port``, or the path of its socket if it has no client port."""
 
-    def __init__(self, folder: Path, client_port: int, arguments: Sequence[str]) -> None:
+    def __init__(
+        self, folder: Path, client_port: int, arguments: Sequence[str], place: Place = _HERE
+    ) -> None:
+        host, namespace = place
         self.name = folder.name
         self.folder = folder
-        self.address = f"127.0.0.1:{client_port}" if client_port else str(folder / SOCKET)
+        self.address = f"{host}:{client_port}" if client_port else str(folder / SOCKET)
         self._port = client_port
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         command = [
@@ -38,13 +44,20 @@ class EtcdMember:
             f"--name={self.name}",
             "--data-dir=data",
             f"--listen-client-urls={f'http://{self.address}' if client_port else f'unix://{SOCKET}'}",
-            f"--advertise-client-urls=http://127.0.0.1:{client_port or 1}",
+            f"--advertise-client-urls=http://{host}:{client_port or 1}",
             "--logger=zap",
             "--log-level=warn",
             "--pre-vote",  # a member that returns does not depose the leader; the default since 3.5
             *arguments,
         ]
-        self.process = Process(self.name, command, log=folder / "log", enter=self._enter)
+        self.process = Process(
+            self.name,
+            command,
+            log=folder / "log",
+            environment={"NO_PROXY": "*"},
+            enter=self._enter,
+            namespace=namespace,
+        )
 
     def _enter(self) -> None:
         os.chdir(self.folder)
@@ -69,6 +82,7 @@ class EtcdCluster:
 
     With `sockets`, clients connect through Unix sockets, which web pages cannot reach.
     `advertise` maps a member's name and peer port to the port that the others dial, for a proxy.
+    `places` puts each member on a machine of its own.
     """
 
     def __init__(
@@ -79,11 +93,13 @@ class EtcdCluster:
         sockets: bool = False,
         arguments: Sequence[str] = (),
         advertise: Callable[[str, int], int] = lambda _name, port: port,
+        places: Sequence[Place] = (),
     ) -> None:
         find_peer("etcd")
         self._ports = Ports()
         ports = {f"etcd{n + 1}": self._ports.take() for n in range(size)}
-        peers = {name: f"http://127.0.0.1:{advertise(name, port)}" for name, port in ports.items()}
+        at = dict(zip(ports, places or [_HERE] * size, strict=True))
+        peers = {name: f"http://{at[name][0]}:{advertise(name, ports[name])}" for name in ports}
         cluster = f"--initial-cluster={','.join(map('='.join, peers.items()))}"
         self.members = [
             EtcdMember(
@@ -91,10 +107,11 @@ class EtcdCluster:
                 0 if sockets else self._ports.take(),
                 [
                     cluster,
-                    f"--listen-peer-urls=http://127.0.0.1:{ports[name]}",
+                    f"--listen-peer-urls=http://{at[name][0]}:{ports[name]}",
                     f"--initial-advertise-peer-urls={url}",
                     *arguments,
                 ],
+                at[name],
             )
             for name, url in peers.items()
         ]

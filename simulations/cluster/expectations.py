@@ -1,0 +1,158 @@
+"""Decide the ``expect`` steps of a plan on real processes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+from collections import defaultdict
+from typing import TYPE_CHECKING
+
+from simulations.cluster.outcomes import Claim, Verdict
+from simulations.local.agent import ALIVE, FAILED, LEFT
+from simulations.local.program import Program
+
+if TYPE_CHECKING:
+    from simulations.campaign.plan import Plan, Step
+    from simulations.cluster.observe import Observer
+    from simulations.cluster.pool import Host, Pool
+    from simulations.cluster.record import Record
+
+__all__ = ["Expectations"]
+
+RETRY_INTERVAL = 0.25
+"""Seconds from the end of a command to its next try."""
+TRY_WITHIN = 10.0
+"""Seconds that a try may take at least, unless ``within`` limits it."""
+HANGS_AFTER = 2.0
+"""A try that is cut off after fewer seconds says less than the failure before it."""
+
+
+class Expectations:
+    """Runs ``expect`` steps and adds their verdicts to `record`. Always call `close`."""
+
+    def __init__(self, plan: Plan, pool: Pool, observer: Observer, record: Record) -> None:
+        self._plan = plan
+        self._pool = pool
+        self._observer = observer
+        self._record = record
+        self._rng = random.Random("expectations")  # adding one must not change the plan's faults
+        self._all: list[Program] = []
+        self._idle: defaultdict[str, list[Program]] = defaultdict(list)
+
+    async def prepare(self) -> None:
+        """Start a keeper on each node now, so that commands start on time."""
+        if any(step.command for step in self._plan.steps):
+            for host in self._pool.running():
+                self._idle[host.name].append(self._new_program(host))
+            await asyncio.gather(*(program.prepare() for program in self._all))
+
+    async def close(self) -> None:
+        """Kill all commands."""
+        await asyncio.gather(*(program.close() for program in self._all))
+
+    async def decide(self, number: int, step: Step) -> None:
+        """Run the step with this index until each of its nodes has a verdict."""
+        at = self._observer.now
+        hosts = self._pool.select(step.nodes, self._rng, step.program)
+        statuses: dict[str, int] = {}
+        empty = [] if hosts else [step.nodes]
+        for selector, status in ((step.alive, ALIVE), (step.failed, FAILED), (step.left, LEFT)):
+            if selector:
+                members = self._pool.select(selector, self._rng)
+                statuses |= {member.name: status for member in members}
+                empty += [] if members else [selector]
+        if empty:
+            self._record.verdicts.append(
+                Verdict(number, "", at, until=at, why=f"{empty[0]} selects no node")
+            )
+            return
+        verdicts = [Verdict(number, host.name, at) for host in hosts]
+        self._record.verdicts += verdicts
+
+        async def on(host: Host, verdict: Verdict) -> None:
+            if step.command:
+                await self._repeat(step, host, verdict)
+            else:
+                await self._follow(step, Claim(statuses, step.event), verdict)
+            verdict.until, verdict.met = self._observer.now, not verdict.why
+
+        await asyncio.gather(*map(on, hosts, verdicts))
+
+    async def _follow(self, step: Step, claim: Claim, verdict: Verdict) -> None:
+        """Test a claim whenever the node's view or events change."""
+        observer, node = self._observer, verdict.node
+
+        def objection() -> str:
+            if node not in observer.views:
+                return "is not running"
+            has_event = claim.event in observer.events[node]
+            return claim.objection(observer.views[node], has_event=has_event)
+
+        for seconds, holding in ((step.within, False), (step.throughout, True)):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(seconds):
+                    while (not objection()) == holding:
+                        await observer.change_at(node)
+            verdict.why = objection() if step.within or holding else ""
+            if verdict.why:
+                return
+
+    async def _repeat(self, step: Step, host: Host, verdict: Verdict) -> None:
+        """Repeat a command until it succeeds, then for as long as it must keep succeeding."""
+        observer, idle = self._observer, self._idle[host.name]
+        program = idle.pop() if idle else self._new_program(host)
+        program.command = step.command
+
+        async def succeeds(limit: float) -> bool:
+            program.environment = self._pool.environment(host, step.program)
+            program.namespace = host.namespace
+            return await _try(program, verdict, limit)
+
+        async def is_time_left(deadline: float) -> bool:
+            await asyncio.sleep(min(RETRY_INTERVAL, deadline - observer.now))
+            return observer.now < deadline
+
+        if step.within:
+            deadline = verdict.at + step.within
+            while not await succeeds(deadline - observer.now) and await is_time_left(deadline):
+                pass
+        if not verdict.why and (step.throughout or not step.within):
+            deadline = observer.now + step.throughout
+            while await succeeds(max(deadline - observer.now, TRY_WITHIN)):
+                if not await is_time_left(deadline):
+                    break
+        await program.kill()
+        idle.append(program)
+
+    def _new_program(self, host: Host) -> Program:
+        log = host.agent.folder / "expect.log"
+        program = Program(
+            "expect",
+            (),
+            folder=self._plan.folder,
+            log=log,
+            environment={},
+            namespace=host.namespace,
+        )
+        self._all.append(program)
+        return program
+
+
+async def _try(program: Program, verdict: Verdict, limit: float) -> bool:
+    """Run a command for at most `limit` seconds. Note the result, and return whether it succeeded."""
+    try:
+        await program.start()
+        status = await asyncio.wait_for(program.wait(), limit)
+    except TimeoutError:
+        await program.kill()
+        if verdict.why and limit < HANGS_AFTER:
+            return False
+        verdict.why = f"still running after {limit:.1f} s"
+    except OSError as error:
+        verdict.why = error.strerror or str(error)
+        return False
+    else:
+        verdict.why = f"exit status {status}" if status else ""
+    verdict.output = program.output
+    return not verdict.why

@@ -1,0 +1,68 @@
+"""The log files of an experiment."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import shutil
+from typing import TYPE_CHECKING
+
+from simulations.local.program import LOG_LIMIT, earlier_log
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+__all__ = ["Logs"]
+
+CHECK_INTERVAL = 1.0
+"""Seconds between two looks at the size of the agents' logs."""
+
+
+class Logs:
+    """Names the logs in `folder`, and bounds those that no keeper writes.
+
+    Attributes:
+        files: the logs by node and program, as in `Record.logs`.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self.files: dict[tuple[str, str], Path] = {}
+        self._folder = folder.absolute()
+        self._direct: list[Path] = []
+
+    def of(self, node: str, program: str = "") -> Path:
+        """Return the log of a node's agent or program. The first call empties it."""
+        if (node, program) not in self.files:
+            self._folder.mkdir(parents=True, exist_ok=True)
+            path = self._folder / (f"{node}.{program}.log" if program else f"{node}.log")
+            earlier_log(path).unlink(missing_ok=True)
+            path.write_bytes(b"")
+            self.files[node, program] = path
+            if not program:
+                self.limit(path)
+        return self.files[node, program]
+
+    def limit(self, path: Path) -> None:
+        """Bound a file to which a process appends directly."""
+        self._direct.append(path)
+
+    async def rotate_periodically(self) -> None:
+        """Move the content of each full log to its earlier file, until cancelled."""
+        while True:
+            for path in self._direct:
+                with contextlib.suppress(OSError):  # the user removed it, or the disk is full
+                    if path.stat().st_size >= LOG_LIMIT:
+                        _rotate(path)
+            await asyncio.sleep(CHECK_INTERVAL)
+
+
+def _rotate(path: Path) -> None:
+    # The writer keeps the file open, so renaming it would not help.
+    earlier = earlier_log(path)
+    try:
+        shutil.copyfile(path, earlier)
+    finally:
+        os.truncate(path, 0)
+    with path.open("ab") as log:
+        log.write(b"(earlier output is in %s; a line may be missing)\n" % bytes(earlier))

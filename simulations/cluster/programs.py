@@ -1,0 +1,155 @@
+"""The programs of a plan, each beside the agent of a node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import shutil
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from simulations.campaign.plan import PlanError
+from simulations.cluster.outcomes import ProgramRun
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from simulations.campaign.plan import Plan
+    from simulations.local.program import Program
+
+__all__ = ["NodeProgram", "check_executables", "search_path"]
+
+STOP_WITHIN = 5.0
+"""Seconds between SIGTERM and SIGKILL for the programs of a leaving node."""
+
+
+def search_path() -> str:
+    """Return the PATH of commands. It ends with our own folder, so that ``python`` is found."""
+    return f"{os.environ.get('PATH', os.defpath)}{os.pathsep}{Path(sys.executable).parent}"
+
+
+def check_executables(plan: Plan) -> None:
+    """Raise PlanError for the first command whose executable is missing."""
+    commands = {f"programs[{i}]": program.command for i, program in enumerate(plan.programs)}
+    commands |= {f"steps[{i}]": step.command for i, step in enumerate(plan.steps) if step.command}
+    folder = plan.folder.absolute()
+    path = os.pathsep.join(str(folder / entry) for entry in search_path().split(os.pathsep))
+    for where, (name, *_) in commands.items():
+        file = folder / name
+        if shutil.which(file if "/" in name else name, path=path):
+            continue
+        exists = os.path.isfile(file)  # noqa: PTH113 - pathlib raises for a name that is too long
+        if "/" in name:
+            problem = f"{file} is not executable; try chmod +x" if exists else f"{file} is no file"
+        elif exists:
+            problem = f"it is not on the PATH; write './{name}' for the file beside the plan"
+        else:
+            problem = "it is not on the PATH" + "; each argument is an item of the list" * (
+                " " in name
+            )
+        raise PlanError(f"{where}.command cannot run {name!r}: {problem}")
+
+
+class NodeProgram:
+    """One program on one node, through all its runs. Requests take effect in the order of the calls.
+
+    Attributes:
+        paused_until: the monotonic time at which a pause of this program alone ends.
+    """
+
+    def __init__(
+        self,
+        node: str,
+        process: Program,
+        port: int,
+        folder: Path,
+        *,
+        runs: list[ProgramRun],
+        clock: Callable[[], float],
+    ) -> None:
+        """`port` and `folder` are the program's own. Its runs are added to `runs`, timed by `clock`."""
+        self.name = process.name
+        self.port = port
+        self.folder = folder
+        self.paused_until = 0.0
+        self._node = node
+        self._runs = runs
+        self._run: ProgramRun | None = None
+        self._process = process
+        self._clock = clock
+        self._turn = asyncio.Lock()
+        self._paused = False
+        self._watching: asyncio.Task[None] | None = None
+        folder.mkdir(parents=True)
+
+    async def start(self, environment: Mapping[str, str], namespace: int | None) -> None:
+        """Begin a run, killing an earlier one. Raise OSError if the command cannot be executed."""
+        self._end_run()
+        self._run = run = ProgramRun(self.name, self._node, self._clock())
+        self._runs.append(run)
+        async with self._turn:
+            self._process.environment, self._process.namespace = environment, namespace
+            try:
+                await self._process.start()
+            except OSError:
+                run.ended = self._clock()
+                raise
+            self._watching = asyncio.create_task(self._watch(run))
+
+    async def kill(self) -> None:
+        """Kill the program and its descendants."""
+        self._end_run()
+        async with self._turn:
+            await self._process.kill()
+
+    async def stop(self) -> None:
+        """Ask the program to end, and kill it after `STOP_WITHIN` seconds."""
+        self._end_run()
+        run = self._run
+        async with self._turn:
+            await self._process.terminate()
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._process.wait(), STOP_WITHIN)
+        if self._run is run:  # otherwise the node was restarted meanwhile
+            await self.kill()
+
+    async def pause(self, seconds: float) -> None:
+        """Stop the program until `resume`, which is expected after `seconds`."""
+        if self._run is not None and self._run.ended is None:
+            now = self._clock()
+            self._run.pauses.append((now, now + seconds))
+        self._paused = True
+        async with self._turn:
+            await self._process.pause()
+
+    async def resume(self) -> None:
+        """Let a paused program go on."""
+        if self._paused:
+            self._end_pauses()
+            async with self._turn:
+                await self._process.resume()
+
+    async def close(self) -> None:
+        """Kill everything at the end of the plan. The last run stays open in the record."""
+        async with self._turn:
+            if self._watching is not None:
+                self._watching.cancel()
+            await self._process.close()
+
+    async def _watch(self, run: ProgramRun) -> None:
+        status = await self._process.wait()
+        if run.ended is None:
+            run.ended, run.status, run.output = self._clock(), status, self._process.output
+
+    def _end_run(self) -> None:
+        self._end_pauses()
+        self.paused_until = 0.0
+        if self._run is not None and self._run.ended is None:
+            self._run.ended = self._clock()
+
+    def _end_pauses(self) -> None:
+        self._paused = False
+        if run := self._run:
+            run.pauses = [(at, min(until, self._clock())) for at, until in run.pauses]

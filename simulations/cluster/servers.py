@@ -1,0 +1,89 @@
+"""The servers of a plan. One keeps the store itself, and several share etcd."""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from simulations.campaign.plan import PlanError
+from simulations.local.wait import eventually
+from simulations.peers.find import PeerMissingError, find_peer
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from pathlib import Path
+
+    from simulations.campaign.plan import Plan
+    from simulations.cluster.logs import Logs
+    from simulations.local.agent import LocalAgent
+    from simulations.local.ports import Ports
+    from simulations.peers.etcd import EtcdCluster, Place
+
+__all__ = ["Servers", "check_servers"]
+
+MAX_SERVERS = 7
+READY_WITHIN = 60.0
+"""Seconds for the servers to elect a leader and register the nodes."""
+
+
+def check_servers(plan: Plan) -> None:
+    """Raise PlanError if the plan's servers cannot run here."""
+    if plan.servers > MAX_SERVERS:
+        raise PlanError(f"servers {plan.servers} is more than {MAX_SERVERS}")
+    if plan.servers > 1:
+        try:
+            find_peer("etcd")
+        except PeerMissingError as error:
+            raise PlanError(f"servers = {plan.servers} needs etcd: {error}") from None
+
+
+class Servers:
+    """Configures the first nodes as servers, and runs their etcd until `close`."""
+
+    def __init__(self, plan: Plan, ports: Ports) -> None:
+        self._ports = {name: ports.take() for name in plan.names[: plan.servers]}
+        self._rotates_keys = any(step.do == "rotate_key" for step in plan.steps)
+        self._etcd: EtcdCluster | None = None
+        self._stack = contextlib.AsyncExitStack()
+
+    async def start_store(self, folder: Path, places: Sequence[Place], logs: Logs) -> None:
+        """Start etcd if there are several servers. `places` are those of the nodes.
+
+        Each server's machine gets a member, so a server that is cut off loses the quorum.
+        """
+        if (size := len(self._ports)) <= 1:
+            return
+        from simulations.peers.etcd import EtcdCluster  # noqa: PLC0415 - aiohttp slows the start
+
+        etcd = EtcdCluster(folder, size, sockets=places[0][1] is None, places=places[:size])
+        for member in etcd.members:
+            logs.limit(member.process.log)
+        self._etcd = await self._stack.enter_async_context(etcd)
+
+    def configuration(self, name: str) -> dict[str, Any]:
+        """Return the keys that a node's configuration needs for its role."""
+        if self._rotates_keys and not self._ports:
+            # Only servers change keys; without a WAN pool they gossip as the others do.
+            return {"server": True, "ports": {"serf_wan": -1, "server": -1}}
+        if name not in self._ports:
+            return {}
+        values = {"server": True, "ports": {"serf_wan": -1, "server": self._ports[name]}}
+        if self._etcd is None:
+            return values | {"bootstrap": True}
+        return values | {"store": self._etcd.url(list(self._ports).index(name))}
+
+    async def ready(self, agents: Sequence[LocalAgent]) -> None:
+        """Wait until each agent reaches a leader that lists it as healthy, as sessions need."""
+
+        async def is_listed(agent: LocalAgent) -> bool:
+            checks = (await agent.call("GET", f"/v1/health/node/{agent.name}")).json()
+            return any(check["Status"] == "passing" for check in checks)
+
+        for agent in agents if self._ports else ():
+            what = f"the servers have a leader that lists {agent.name}"
+            await eventually(partial(is_listed, agent), within=READY_WITHIN, what=what, every=0.1)
+
+    async def close(self) -> None:
+        """End etcd."""
+        await self._stack.aclose()

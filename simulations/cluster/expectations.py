@@ -26,6 +26,8 @@ TRY_WITHIN = 10.0
 """Seconds that a try may take at least, unless ``within`` limits it."""
 HANGS_AFTER = 2.0
 """A try that is cut off after fewer seconds says less than the failure before it."""
+MAX_PREPARED = 4
+"""Keepers on each node that are started before the first step."""
 
 
 class Expectations:
@@ -37,15 +39,20 @@ class Expectations:
         self._observer = observer
         self._record = record
         self._rng = random.Random("expectations")  # adding one must not change the plan's faults
+        self._forking = asyncio.Semaphore(2)  # many forks at once would delay other steps
         self._all: list[Program] = []
         self._idle: defaultdict[str, list[Program]] = defaultdict(list)
 
     async def prepare(self) -> None:
-        """Start a keeper on each node now, so that commands start on time."""
-        if any(step.command for step in self._plan.steps):
-            for host in self._pool.running():
+        """Start the keepers that each node will probably need, so that commands start on time."""
+        steps: defaultdict[Host, list[Step]] = defaultdict(list)
+        for step in self._plan.steps:
+            for host in self._pool.select(step.nodes, self._rng) if step.command else ():
+                steps[host].append(step)
+        for host, own in steps.items():
+            for _ in range(min(_overlap(own), MAX_PREPARED)):
                 self._idle[host.name].append(self._new_program(host))
-            await asyncio.gather(*(program.prepare() for program in self._all))
+        await asyncio.gather(*(program.prepare() for program in self._all))
 
     async def close(self) -> None:
         """Kill all commands."""
@@ -101,7 +108,13 @@ class Expectations:
     async def _repeat(self, step: Step, host: Host, verdict: Verdict) -> None:
         """Repeat a command until it succeeds, then for as long as it must keep succeeding."""
         observer, idle = self._observer, self._idle[host.name]
-        program = idle.pop() if idle else self._new_program(host)
+        if idle:
+            program = idle.pop()
+        else:
+            program = self._new_program(host)
+            async with self._forking:
+                with contextlib.suppress(OSError):  # the first try reports it
+                    await program.prepare()
         program.command = step.command
 
         async def succeeds(limit: float) -> bool:
@@ -114,7 +127,7 @@ class Expectations:
             return observer.now < deadline
 
         if step.within:
-            deadline = verdict.at + step.within
+            deadline = observer.now + step.within
             while not await succeeds(deadline - observer.now) and await is_time_left(deadline):
                 pass
         if not verdict.why and (step.throughout or not step.within):
@@ -137,6 +150,16 @@ class Expectations:
         )
         self._all.append(program)
         return program
+
+
+def _overlap(steps: list[Step]) -> int:
+    """Estimate how many of these steps run at once. The last try may take a second."""
+    return max(
+        sum(
+            other.at <= step.at <= other.at + other.within + other.throughout + 1 for other in steps
+        )
+        for step in steps
+    )
 
 
 async def _try(program: Program, verdict: Verdict, limit: float) -> bool:

@@ -12,6 +12,7 @@ import base64
 import contextlib
 import json
 import random
+import signal
 import socket
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
@@ -210,11 +211,12 @@ class RealFaults:
         now = self._observer.now
         for host in hosts:
             self._record.paused(host.name, now, now + step.seconds)
+            host.agent.process.signal(signal.SIGSTOP)  # all at once, as `pause` waits for each
         await asyncio.gather(*(self._pause(host, step) for host in hosts))
         return hosts
 
     async def _pause(self, host: Host, step: Step) -> None:
-        self._later(step.seconds, host.resume)  # its timer starts after the pause has begun
+        self._later(step.seconds, host.resume)
         await host.pause(step.seconds, step.program)
 
     async def _on_program(self, step: Step) -> list[Host]:

@@ -262,10 +262,9 @@ class Pool:
         host.running, host.leaving, host.answers = False, True, False
         self._observer.forget(host.agent)
         await asyncio.gather(*(program.stop() for program in host.programs.values()))
-        if not host.leaving:
-            return
         try:
-            await host.agent.leave(within=LEAVE_WITHIN)
+            if host.leaving:
+                await host.agent.leave(within=LEAVE_WITHIN)
         except OSError:
             if not host.leaving:
                 return

@@ -1,17 +1,43 @@
 """docs/simulations.md describes the plans that the code accepts."""
 
+import os
 import re
+import shutil
+import subprocess
+import sys
+
+import pytest
 
 from simulations.__main__ import main
 from simulations.campaign.plan import ACTIONS
 from tests.support.pages import blocks, page
+from tests.support.peers import missing
 
 
 def test_the_example_plan_runs(tmp_path):
-    (plan,) = blocks("toml", page("simulations"))
+    plan, _ = blocks("toml", page("simulations"))
     (tmp_path / "faults.toml").write_text(plan)
 
     assert main(["run", str(tmp_path / "faults.toml"), "--jobs", "1"]) == 0
+
+
+@pytest.mark.parametrize(("fall_back", "status"), [(False, 1), (True, 0)])
+def test_the_example_program_fails_until_it_falls_back(tmp_path, fall_back, status):
+    if os.geteuid() or not shutil.which("curl"):
+        missing("the example needs curl, and root for its partition")
+    (app,) = blocks("python", page("simulations"))
+    (tmp_path / "app.py").write_text(app.replace("FALL_BACK = False", f"FALL_BACK = {fall_back}"))
+    (tmp_path / "app.toml").write_text(blocks("toml", page("simulations"))[1])
+
+    done = subprocess.run(
+        [sys.executable, "-m", "simulations", "cluster", "--plan", "app.toml"],
+        cwd=tmp_path, capture_output=True, text=True, timeout=150, check=False,
+    )  # fmt: skip
+
+    assert done.returncode == status, done.stdout + done.stderr
+    assert (
+        "the store does not answer" in (tmp_path / "reports/cluster/node-002.app.log").read_text()
+    )
 
 
 def test_every_action_is_listed_with_its_fields():

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import resource
 import signal
 from dataclasses import dataclass
 from statistics import fmean
@@ -41,6 +42,8 @@ push/pull: every 30 s with up to 32 members, every 60 s with up to 64.
 ONE_WAY = "seconds from one process to another"
 PROGRESS_INTERVAL = 5.0
 """Seconds between two rows of the live table."""
+OPEN_FILES = 16_384
+"""The limit that a plan with commands asks for. Each command costs this process two pipes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,10 +88,18 @@ def run_processes(
         Interrupted: Ctrl-C or SIGTERM stopped the run.
     """
     check(plan)
+    if plan.has_commands:
+        _allow_open_files()
     with ScratchFolder("gossip-") as folder:
         router = _router_for(plan)
         experiment = _Experiment(plan, folder, router, on_progress, logs)
         return asyncio.run(_interruptible(experiment, idle))
+
+
+def _allow_open_files() -> None:
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if 0 <= soft < (wanted := OPEN_FILES if hard < 0 else min(OPEN_FILES, hard)):
+        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
 def _router_for(plan: Plan) -> Router | None:

@@ -144,7 +144,7 @@ class Pool:
         self.key = FIRST_KEY
         """The gossip key of nodes that start, if the plan is encrypted."""
         self.runs: list[ProgramRun] = []
-        self.logs = Logs(logs or folder / "logs")
+        self.logs = Logs(logs or folder / "+logs")
         self._plan = plan
         self._servers = Servers(plan, ports)
         self._places = {program.name: plan.nodes_of(program) for program in plan.programs}

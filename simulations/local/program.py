@@ -27,6 +27,11 @@ def earlier_log(log: Path) -> Path:
     return log.with_suffix(".earlier.log")
 
 
+def _identity(namespace: int | None) -> int:
+    """Return the inode of a namespace. The number of its descriptor may have been used before."""
+    return 0 if namespace is None else os.fstat(namespace).st_ino
+
+
 class Program:
     """A command that runs under `simulations.local.keeper`. Always call `close`.
 
@@ -77,7 +82,7 @@ class Program:
             "log": [str(log), str(earlier_log(log)), LOG_LIMIT],
             "environment": dict(os.environ),
         }
-        self._entered = namespace
+        self._entered = 0
         self._on_exit = on_exit
         self._keeper: asyncio.subprocess.Process | None = None
         self._listening: asyncio.Task[None] | None = None
@@ -132,7 +137,7 @@ class Program:
         async with self._turn:
             starts = request in {"prepare", "start"}
             self._killed |= request not in {"prepare", "pause", "resume"}
-            if request == "close" or (starts and self.namespace != self._entered):
+            if request == "close" or (starts and _identity(self.namespace) != self._entered):
                 await self._end_keeper()
             if starts and self._keeper is None and (refusal := await self._start_keeper()):
                 return refusal
@@ -144,7 +149,8 @@ class Program:
 
     async def _start_keeper(self) -> dict[str, Any]:
         self.log.parent.mkdir(parents=True, exist_ok=True)
-        self._entered = namespace = self.namespace
+        namespace = self.namespace
+        self._entered = _identity(namespace)
         self._keeper = keeper = await asyncio.create_subprocess_exec(
             *_KEEPER,
             stdin=asyncio.subprocess.PIPE,

@@ -207,6 +207,6 @@ def test_selectors(selector: str, names: list[str]) -> None:
 
 
 def test_simulator_implements_every_action() -> None:
-    assert {name.removeprefix("_do_") for name in dir(Faults) if name.startswith("_do_")} == set(
-        ACTIONS
-    )
+    faults = {name.removeprefix("_do_") for name in dir(Faults) if name.startswith("_do_")}
+
+    assert faults | {"expect"} == set(ACTIONS)  # an expectation changes nothing

@@ -98,9 +98,9 @@ def children_of(pid: int) -> list[int]:
     ]
 
 
-def descendants() -> list[int]:
-    """Return the processes below this one, parents first."""
-    found = [os.getpid()]
+def descendants(root: int = 0) -> list[int]:
+    """Return the processes below `root`, or below this one, parents first."""
+    found = [root or os.getpid()]
     if os.access("/proc/thread-self/children", os.R_OK):
         for pid in found:
             found += children_of(pid)

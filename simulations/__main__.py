@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 PROGRAM = "python -m simulations"
 """The name in the source of help texts. `command_line` replaces it by the one that was typed."""
 COMMANDS = (
-    "agents", "simulate", "campaign", "planted", "fuzz", "scale", "scenario", "model", "cluster",
+    "agents", "simulate", "campaign", "run", "planted", "fuzz", "scale", "scenario", "model", "cluster",
     "consistency", "replay",
 )  # fmt: skip
 """Modules that add their subcommands, in the order of the help."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from gossip.errors import ConfigError, LimitError
 from gossip.wire.keyring import Keyring
 from gossip.wire.messages import Dead, Ping
-from simulations.campaign.plan import select
+from simulations.campaign.plan import PlanError, select
 from simulations.campaign.poison import Poisoner
 from simulations.campaign.seeds import SeedName, is_newcomer
 from simulations.campaign.strangers import reuse_address
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from simulations.world.host import Host
     from simulations.world.world import World
 
-__all__ = ["FIRST_KEY", "Faults", "stranger_packet"]
+__all__ = ["FIRST_KEY", "Faults", "refuse_commands", "stranger_packet"]
 
 FIRST_KEY = b"the first key of"
 ROTATION_PAUSE = 5.0
@@ -31,10 +31,20 @@ ROTATION_PAUSE = 5.0
 POISON_PER_SECOND = 10.0
 
 
+def refuse_commands(plan: Plan) -> None:
+    """Raise PlanError if the plan needs real processes."""
+    if plan.has_commands:
+        raise PlanError(
+            "this plan has programs or commands, which cannot run in virtual time: "
+            "use `gossip simulate cluster --plan FILE`"
+        )
+
+
 class Faults:
     """Runs a plan on the nodes of one pool. `rng` resolves selectors such as ``random:N``."""
 
     def __init__(self, world: World, plan: Plan, rng: Random, *, pool: str = "") -> None:
+        refuse_commands(plan)
         self.world = world
         self.plan = plan
         self.pool = pool
@@ -73,8 +83,14 @@ class Faults:
 
     def book_steps(self) -> None:
         """Schedule the plan's steps relative to now."""
-        for step in self.plan.steps:
-            self.world.at(self.world.now + step.at, self.do, step)
+        for number, step in enumerate(self.plan.steps):
+            if step.do == "expect":
+                self.world.at(self.world.now + step.at, self.expect, number, step)
+            else:
+                self.world.at(self.world.now + step.at, self.do, step)
+
+    def expect(self, number: int, step: Step) -> None:
+        """Let subclasses check the expectation with this index. It never changes the history."""
 
     def stay_joined(self, host: Host) -> None:
         """Have a node join through the pool's seed name, and stay joined while it runs."""

@@ -6,6 +6,8 @@ import os
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from simulations.campaign.faults import refuse_commands
+from simulations.cluster.cases import cases_of
 from simulations.cluster.experiment import ONE_WAY, run_processes
 from simulations.cluster.record import figures
 from simulations.cluster.virtual import run_virtual
@@ -66,10 +68,12 @@ class Comparison:
 
     @property
     def problems(self) -> list[str]:
-        """The problems of all runs, each labelled with its run."""
-        found = [f"processes: {problem}" for problem in self.real.problems]
-        for seed, record in enumerate(self.virtual, 1):
-            found += [f"simulator, seed {seed}: {problem}" for problem in record.problems]
+        """The problems and unmet expectations of all runs, each labelled with its run."""
+        runs = {f"simulator, seed {seed}": one for seed, one in enumerate(self.virtual, 1)}
+        found = []
+        for label, record in {"processes": self.real, **runs}.items():
+            unmet = [case.message for case in cases_of(self.plan, record) if case.failed]
+            found += [f"{label}: {problem}" for problem in (*record.problems, *unmet)]
         return found
 
     def reasons(self) -> list[str]:
@@ -129,8 +133,10 @@ def compare_with_virtual(
     finished virtual runs. See `run_processes` for `on_progress` and for further errors.
 
     Raises:
+        PlanError: the plan has commands. Nothing was started.
         NotReachedError: the simulated nodes did not form a cluster.
     """
+    refuse_commands(plan)
     real = run_processes(plan, on_progress, idle=IDLE)
     save(real)
     way = real.facts[ONE_WAY]

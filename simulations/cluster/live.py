@@ -4,20 +4,24 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from simulations.cluster.record import figures
-from simulations.cluster.report import compared, sections, until_right, verdict
+from simulations.cluster.cases import summary
+from simulations.cluster.report import compared, figure_table, step_table, verdict
 from simulations.reports.tables import text_table
-from simulations.reports.units import number
+from simulations.reports.text import printable
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Sequence
 
     from simulations.campaign.plan import Plan
     from simulations.cluster.compare import Comparison
     from simulations.cluster.experiment import Row
     from simulations.cluster.record import Record
+    from simulations.reports.junit import Case
 
-__all__ = ["comparison_lines", "live_table", "record_lines"]
+__all__ = ["case_lines", "comparison_lines", "live_table", "record_lines"]
+
+BRIEF = 5
+"""Lines of each output and log that the terminal shows."""
 
 
 def live_table(plan: Plan, say: Callable[[str], None]) -> Callable[[Row], None]:
@@ -26,7 +30,7 @@ def live_table(plan: Plan, say: Callable[[str], None]) -> Callable[[Row], None]:
     Times count from the start of the plan, so rows printed during startup have none.
     """
     say(
-        f"{plan.name}: starting {plan.nodes} agents, then {len(plan.steps)} steps in {plan.seconds:g} s"
+        f"{printable(plan.name)}: starting {plan.nodes} agents, then {len(plan.steps)} steps in {plan.seconds:g} s"
     )
     head = f"{'second':>7} {'running':>8} {'paused':>7} {'views right':>12} {'events':>7} {'seen':>6}  step"
     shown = False
@@ -40,28 +44,22 @@ def live_table(plan: Plan, say: Callable[[str], None]) -> Callable[[Row], None]:
         at = "before" if row.at is None else f"{row.at:.1f}"
         say(
             f"{at:>7} {row.running:8} {row.paused:7} {right:>12} {row.fired:7} {row.arrived:6}"
-            f"  {row.what}".rstrip()
+            f"  {printable(row.what)}".rstrip()
         )
 
     return on_progress
 
 
-def record_lines(record: Record) -> Iterator[str]:
-    """Yield the text summary of a run on processes."""
-    if record.deeds:
-        yield ""
-        rows = [
-            (f"{deed.at:.1f}", deed.what, _names(deed.whom), until_right(deed, took))
-            for deed, took in record.recoveries()
-        ]
-        yield from text_table(("second", "step", "nodes", "until all nodes were right, s"), rows)
-    for section in sections({**figures([record]), **record.facts}):
-        yield ""
-        measured = [(text, number(value)) for text, (value,) in section.rows]
-        yield from text_table((section.title, section.unit), measured)
+def record_lines(
+    record: Record, plan: Plan | None = None, records: Sequence[Record] = ()
+) -> Iterator[str]:
+    """Yield the text summary of a run. The figures cover all `records`, if given."""
+    for head, rows in (step_table(record, plan), figure_table(record, records)):
+        if rows:
+            yield from ("", *text_table(head, rows))
     yield ""
     for problem in record.problems:
-        yield f"PROBLEM: {problem}"
+        yield from map(printable, f"PROBLEM: {problem}".splitlines())
     yield (
         "Every node showed exactly the running nodes alive in the end."
         if record.settled()
@@ -69,24 +67,31 @@ def record_lines(record: Record) -> Iterator[str]:
     )
 
 
+def case_lines(cases: Sequence[Case]) -> Iterator[str]:
+    """Yield every failure and the verdict. The first failure of a step or program shows evidence."""
+    groups = set()
+    for case in cases:
+        if not case.failed:
+            continue
+        first = case.group not in groups
+        groups.add(case.group)
+        if first:
+            yield ""
+        yield f"FAILED: {printable(case.message)}"
+        for excerpt in case.excerpts if first else ():
+            yield f"  {printable(excerpt.title)}:"
+            yield from (f"    {line}" for line in excerpt.brief(BRIEF))
+    yield from ("", summary(cases))
+
+
 def comparison_lines(comparison: Comparison) -> Iterator[str]:
     """Yield the text summary of a comparison."""
-    for section, differences in compared(comparison):
-        yield ""
-        both = [
-            (text, *(number(value) for value in values), apart)
-            for (text, values), apart in zip(section.rows, differences, strict=True)
-        ]
-        head = f"agents, {section.unit}", f"simulated, {section.unit}", "simulated beside agents"
-        yield from text_table((section.title, *head), both)
+    yield ""
+    yield from text_table(*compared(comparison))
     yield ""
     yield verdict(comparison)
     for problem in comparison.problems:
-        yield f"PROBLEM: {problem}"
+        yield from map(printable, f"PROBLEM: {problem}".splitlines())
     yield "Overheads that affect the agents but not the simulator:"
     for reason in comparison.reasons():
         yield f"* {reason}"
-
-
-def _names(names: tuple[str, ...]) -> str:
-    return ", ".join(names) if len(names) <= 4 else f"{len(names)} nodes"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from statistics import median
 from typing import TYPE_CHECKING, Any
 
@@ -85,6 +85,11 @@ class Record:
         """Log files by node and program. The agent's program is the empty string."""
         self.epoch = 0.0
         """The Unix time of second 0, for finding lines in the logs."""
+
+    @property
+    def kind(self) -> str:
+        """What reports call the nodes."""
+        return "agents" if self.origin == "processes" else "simulated nodes"
 
     # Recording
 
@@ -223,6 +228,7 @@ class Record:
         ends = [end for _, end in right]
         found: list[tuple[Deed, float | None]] = []
         deeds = sorted(self.deeds, key=lambda deed: deed.at)
+        deeds = [deed for deed in deeds if deed.what != "expect"]
         for deed in deeds:
             since = self._done_at(deed)
             limit = min((other.at for other in deeds if other.at > since), default=_NEVER)
@@ -289,7 +295,12 @@ class Record:
                     turns.append((life.began, name, None, ALIVE))
                 if life.ended is not None:
                     turns.append((life.ended, name, None, 0))
-        return sorted([*turns, *self.changes], key=lambda item: item[0])
+        changes = [change for change in self.changes if change[2] not in self.guests]
+        return sorted([*turns, *changes], key=lambda item: item[0])
+
+    def expectations(self) -> list[dict[str, Any]]:
+        """Return the verdicts in a JSON-serialisable form."""
+        return [asdict(verdict) for verdict in self.verdicts]
 
     def to_dict(self) -> dict[str, Any]:
         """Return a JSON-serialisable dict."""
@@ -319,6 +330,13 @@ class Record:
             "detections": self.detections(),
             "facts": self.facts,
             "problems": self.problems,
+            "expectations": self.expectations(),
+            "programs": [asdict(run) for run in self.runs],
+            "guests": sorted(self.guests),
+            "logs": [
+                {"node": node, "program": program, "file": path.name}
+                for (node, program), path in sorted(self.logs.items())
+            ],
         }
 
 

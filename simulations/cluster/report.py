@@ -1,10 +1,12 @@
-"""Markdown and JSON reports of experiments on processes."""
+"""Markdown and JSON reports of a plan, on processes or in virtual time."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from simulations.campaign.plan import ACTIONS
+from simulations.cluster.cases import cases_of, expected, summary
 from simulations.cluster.compare import WITHIN
 from simulations.cluster.experiment import ONE_WAY
 from simulations.cluster.record import figures
@@ -13,119 +15,153 @@ from simulations.cluster.story import lanes
 from simulations.reports import plots
 from simulations.reports.document import Document
 from simulations.reports.tables import markdown_table
+from simulations.reports.text import code, markdown, printable, shortened
 from simulations.reports.units import number, unit_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Iterable, Iterator
 
     from simulations.campaign.plan import Plan
     from simulations.cluster.compare import Comparison
     from simulations.cluster.record import Deed, Record
+    from simulations.reports.junit import Case
     from simulations.reports.scenario import Plot
 
 __all__ = [
-    "MEANINGS", "Section", "compared", "comparison_document", "record_document", "sections", "until_right", "verdict",
+    "MEANINGS", "compared", "comparison_document", "figure_table", "record_document", "step_table", "verdict",
 ]  # fmt: skip
 
-TIMES: Final = {
-    "From the request that fired a user event": {
-        "event at a node, s": "until another node showed it: median of all nodes and events",
-        "event at all, s": "until every other node showed it: median of the events",
-        "event at all, worst s": "until every other node showed it: the slowest event",
-    },
-    "From the kill of a process": {
-        "kill noticed first, s": "until the first node showed it as failed: median of the kills",
-        "kill noticed by a node, s": "until a node showed it as failed: median of all nodes and kills",
-        "kill noticed by all, s": "until every node showed it as failed: median of the kills",
-    },
-    "From a change until every node showed exactly the running nodes alive": {
-        "views right after a start, s": "from the start of a process: median",
-        "views right after a cut, s": "from the end of a cut or partition: median",
-    },
-    "From the start of the first process": {
-        "seconds to start and join": "until every node showed all others alive, and the plan began",
-    },
-    "Between processes": {ONE_WAY: "one-way latency, measured by probes in the idle pool"},
-}
-"""Labels of the time figures, grouped into tables that share a unit."""
-COUNTS: Final = {
-    "events": "user events fired",
-    "deliveries missing": "user events that a running node never showed, summed over all nodes",
-    "kills noticed": "killed processes that a node showed as failed before they were started again",
-    "running members said failed": "failure reports about a running, unpaused node "
-    "(expected during a partition)",
-}
-COST: Final = {
-    "CPU of an agent, %": "an agent, mean of those that ran all the time",
-    "CPU of observing, %": "this command, which asked all agents for members and events",
-}
-MEANINGS: Final = {
-    **COUNTS, **COST, **{key: text for part in TIMES.values() for key, text in part.items()}
+_FIGURES: Final = {
+    "events": ("Events fired", ""),
+    "event at a node, s": ("Time until an event reached a node (median)", "s"),
+    "event at all, s": ("Time until an event reached all nodes (median)", "s"),
+    "event at all, worst s": ("Time until an event reached all nodes (slowest)", "s"),
+    "deliveries missing": ("Times that an event never reached a running node", ""),
+    "kills noticed": ("Killed nodes that were noticed", ""),
+    "kill noticed first, s": ("Time until the first node noticed a kill (median)", "s"),
+    "kill noticed by a node, s": ("Time until a node noticed a kill (median)", "s"),
+    "kill noticed by all, s": ("Time until all nodes noticed a kill (median)", "s"),
+    "running members said failed": ("Times that a running node was called failed, as in a partition", ""),
+    "views right after a start, s": ("Time until all nodes agreed after a node's start (median)", "s"),
+    "views right after a cut, s": ("Time until all nodes agreed after a partition ended (median)", "s"),
+    "seconds to start and join": ("Time to start the cluster, before the plan", "s"),
+    ONE_WAY: ("Latency between two idle agents, one way", "s"),
+    "CPU of an agent, %": ("CPU used by one agent (mean)", "% of a core"),
+    "CPU of observing, %": ("CPU used by this command", "% of a core"),
 }  # fmt: skip
+"""The label and the unit of each figure, in the order of the table."""
+MEANINGS: Final = {name: label for name, (label, _) in _FIGURES.items()}
 """The report label of each figure."""
+NAMED = 4
+"""A step that affects more nodes than this shows a count instead of names."""
+Table: TypeAlias = tuple[Sequence[str], list[Sequence[str]]]
+"""A head and rows of printable text."""
 
 
-@dataclass(frozen=True)
-class Section:
-    """A table of figures with a common unit. Each row has a label and one value per column."""
-
-    title: str
-    unit: str
-    rows: Sequence[tuple[str, Sequence[float | None]]]
-
-
-def sections(*columns: Mapping[str, float | None]) -> Iterator[Section]:
-    """Group the figures into sections, omitting those that no column has."""
-    for title, names in TIMES.items():
-        found = _found(names, columns)
-        unit, factor = unit_of(value for _, values in found for value in values)
-        rows = [(text, [v if v is None else v * factor for v in values]) for text, values in found]
-        if rows:
-            yield Section(title, unit, rows)
-    for title, unit, names in (
-        ("How often", "times", COUNTS),
-        ("Processor time", "% of a core", COST),
-    ):
-        if rows := _found(names, columns):
-            yield Section(title, unit, rows)
-    known = MEANINGS.keys()
-    others = dict.fromkeys(key for column in columns for key in column if key not in known)
-    if rows := _found({key: key.replace("_", " ") for key in others}, columns):
-        yield Section("What the simulated network did to packets", "packets", rows)
+def figure_table(record: Record, records: Sequence[Record] = ()) -> Table:
+    """Return the figures of a run, or of all `records` if it is one of several."""
+    found = {**figures(records or [record]), **record.facts}
+    for count, others in (("events", ["deliveries missing"]), ("kills noticed", [])):
+        if not found[count]:
+            found |= dict.fromkeys([count, *others])
+    return ("what was measured", "result"), [
+        (MEANINGS.get(name) or name.replace("_", " ").capitalize(), *_values(name, value))
+        for name in dict.fromkeys([*_FIGURES, *found])
+        if (value := found.get(name)) is not None
+    ]
 
 
-def _found(
-    names: Mapping[str, str], columns: Sequence[Mapping[str, float | None]]
-) -> list[tuple[str, list[float | None]]]:
-    found = [(text, [column.get(name) for column in columns]) for name, text in names.items()]
-    return [(text, values) for text, values in found if any(value is not None for value in values)]
+def _values(name: str, *values: float | None) -> list[str]:
+    """Format the values of one figure in a common unit."""
+    unit, factor = _FIGURES.get(name, ("", ""))[1], 1.0
+    if unit == "s":
+        unit, factor = unit_of(values)
+    return ["-" if v is None else f"{number(v * factor)} {unit}".rstrip() for v in values]
 
 
-def record_document(plan: Plan, record: Record, again: str) -> Document:
-    """Build the report of one run. `again` is the command that repeats it."""
-    story = lanes(record, f"{plan.name}, {plan.nodes} agents: what the others said of each member")
+def step_table(record: Record, plan: Plan | None) -> Table:
+    """Return the steps that were carried out and what came of them, by time."""
+    rows: list[tuple[float, Sequence[str]]] = []
+    for deed, took in record.recoveries():
+        when = f"{deed.at:.1f}" + (f" to {deed.until:.1f}" if deed.until > deed.at else "")
+        whom = _names(deed.whom) or ("none" if deed.what in _ON_NODES else "the whole network")
+        rows.append((deed.at, (when, printable(deed.what), whom, _after(record, deed, took))))
+    for index, step in enumerate(plan.steps if plan else ()):
+        if not (verdicts := [v for v in record.verdicts if v.step == index]):
+            continue
+        at, ends = verdicts[0].at, [v.until for v in verdicts if v.until is not None]
+        whom = _names([v.node for v in verdicts]) or "none"
+        if unmet := [v.node for v in verdicts if v.until is not None and not v.met]:
+            result = "UNMET" + (f" on {_names(unmet)}" if len(unmet) < len(verdicts) else "")
+        elif len(ends) < len(verdicts):
+            result = "not decided"
+        else:
+            result = f"met after {max(ends) - at:.2f} s"
+        rows.append((at, (f"{at:.1f}", f"expect {shortened(expected(step), 50)}", whom, result)))
+    rows.sort(key=lambda row: row[0])
+    return ("second", "step", "nodes", "what followed"), [row for _, row in rows]
+
+
+def _names(names: Sequence[str]) -> str:
+    return ", ".join(names) if len(names) <= NAMED else f"{len(names)} nodes"
+
+
+def _after(record: Record, deed: Deed, took: float | None) -> str:
+    """Say how long the pool took to recover from a step."""
+    if deed.what in MESSAGES or deed.what not in ACTIONS:  # or it concerns only a program
+        return ""
+    if took is not None:
+        return f"all agreed {took:.2f} s later"
+    if any(other.at > deed.until and other.what != "expect" for other in record.deeds):
+        return "no agreement before the next step"
+    return "no agreement"
+
+
+def record_document(
+    plan: Plan,
+    record: Record,
+    again: str,
+    cases: Sequence[Case] | None = None,
+    records: Sequence[Record] = (),
+) -> Document:
+    """Build the report of one run.
+
+    Args:
+        plan: the plan that was run.
+        record: its history.
+        again: the command that repeats it.
+        cases: what was checked. By default, the plan's expectations and programs.
+        records: the runs of all seeds, if the figures are to cover them.
+    """
+    cases = cases_of(plan, record) if cases is None else cases
+    failures = [case.message for case in cases if case.failed]
     return _document(
-        {"plan": plan.to_dict(), **record.to_dict()},
-        [story, *record_plots(plan, record)],
-        _record_lines(plan, record, again),
+        {"plan": plan.to_dict(), **record.to_dict(), "passed": not failures, "failures": failures},
+        [_story(plan, record), *record_plots(plan, record)],
+        _record_lines(plan, record, again, cases, records),
     )
+
+
+def _story(plan: Plan, record: Record) -> Plot:
+    where = f"{shortened(plan.name, 80)}, {plan.nodes} {record.kind}"
+    return lanes(record, f"{where}: what the others said of each member")
 
 
 def comparison_document(comparison: Comparison, again: str) -> Document:
     """Build the report of a comparison. `again` is the command that repeats it."""
     plan, real = comparison.plan, comparison.real
     both = {"agents as processes": [real], "simulated nodes": comparison.virtual}
-    story = lanes(real, f"{plan.name}, {plan.nodes} agents: what the others said of each member")
     return _document(
         comparison.to_dict(),
-        [story, *compared_plots(plan, both)],
+        [_story(plan, real), *compared_plots(plan, both)],
         _comparison_lines(comparison, again),
     )
 
 
 def _document(data: dict[str, Any], drawn: Sequence[Plot], text: Iterable[str]) -> Document:
     files = [(f"{plot.name}.png", plot) for plot in drawn]
-    images = [f"![{plot.title}]({file})" for file, plot in files] if plots.available() else []
+    texts = {file: markdown(plot.title.replace("[", "(").replace("]", ")")) for file, plot in files}
+    images = [f"![{text}]({file})" for file, text in texts.items()] if plots.available() else []
     found: list[str] = []
     for line in text:
         if line == PLOTS:
@@ -137,72 +173,76 @@ def _document(data: dict[str, Any], drawn: Sequence[Plot], text: Iterable[str]) 
 
 MESSAGES: Final = frozenset({"fire", "ask", "tags", "plaintext", "rotate_key"})
 """Steps that do not affect membership."""
+_ON_NODES: Final = frozenset(name for name, (needs, _) in ACTIONS.items() if "nodes" in needs)
 PLOTS = "<plots>"
 """The placeholder line that is replaced by the plots."""
 
 
-def _record_lines(plan: Plan, record: Record, again: str) -> Iterator[str]:
-    yield f"# {plan.name}: {plan.nodes} agents as processes"
+def _record_lines(
+    plan: Plan, record: Record, again: str, cases: Sequence[Case], records: Sequence[Record]
+) -> Iterator[str]:
+    real = record.origin == "processes"
+    how = "as processes" if real else "in virtual time"
+    yield f"# {markdown(plan.name)}: {plan.nodes} {record.kind} {how}"
     yield ""
+    failed = [case for case in cases if case.failed]
+    if cases:
+        yield from (f"**{summary(cases)}**", "")
+    if failed:
+        yield from (*(f"* {markdown(case.message)}" for case in failed), "")
     missing = record.undelivered()
     yield (
-        "**In the end every node showed exactly the running nodes alive"
+        "In the end every node showed exactly the running nodes alive"
         if record.settled()
-        else "**In the end some node did not show exactly the running nodes alive"
-    ) + (f", and {missing} deliveries of events were missing.**" if missing else ".**")
+        else "In the end some node did not show exactly the running nodes alive"
+    ) + (f", and {missing} deliveries of events were missing." if missing else ".")
     yield ""
     for problem in record.problems:
-        yield f"* did not work: {problem}"
+        yield f"* did not work: {markdown(problem)}"
     if record.problems:
         yield ""
-    yield (
-        "The agents ran a plan and were observed through their HTTP API with blocking queries. "
-        "Seconds are counted from the start of the plan, when all agents had joined."
-    )
+    if real:
+        yield "The agents ran a plan and were observed through their HTTP API with blocking queries."
+    yield "Seconds are counted from the start of the plan, when all nodes had joined."
+    if len(records) > 1:
+        yield f"The last table covers {len(records)} seeds. The plots and the steps show this one:"
     yield ""
-    yield f"Again: `{again}`"
+    yield f"Again: {code(again)}"
     yield ""
     yield PLOTS
-    if record.deeds:
-        yield from _steps_table(record)
-    for section in sections({**figures([record]), **record.facts}):
-        yield ""
-        yield from markdown_table(
-            (section.title, section.unit),
-            [(text, number(value)) for text, (value,) in section.rows],
+    if (steps := step_table(record, plan))[1]:
+        yield from ("## Steps", "", *_markdown(steps), "")
+        yield (
+            "The nodes agree when each shows exactly the running nodes alive. That time counts from "
+            "the end of a step."
         )
+        yield ""
+    yield from _evidence(failed)
+    if record.logs:
+        name = next(iter(record.logs.values())).name
+        yield f"The logs of agents and programs are in this folder, such as {code(name)}."
+        yield ""
+    yield from ("## Figures", "", *_markdown(figure_table(record, records)))
 
 
-def until_right(deed: Deed, took: float | None) -> str:
-    """Format the recovery time of a step."""
-    if deed.what in MESSAGES:
-        return ""
-    return "-" if took is None else f"{took:.2f}"
+def _evidence(failed: Sequence[Case]) -> Iterator[str]:
+    for case in failed:
+        if case.excerpts:
+            yield from (f"## Failed: {markdown(case.name)}", "", markdown(case.message), "")
+        for excerpt in case.excerpts:
+            # Unlike a fence, an indented block cannot be ended by its content.
+            yield from (f"{markdown(excerpt.title)}:", "")
+            yield from (*(f"    {line}" for line in excerpt.lines), "")
 
 
-def _steps_table(record: Record) -> Iterator[str]:
-    yield from markdown_table(
-        ("second", "step", "nodes", "until all nodes were right, s"),
-        [
-            (
-                f"{deed.at:.1f}" + (f" to {deed.until:.1f}" if deed.until > deed.at else ""),
-                deed.what,
-                ", ".join(deed.whom) or "the whole network",
-                until_right(deed, took),
-            )
-            for deed, took in record.recoveries()
-        ],
-    )
-    yield ""
-    yield (
-        "The last column counts from the end of a step until every node showed exactly the running nodes alive. A "
-        "dash means that the next step came first. Steps that do not affect membership are blank."
-    )
+def _markdown(table: Table) -> list[str]:
+    head, rows = table
+    return markdown_table(head, [[markdown(cell) for cell in row] for row in rows])
 
 
 def _comparison_lines(comparison: Comparison, again: str) -> Iterator[str]:
     runs = len(comparison.virtual)
-    yield f"# {comparison.plan.name}: {comparison.plan.nodes} agents, and {comparison.plan.nodes} simulated nodes"
+    yield f"# {markdown(comparison.plan.name)}: {comparison.plan.nodes} agents, and {comparison.plan.nodes} simulated nodes"
     yield ""
     yield f"**{verdict(comparison)}**"
     yield ""
@@ -211,25 +251,13 @@ def _comparison_lines(comparison: Comparison, again: str) -> Iterator[str]:
         f"time{'s' if runs > 1 else ''} on simulated nodes in virtual time."
     )
     yield ""
-    yield f"Again: `{again}`"
+    yield f"Again: {code(again)}"
     yield ""
     yield PLOTS
-    for section, differences in compared(comparison):
-        yield from markdown_table(
-            (
-                section.title,
-                f"agents, {section.unit}",
-                f"simulated, {section.unit}",
-                "simulated beside agents",
-            ),
-            [
-                (text, *(number(value) for value in values), apart)
-                for (text, values), apart in zip(section.rows, differences, strict=True)
-            ],
-        )
-        yield ""
+    yield from _markdown(compared(comparison))
+    yield ""
     for problem in comparison.problems:
-        yield f"* did not work: {problem}"
+        yield f"* did not work: {markdown(problem)}"
     if comparison.problems:
         yield ""
     yield "Overheads that affect the agents but not the simulator:"
@@ -252,19 +280,13 @@ def verdict(comparison: Comparison) -> str:
     )
 
 
-def compared(comparison: Comparison) -> Iterator[tuple[Section, list[str]]]:
-    """Yield each section with its formatted relative differences."""
-    rows = comparison.rows()
-    apart = {MEANINGS[name]: difference for name, _, _, difference in rows}
-    columns = (
-        {name: real for name, real, _, _ in rows},
-        {name: found for name, _, found, _ in rows},
-    )
-    for section in sections(*columns):
-        yield (
-            section,
-            [
-                "" if (found := apart[text]) is None else f"{100 * found:+.0f} %"
-                for text, _ in section.rows
-            ],
-        )
+def compared(comparison: Comparison) -> Table:
+    """Return the figures of both sides, with their relative differences."""
+    found = {name: rest for name, *rest in comparison.rows()}
+    rows: list[Sequence[str]] = []
+    for name, label in MEANINGS.items():
+        real, virtual, apart = found.get(name, (None, None, None))
+        if real is not None or virtual is not None:
+            difference = "" if apart is None else f"{100 * apart:+.0f} %"
+            rows.append((label, *_values(name, real, virtual), difference))
+    return ("what was measured", "agents", "simulated", "difference"), rows

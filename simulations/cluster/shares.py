@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from simulations.reports.scenario import Curve, Lines
+from simulations.reports.text import shortened
 from simulations.reports.units import unit_of
 
 if TYPE_CHECKING:
@@ -23,7 +24,7 @@ MOST_CURVES = 6
 
 def record_plots(plan: Plan, record: Record) -> Iterator[Lines]:
     """Plot one run, with a curve per event or kill up to `MOST_CURVES`."""
-    where = f"{plan.name}, {plan.nodes} agents"
+    where = f"{shortened(plan.name, 80)}, {plan.nodes} {record.kind}"
     for kind in (EVENTS, KILLS):
         known = kind.of(record)
         if len(known) > MOST_CURVES:
@@ -45,7 +46,7 @@ def compared_plots(plan: Plan, runs: Mapping[str, Sequence[Record]]) -> Iterator
         }
         if curves:
             counts = "; ".join(f"{side}, n = {_counted(kind, known[side])}" for side in curves)
-            yield _shares(kind, f"{plan.name}, {plan.nodes} nodes", curves, counts)
+            yield _shares(kind, f"{shortened(plan.name, 80)}, {plan.nodes} nodes", curves, counts)
 
 
 @dataclass(frozen=True)
@@ -67,7 +68,7 @@ def _events(record: Record) -> dict[str, _Notices]:
     for key, times in record.spreads().items():
         event = record.events[key]
         of = sum(record.ran_on(name, event.at) for name in record.lives if name != event.by)
-        label = f"{event.name}, fired by {event.by} at {event.at:.1f} s"
+        label = f"event {shortened(event.name, 30)}, fired by {event.by} at {event.at:.1f} s"
         same[label] += 1
         if same[label] > 1:
             label += f", no. {same[label]}"

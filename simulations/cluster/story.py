@@ -1,22 +1,29 @@
-"""A timeline plot of a run: its steps, and each member's status as the others saw it."""
+"""A timeline plot of a run: steps, members as the others saw them, programs and expectations."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from simulations.local.agent import ALIVE, FAILED, LEAVING, LEFT
 from simulations.reports.scenario import Lane, Lanes, Timed
+from simulations.reports.text import shortened
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
+    from simulations.cluster.outcomes import ProgramRun, Verdict
     from simulations.cluster.record import Record
 
 __all__ = ["lanes", "steps"]
 
 MOST_LANES = 40
 """The lane limit. Larger pools show only members that stopped or changed status."""
+BESIDE = 12
+"""Up to this many programs get a lane each below their node. Of more, similar ones share a lane."""
+LABEL = 36
+"""Characters in the name of a lane."""
 NAMED = 3
 """A step that affects more nodes than this is labelled with a count instead of names."""
 STATES: Final = {
@@ -25,6 +32,12 @@ STATES: Final = {
     "failed": "failed, say all others",
     "left": "left, say all others",
     "unknown": "not known to any other",
+    "running": "the program runs",
+    "finished": "the program ended with status 0",
+    "crashed": "the program ended with an error",
+    "checking": "an expectation is checked",
+    "met": "met",
+    "unmet": "UNMET",
 }
 
 
@@ -33,29 +46,105 @@ def steps(record: Record) -> list[Timed]:
     return [
         Timed(deed.at, deed.until, deed.what.replace("_", " "), _names(deed.whom))
         for deed in sorted(record.deeds, key=lambda deed: deed.at)
+        if deed.what != "expect"
     ]
 
 
-def _names(names: tuple[str, ...]) -> str:
-    return ", ".join(names) if len(names) <= NAMED else f"{len(names)} nodes"
+def _names(names: Sequence[str], most: int = NAMED) -> str:
+    return ", ".join(names) if len(names) <= most else f"{len(names)} nodes"
 
 
 def lanes(record: Record, title: str) -> Lanes:
-    """Plot one lane per member, coloured by its status in the other running nodes' views."""
+    """Plot each member's status in the other running nodes' views, programs and expectations."""
     found = [
         Lane(name, list(_opinions(record, name)), _stopped(record, name)) for name in record.lives
     ]
-    shown, note = found, f"n = {len(found)} members"
+    members, note = found, f"n = {len(found)} members"
     if len(found) > MOST_LANES:
         eventful = [lane for lane in found if lane.stopped or len(lane.states) > 1]
-        shown = eventful[:MOST_LANES]
-        note = f"{len(shown)} of n = {len(found)} members"
-        if len(shown) == len(eventful):
+        members = eventful[:MOST_LANES]
+        note = f"{len(members)} of n = {len(found)} members"
+        if len(members) == len(eventful):
             note += "; the rest ran all the time, and was always said to be alive"
+    programs = _programs(record)
+    shown = []
+    beside = len(programs) <= BESIDE
+    for member in members:
+        shown.append(member)
+        here = [key for key in programs if beside and key[1] == member.name]
+        shown += [programs.pop(key) for key in here]
+    guests = [
+        Lane(f"guest {name}", list(_opinions(record, name))) for name in sorted(record.guests)
+    ]
+    for kind, some in (
+        ("guests", guests), ("programs", _merged(programs)), ("expectations", _expectations(record))
+    ):  # fmt: skip
+        kept = {id(lane) for lane in sorted(some, key=_interest, reverse=True)[:MOST_LANES]}
+        shown += [lane for lane in some if id(lane) in kept]
+        if len(some) > MOST_LANES:
+            note += f"; {MOST_LANES} of {len(some)} lanes of {kind}"
     return Lanes(
-        "views", title, "seconds since the start of the plan", shown, STATES,
+        "views", title, "seconds since the start of the plan",
+        [replace(lane, name=shortened(lane.name, LABEL)) for lane in shown], STATES,
         "its process did not run, or was paused", note, steps(record),
     )  # fmt: skip
+
+
+def _interest(lane: Lane) -> tuple[bool, int]:
+    return any(state in {"crashed", "unmet"} for _, state in lane.marks), len(lane.states)
+
+
+def _programs(record: Record) -> dict[tuple[str, str], Lane]:
+    """Return a lane per program and node."""
+    runs: dict[tuple[str, str], list[ProgramRun]] = {}
+    for run in sorted(record.runs, key=lambda run: (run.program, run.node, run.began)):
+        runs.setdefault((run.program, run.node), []).append(run)
+    found = {}
+    for (program, node), some in runs.items():
+        running: list[tuple[float, float]] = []
+        marks = []
+        for run in some:
+            since, end = run.began, record.length if run.ended is None else run.ended
+            for at, until in [*sorted(run.pauses), (end, end)]:
+                running += _within(end, [(since, at)])
+                since = max(since, until)
+            if run.status is not None:
+                marks.append((end, "crashed" if run.status else "finished"))
+        edges = pairwise([(0.0, 0.0), *running, (record.length, 0.0)])
+        gaps = list(_within(record.length, [(one[1], other[0]) for one, other in edges]))
+        states = [(at, until, "running") for at, until in running]
+        label = f"{shortened(program, 20)} on {node}"
+        found[program, node] = Lane(label, states, gaps, marks, thin=True)
+    return found
+
+
+def _merged(programs: dict[tuple[str, str], Lane]) -> list[Lane]:
+    """Let the nodes on which a program fared the same, to the second, share one lane."""
+    groups: dict[tuple[str, str], list[str]] = {}
+    for (program, node), lane in programs.items():
+        spans = [(round(at), round(until)) for at, until, _ in lane.states]
+        shape = repr((spans, [state for _, state in lane.marks]))
+        groups.setdefault((program, shape), []).append(node)
+    return [
+        replace(programs[program, nodes[0]], name=f"{shortened(program, 14)} on {_names(nodes, 2)}")
+        for (program, _), nodes in groups.items()
+    ]
+
+
+def _expectations(record: Record) -> list[Lane]:
+    """Return a lane per step and result, with a mark for each node's decision."""
+    groups: dict[tuple[int, str], list[Verdict]] = {}
+    for verdict in sorted(record.verdicts, key=lambda verdict: (verdict.at, verdict.node)):
+        result = "" if verdict.until is None else "met" if verdict.met else "unmet"
+        groups.setdefault((verdict.step, result), []).append(verdict)
+    found = []
+    for (step, result), some in groups.items():
+        ends = [record.length if verdict.until is None else verdict.until for verdict in some]
+        nodes = _names([verdict.node or "no node" for verdict in some], 1)
+        marks = [(end, result) for end in ends if result]
+        states = [(some[0].at, max(ends), "checking")]
+        found.append(Lane(f"expect steps[{step}] on {nodes}", states, (), marks, thin=True))
+    return found
 
 
 def _opinions(record: Record, about: str) -> Iterator[tuple[float, float, str]]:

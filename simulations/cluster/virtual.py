@@ -4,18 +4,22 @@ from __future__ import annotations
 
 import json
 import random
+from itertools import count
+from math import inf
 from typing import TYPE_CHECKING, Any
 
+from gossip.errors import LimitError
 from gossip.events import EventsMissed, UserEvent
 from simulations.campaign.faults import Faults
 from simulations.cluster.experiment import JOIN_WITHIN, SETTLE_WITHIN
 from simulations.cluster.record import Record
+from simulations.cluster.virtual_claims import VirtualClaims
 from simulations.local.agent import ALIVE
 from simulations.world.network import Weather
 from simulations.world.world import NotReachedError, World
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from simulations.campaign.plan import Plan, Step
     from simulations.world.host import Host
@@ -23,13 +27,20 @@ if TYPE_CHECKING:
 __all__ = ["run_virtual"]
 
 
-def run_virtual(plan: Plan, seed: int, *, one_way: float | None = None) -> Record:
+def run_virtual(
+    plan: Plan,
+    seed: int,
+    *,
+    one_way: float | None = None,
+    on_progress: Callable[[str], None] = lambda _step: None,
+) -> Record:
     """Run a plan in virtual time.
 
     `one_way` is the latency between processes in seconds, excluding the plan's delays. None uses
-    the simulator's LAN default.
+    the simulator's LAN default. `on_progress` receives a message every virtual second.
 
     Raises:
+        PlanError: the plan has commands.
         NotReachedError: the nodes did not form a cluster.
     """
     weather = Weather()
@@ -43,7 +54,11 @@ def run_virtual(plan: Plan, seed: int, *, one_way: float | None = None) -> Recor
     world.run_until(world.views_are_right, JOIN_WITHIN, every=0.05)
     world.begin()
     faults.book_steps()
-    world.run(plan.seconds)
+    end = world.now + plan.seconds
+    while world.now < end:
+        on_progress(f"measuring second {world.second:.0f} of {plan.seconds:.0f}")
+        world.run_to(min(world.now + 1.0, end))
+    world.run_until(world.claims.decided, inf)
     faults.heal()
     try:
         world.run_until(world.all_is_well, SETTLE_WITHIN, every=0.05)
@@ -56,12 +71,17 @@ def run_virtual(plan: Plan, seed: int, *, one_way: float | None = None) -> Recor
 class _RecordedWorld(World):
     """A world that fills a `Record`. Every packet is delayed by `card` seconds at each end."""
 
+    claims: VirtualClaims
+    """Exists from `begin` on."""
+
     def __init__(self, seed: int, weather: Weather, card: float) -> None:
         self._card = card
         self.record = Record("simulator")
         self._begun: float | None = None
         self._views: dict[str, dict[str, int]] = {}
-        self._events = 0
+        self._events: dict[bytes, str] = {}
+        """The keys of the fired events, by payload."""
+        self._keys = count(1)
         super().__init__(seed, weather=weather)
 
     @property
@@ -73,13 +93,18 @@ class _RecordedWorld(World):
         """Start recording."""
         self._begun = self.now
         self.record.begin(host.name for host in self.running())
+        self._views = {host.name: _view(host) for host in self.running()}
+        self.claims = VirtualClaims(self, self.record, random.Random(f"claims {self.seed}"))
 
     def views_are_right(self) -> bool:
         """Whether every node sees exactly the running ones alive."""
-        names = {host.name for host in self.running()}
+        hosts = [host for host in self.running() if not host.pool]
+        names = {host.name for host in hosts}
+        views = (self._views.get(host.name) or _view(host) for host in hosts)
         return all(
-            {about for about, status in self._views[name].items() if status == ALIVE} == names
-            for name in names
+            {about for about, status in view.items() if status == ALIVE} - self.record.guests
+            == names
+            for view in views
         )
 
     def all_is_well(self) -> bool:
@@ -88,8 +113,8 @@ class _RecordedWorld(World):
 
     def add(self, name: str, **options: Any) -> Host:
         """See `World`."""
-        self._views[name] = {}
-        if self._begun is not None:
+        if self._begun is not None and not options.get("pool"):
+            self._views[name] = {}
             self.record.began(name, self.second)
         host = super().add(name, **options)
         host.delay = self._card
@@ -100,6 +125,8 @@ class _RecordedWorld(World):
         if host.running:
             self._ended(host, "kill")
         super().kill(host, machine=machine)
+        if self._begun is not None:
+            self.claims.look(host.name)
 
     def leave(self, host: Host) -> None:
         """See `World`."""
@@ -119,11 +146,16 @@ class _RecordedWorld(World):
 
     def fire(self, host: Host, name: str, payload: bytes = b"", **options: Any) -> int:
         """Fire an event with a unique ID, as an agent does."""
-        self._events += 1
-        key = f"{self._events:036}"
+        key = f"{next(self._keys):036}"
         wrapped = json.dumps({"ID": key, "Name": name, "Payload": payload.decode(), "Version": 1})
+        self._events[wrapped.encode()] = key
         self.record.fired(key, name, host.name, self.second)
-        return super().fire(host, name, wrapped.encode(), **options)
+        try:
+            return super().fire(host, name, wrapped.encode(), **options)
+        except LimitError as error:
+            del self.record.events[key]
+            self.record.problems.append(f"{self.second:.1f} s fire {host.name}: {error}")
+            raise
 
     def slow_cards(self) -> None:
         """Restore the per-host delay, which `Faults.heal` resets."""
@@ -138,24 +170,30 @@ class _RecordedWorld(World):
     def _told(self, host: Host, events: Iterable[Any]) -> None:
         events = list(events)
         super()._told(host, events)
+        if self._begun is None or host.pool:  # another pool has taken over an address
+            return
         changed = False
         for event in events:
             if isinstance(event, UserEvent):
-                if self._begun is not None:
-                    self.record.arrived(json.loads(event.payload)["ID"], host.name, self.second)
+                if key := self._events.get(event.payload):  # a poisoned member invents others
+                    self.record.arrived(key, host.name, self.second)
             elif not isinstance(event, EventsMissed):
                 changed = True
         if changed:
             self._look(host)
+        self.claims.look(host.name)
 
     def _look(self, host: Host) -> None:
-        view = self._views[host.name]
-        seen = {name: int(status) for name, status in host.statuses().items()}
-        if self._begun is not None:
-            for about in sorted(seen.keys() | view.keys()):
-                if view.get(about, 0) != seen.get(about, 0):
-                    self.record.saw(host.name, about, seen.get(about, 0), self.second)
+        view, seen = self._views[host.name], _view(host)
+        self.record.guests |= seen.keys() - self.record.lives.keys()
+        for about in sorted(seen.keys() | view.keys()):
+            if view.get(about, 0) != seen.get(about, 0):
+                self.record.saw(host.name, about, seen.get(about, 0), self.second)
         self._views[host.name] = seen
+
+
+def _view(host: Host) -> dict[str, int]:
+    return {name: int(status) for name, status in host.statuses().items()}
 
 
 class _RecordedFaults(Faults):
@@ -170,6 +208,10 @@ class _RecordedFaults(Faults):
         super().do(step)
         whom = step.names() if step.do == "join" else self._whom  # omit the join targets
         self.world.record.did(at, at + step.lasting, step.do, whom)
+
+    def expect(self, number: int, step: Step) -> None:
+        """See `Faults`."""
+        self.world.claims.expect(number, step)
 
     def heal(self) -> None:
         """See `Faults`."""

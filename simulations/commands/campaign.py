@@ -1,15 +1,14 @@
-"""``campaign``, ``run`` and ``plan``: fault plans generated from a seed or read from a file."""
+"""``campaign`` and ``plan``: fault plans generated from a seed."""
 
 from __future__ import annotations
 
 import argparse
 import os
-import shlex
 import sys
 from collections import Counter
 from functools import partial
 from statistics import median
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from simulations.campaign.calm import PROMISES
 from simulations.campaign.campaign import (
@@ -17,14 +16,11 @@ from simulations.campaign.campaign import (
     COVERAGE,
     Result,
     plan_of,
-    run_plan,
     run_seed,
     uncovered,
 )
 from simulations.campaign.checkers.deliveries import FIGURES
-from simulations.campaign.plan import Plan, PlanError
 from simulations.commands.terminal import (
-    PLAN_FORMAT,
     Progress,
     Steps,
     add_command,
@@ -43,11 +39,13 @@ if TYPE_CHECKING:
 
     from simulations.commands.terminal import Subparsers
 
-__all__ = ["add_to"]
+__all__ = ["add_to", "on_all_cores", "results_json", "say_failure"]
+
+Outcome = TypeVar("Outcome")
 
 
 def add_to(commands: Subparsers) -> None:
-    """Add the three subcommands."""
+    """Add the two subcommands."""
     minutes = argparse.ArgumentParser(add_help=False)
     minutes.add_argument(
         "--minutes",
@@ -76,25 +74,6 @@ long enough for all of them, which the default one is. A shorter one says what i
     command.set_defaults(do=campaign)
 
     command = add_command(
-        commands, "run", "a plan from a file, in virtual time",
-        "Run a plan in virtual time while every invariant is checked, then let the pool calm down.",
-        f"""examples:
-  python -m simulations run partition-and-heal               one of simulations/plans: some seconds
-  python -m simulations run faults.toml --seeds 20           your own plan, with 20 seeds
-
-{PLAN_FORMAT}
-exit status: 1 when an invariant broke.
-""",
-        parents=[json_option(), jobs_option()],
-    )  # fmt: skip
-    command.add_argument(
-        "plan", help="a .toml or .json file, or one of simulations/plans by its name"
-    )
-    command.add_argument("--seed", type=int, default=1, help="the first seed (1)")
-    command.add_argument("--seeds", type=positive, default=1, help="number of seeds (1)")
-    command.set_defaults(do=run)
-
-    command = add_command(
         commands, "plan", "the plan of a seed, as JSON",
         "Print the faults that a campaign draws from a seed, as a plan to be changed and run.",
         """examples:
@@ -108,21 +87,27 @@ exit status: 1 when an invariant broke.
 
 
 def on_all_cores(
-    work: Callable[[int], Result], seeds: Sequence[int], jobs: int | None
-) -> list[Result]:
-    """Run seeds in parallel and return the results in order. Report failures immediately."""
+    work: Callable[[int], Outcome],
+    seeds: Sequence[int],
+    jobs: int | None,
+    failure: Callable[[Outcome], str],
+) -> list[Outcome]:
+    """Run seeds in parallel and return the results in order. Report each `failure` immediately."""
     jobs = jobs or os.cpu_count() or 1
     progress = Progress(len(seeds), "seeds")
-    results: dict[int, Result] = {}
+    results: dict[int, Outcome] = {}
     failed = 0
     for seed, result in in_processes(work, seeds, min(jobs, len(seeds)), tick=progress.tick):
         results[seed] = result
-        if result.violations:
+        if why := failure(result):
             failed += 1
-            first = result.violations[0].splitlines()[0]
-            sys.stderr.write(f"\nseed {seed} fails: {first}; {result.replay}\n")
+            sys.stderr.write(f"\nseed {seed} fails: {why}\n")
         progress.advance(len(results), failed)
     return [results[seed] for seed in seeds]
+
+
+def _failure(result: Result) -> str:
+    return f"{result.violations[0].splitlines()[0]}; {result.replay}" if result.violations else ""
 
 
 def table(results: Sequence[Result]) -> Iterable[str]:
@@ -176,7 +161,7 @@ def campaign(options: argparse.Namespace) -> int:
         return finish([result], options, missing=[])
     seeds = range(options.first, options.first + options.seeds)
     work = partial(run_seed, minutes=options.minutes)
-    results = on_all_cores(work, seeds, options.jobs)
+    results = on_all_cores(work, seeds, options.jobs, _failure)
     return finish(results, options, missing=uncovered(results))
 
 
@@ -185,17 +170,7 @@ def finish(results: Sequence[Result], options: argparse.Namespace, *, missing: l
     failed = [result for result in results if result.violations]
     enough = sum(result.minutes for result in results) >= COMPLETE_MINUTES
     if options.json:
-        covered: Counter[str] = Counter()
-        for result in results:
-            covered.update(result.covered)
-        say_json(
-            {
-                "failed": [r.to_dict() for r in failed],
-                "results": [r.to_dict() for r in results],
-                "covered": covered,
-                "missing": missing,
-            }
-        )
+        say_json(results_json(results, missing=missing))
     else:
         for result in failed:
             say_failure(result)
@@ -206,6 +181,19 @@ def finish(results: Sequence[Result], options: argparse.Namespace, *, missing: l
         for line in _not_covered(missing, enough=enough):
             say(line)
     return 1 if failed or (missing and enough) else 0
+
+
+def results_json(results: Sequence[Result], *, missing: list[str]) -> dict[str, Any]:
+    """Return the document of ``--json``."""
+    covered: Counter[str] = Counter()
+    for result in results:
+        covered.update(result.covered)
+    return {
+        "failed": [r.to_dict() for r in results if r.violations],
+        "results": [r.to_dict() for r in results],
+        "covered": covered,
+        "missing": missing,
+    }
 
 
 def _not_covered(missing: Sequence[str], *, enough: bool) -> Iterable[str]:
@@ -222,29 +210,6 @@ def _not_covered(missing: Sequence[str], *, enough: bool) -> Iterable[str]:
         )
     for name in missing:
         yield f"  {COVERAGE[name]}"
-
-
-def run(options: argparse.Namespace) -> int:
-    """Run a plan from a file."""
-    try:
-        plan = Plan.find(options.plan)
-    except PlanError as error:
-        sys.stderr.write(f"{error}\n")
-        return 2
-    seeds = range(options.seed, options.seed + options.seeds)
-    work = partial(_run_file, options.plan, plan)
-    if len(seeds) == 1:
-        results = [work(seeds[0], on_progress=Steps().on_progress)]
-    else:
-        results = on_all_cores(work, seeds, options.jobs)
-    return finish(results, options, missing=[])
-
-
-def _run_file(
-    path: str, plan: Plan, seed: int, on_progress: Callable[[str], None] = lambda _step: None
-) -> Result:
-    again = f"gossip simulate run {shlex.quote(path)} --seed {seed}"
-    return run_plan(plan, seed, replay=again, on_progress=on_progress)
 
 
 def show_plan(options: argparse.Namespace) -> int:

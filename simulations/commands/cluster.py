@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import argparse
+import contextlib
+import re
 import shlex
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from simulations.campaign.plan import Plan, PlanError
+from simulations.cluster.cases import cases_of, pool_case
 from simulations.cluster.compare import compare_with_virtual
 from simulations.cluster.experiment import Interrupted, run_processes
-from simulations.cluster.live import comparison_lines, live_table, record_lines
+from simulations.cluster.live import case_lines, comparison_lines, live_table, record_lines
 from simulations.cluster.report import comparison_document, record_document
 from simulations.commands.terminal import (
     PLAN_FORMAT,
@@ -23,17 +27,20 @@ from simulations.commands.terminal import (
     say_report,
     writable,
 )
+from simulations.local.program import earlier_log
+from simulations.reports.document import discard
+from simulations.reports.junit import Case, write_junit
+from simulations.reports.text import printable
 from simulations.world.world import NotReachedError
 
 if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from simulations.cluster.record import Record
     from simulations.commands.terminal import Subparsers
     from simulations.reports.document import Document
 
-__all__ = ["add_to", "guarded", "run_on_processes"]
+__all__ = ["add_to", "guarded", "junit_option", "run_on_processes", "save_junit"]
 
 
 def add_to(commands: Subparsers) -> None:
@@ -49,9 +56,10 @@ def add_to(commands: Subparsers) -> None:
 It takes as long as the plan says, and some seconds for the agents to start and to agree in the end.
 
 {PLAN_FORMAT}
-exit status: 1 when a view is wrong in the end, an event is missing or a step did not work.
+exit status: 1 when an expectation is unmet, a program ends by itself with an error, a step did not work,
+a view is wrong in the end or an event is missing.
 """,
-        parents=[json_option()],
+        parents=[json_option(), junit_option()],
     )  # fmt: skip
     command.add_argument(
         "--plan",
@@ -68,7 +76,7 @@ exit status: 1 when a view is wrong in the end, an event is missing or a step di
   python -m simulations compare                              three minutes; root or user namespaces
   python -m simulations compare kill-and-pause --nodes 5     plans are as for cluster
 
-exit status: 1 when medians are too far apart, or a step did not work.
+exit status: 1 when medians are too far apart, an expectation is unmet or a step did not work.
 """,
         parents=[json_option()],
     )  # fmt: skip
@@ -91,8 +99,23 @@ def _add_common(command: argparse.ArgumentParser, folder: str) -> None:
     )
 
 
+def junit_option() -> argparse.ArgumentParser:
+    """Return a parent parser with ``--junit``."""
+    parent = argparse.ArgumentParser(add_help=False)
+    parent.add_argument("--junit", type=Path, metavar="FILE", help="write the result as JUnit XML")
+    return parent
+
+
+def save_junit(
+    options: argparse.Namespace, title: str, cases: Sequence[Case], seconds: float = 0.0
+) -> None:
+    """Write the file of ``--junit``, if one was given. Raises OSError."""
+    if path := getattr(options, "junit", None):
+        write_junit(path, title, cases, seconds)
+
+
 def cluster(options: argparse.Namespace) -> int:
-    """Run a plan on processes. Return 0 if all steps worked, views converged and events arrived."""
+    """Run a plan on processes. Return 0 if every check passed."""
     return guarded(options, _cluster)
 
 
@@ -104,29 +127,46 @@ def compare(options: argparse.Namespace) -> int:
 def guarded(options: argparse.Namespace, run: Callable[[argparse.Namespace, Plan], int]) -> int:
     """Load and run the plan, turning errors into a message and an exit status.
 
-    The report folder is checked before the run.
+    The report folder and the JUnit file are checked before the run.
     """
+    try:
+        # This also replaces an earlier result, which would mislead if this process were killed.
+        save_junit(options, options.plan, [_unfinished("the run did not finish")])
+    except OSError as error:
+        sys.stderr.write(f"no JUnit file can be written to {options.junit}: {error.strerror}\n")
+        return 2
     try:
         plan = Plan.find(options.plan)
         if options.nodes:
             plan = plan.with_nodes(options.nodes)
-        return run(options, plan) if writable(options.out) else 2
-    except PlanError as error:
-        sys.stderr.write(f"{error}\n")
-        return 2
-    except (OSError, RuntimeError, NotReachedError) as error:
-        sys.stderr.write(f"error: {error}\n")
-        return 1
+        return run(options, plan) if options.out is None or writable(options.out) else 2
+    except (PlanError, OSError, RuntimeError, NotReachedError) as error:
+        refused = isinstance(error, PlanError)
+        message = str(error) if refused else f"error: {error}"
+        sys.stderr.writelines(f"{printable(line)}\n" for line in message.splitlines())
+        with contextlib.suppress(OSError):  # writing it may be what failed
+            save_junit(options, options.plan, [_unfinished(message)])
+        return 2 if refused else 1
     except KeyboardInterrupt as interrupt:
         sys.stderr.write("\nInterrupted; every process has ended.\n")
         if isinstance(interrupt, Interrupted) and interrupt.record is not None:
             _save_stopped(options, plan, interrupt.record)
+        else:
+            save_junit(options, options.plan, [_unfinished("the run was interrupted")])
         return 130
+
+
+def _unfinished(why: str) -> Case:
+    return Case("run", "the plan runs to its end", "error", why)
 
 
 def _save_stopped(options: argparse.Namespace, plan: Plan, record: Record) -> None:
     """Write the partial report of an interrupted run."""
-    document = record_document(plan, record, _again("cluster --plan", options.plan, plan))
+    stop = _unfinished(f"the run was interrupted at {record.length:.1f} s")
+    cases = [*cases_of(plan, record), stop]
+    save_junit(options, plan.name, cases, record.length)
+    sys.stderr.writelines(f"{line}\n" for line in case_lines(cases))
+    document = record_document(plan, record, _again("cluster --plan", options.plan, plan), cases)
     rest = f"the plan after second {record.length:.0f} of {plan.seconds:g}"
     path = document.without([rest]).save(options.out)
     sys.stderr.write(f"{path} has what happened until then.\n")
@@ -146,10 +186,26 @@ def _cluster(options: argparse.Namespace, plan: Plan) -> int:
 
 def run_on_processes(options: argparse.Namespace, plan: Plan) -> tuple[bool, Document, list[str]]:
     """Run a plan with a live table. Return a success flag, the report and the summary lines."""
-    record = run_processes(plan, live_table(plan, progress_of(options)))
-    good = record.settled() and not record.undelivered() and not record.problems
-    again = _again("cluster --plan", options.plan, plan)
-    return good, record_document(plan, record, again), list(record_lines(record))
+    _discard_earlier_run(options.out)
+    record = run_processes(plan, live_table(plan, progress_of(options)), logs=options.out)
+    cases = [*cases_of(plan, record), pool_case(record)]
+    save_junit(options, plan.name, cases, record.length)
+    good = not any(case.failed for case in cases)
+    if options.json and not good:
+        sys.stderr.writelines(f"{line}\n" for line in case_lines(cases))
+    document = record_document(plan, record, _again("cluster --plan", options.plan, plan), cases)
+    return good, document, [*record_lines(record, plan), *case_lines(cases)]
+
+
+def _discard_earlier_run(folder: Path) -> None:
+    """Delete the report and the logs of an earlier run. Other logs in the folder may be the user's."""
+    report = folder / "report.json"
+    text = report.read_text(errors="replace") if report.is_file() else ""
+    listed = [folder / name for name in re.findall(r'"file": "([^"/]+\.log)"', text)]
+    for log in (*listed, *folder.glob("node-[0-9][0-9][0-9]*.log")):
+        log.unlink(missing_ok=True)
+        earlier_log(log).unlink(missing_ok=True)
+    discard(folder)
 
 
 def _again(command: str, path: str, plan: Plan) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 from dataclasses import dataclass
 from math import isfinite
 from typing import TYPE_CHECKING, Any
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
 
     from simulations.reports.scenario import Plot
 
-__all__ = ["Document", "join", "plain"]
+__all__ = ["Document", "discard", "join", "plain"]
 
 
 @dataclass(frozen=True)
@@ -47,17 +48,20 @@ class Document:
         """
         folder.mkdir(parents=True, exist_ok=True)
         path = folder / "report.md"
-        before = IMAGE.findall(path.read_text(errors="replace")) if path.exists() else []
+        before = _images(path)
         images = {}
         if plots.available():
             for file, plot in self.plots:
-                plots.draw(plot, folder / file)
-                images[file] = (folder / file).read_bytes()
+                try:
+                    plots.draw(plot, folder / file)
+                    images[file] = (folder / file).read_bytes()
+                except Exception as error:  # noqa: BLE001 - a broken extra must not cost the result
+                    sys.stderr.write(f"{file} could not be drawn: {error!r}\n")
         text = json.dumps(plain(self.data), indent=2, allow_nan=False)
         _replace(folder / "report.json", text + "\n")
         _replace(folder / "report.html", html(self.lines, images))
         _replace(path, "\n".join(self.lines) + "\n")
-        for _, file in before:
+        for file in before:
             if file not in images:
                 (folder / file).unlink(missing_ok=True)
         return path
@@ -71,6 +75,17 @@ class Document:
         return Document(
             [title, "", note, *others], self.plots, {**self.data, "still to come": list(parts)}
         )
+
+
+def discard(folder: Path) -> None:
+    """Delete the report in a folder, with its plots."""
+    for file in (*_images(folder / "report.md"), "report.md", "report.json", "report.html"):
+        (folder / file).unlink(missing_ok=True)
+
+
+def _images(report: Path) -> list[str]:
+    text = report.read_text(errors="replace") if report.exists() else ""
+    return [file for _, file in IMAGE.findall(text)]
 
 
 def _replace(path: Path, text: str) -> None:

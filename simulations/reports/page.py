@@ -17,7 +17,17 @@ __all__ = ["IMAGE", "html"]
 
 IMAGE = re.compile(r"^!\[(.*)\]\(([\w-]+\.png)\)$", re.MULTILINE)
 """An image on a line of its own: its text and its file."""
-_SYNTAX = ("heading", "list", "table", "image", "backticks", "emphasis", "escape", "newline")
+_SYNTAX = (
+    "heading",
+    "list",
+    "table",
+    "image",
+    "code",
+    "backticks",
+    "emphasis",
+    "escape",
+    "newline",
+)
 """The Markdown that reports use. Anything else, such as a link or HTML in a name, stays text."""
 _NUMBER = re.compile(r"[+-]?[\d.,]+( %)?|-")
 _STYLE = """
@@ -29,6 +39,8 @@ table { border-collapse: collapse; font-size: .9rem; margin: 1rem 0; display: bl
 th, td { text-align: left; vertical-align: top; padding: .3rem .8rem .3rem 0; border-bottom: 1px solid #ddd }
 td.number { text-align: right; font-variant-numeric: tabular-nums }
 code { background: #f3f3f3; padding: .1rem .3rem; overflow-wrap: anywhere }
+pre { background: #f3f3f3; padding: .5rem; font-size: .8rem; white-space: pre-wrap }
+pre code { padding: 0 }
 """
 
 
@@ -43,7 +55,8 @@ def html(lines: Sequence[str], images: Mapping[str, bytes]) -> str:
             opening.attrSet("class", "number")
         if inline.children:
             inline.children = _embedded(inline.children, images)
-    title = next((b.content for a, b in pairwise(tokens) if a.type == "heading_open"), "Report")
+    heading = next((b.children for a, b in pairwise(tokens) if a.type == "heading_open"), None)
+    title = "".join(token.content for token in heading or ()) or "Report"
     return "\n".join(
         [
             "<!doctype html>",

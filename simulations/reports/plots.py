@@ -11,6 +11,7 @@ above it with one row per kind of step::
 
 from __future__ import annotations
 
+import warnings
 from collections import Counter
 from importlib.util import find_spec
 from math import inf, isnan
@@ -37,6 +38,14 @@ STATE_COLOURS = {
     "failed": "#d55e00",
     "left": "#b5b5b5",
     "unknown": "#ffffff",
+    "running": "#0072b2",
+    "checking": "#c9b8e0",
+}
+STATE_MARKS = {
+    "met": ("o", "#007a58"),
+    "unmet": ("X", "#c00000"),
+    "finished": ("s", "#555555"),
+    "crashed": ("v", "#c00000"),
 }
 MARKS = "osD^vPX*"
 WIDTH = 8.0
@@ -64,13 +73,16 @@ def draw(plot: Plot, path: Path) -> None:
         ImportError: the extra ``sim`` is not installed.
         OSError: the file cannot be written.
     """
-    figure_of(plot).savefig(path, metadata={"Software": None})
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "Glyph .* missing")  # it is drawn as a box
+        figure_of(plot).savefig(path, metadata={"Software": None})
 
 
 def figure_of(plot: Plot) -> Figure:
     """One plot; raises ImportError where the extra ``sim`` is not installed."""
     from matplotlib.backends.backend_agg import FigureCanvasAgg  # noqa: PLC0415 - an extra
     from matplotlib.figure import Figure  # noqa: PLC0415
+    from matplotlib.text import Text  # noqa: PLC0415
 
     plan = () if isinstance(plot, Dots) else plot.plan
     strip = STRIP_ROW * (len({step.what for step in plan}) + 0.5) if plan else 0.0
@@ -96,13 +108,18 @@ def figure_of(plot: Plot) -> Figure:
     if note := _note(axes, plot):
         figure.axes[0].set_title(fill(note, 110), loc="left", fontsize="small", color="#555555")
     axes.spines[["top", "right"]].set_visible(False)
+    for text in figure.findobj(Text):
+        if "$" in text.get_text():  # a user's name, not a formula
+            text.set_parse_math(False)
     return figure
 
 
 def _height(plot: Plot) -> float:
     match plot:
         case Lanes():
-            return 1.9 + ROW * max(len(plot.lanes), 3)
+            row = ROW if len(plot.lanes) <= 20 else 0.7 * ROW
+            legend = 0.4 if any(lane.thin for lane in plot.lanes) else 0.0
+            return 1.9 + legend + row * max(len(plot.lanes), 3)
         case Dots():
             return 1.6 + ROW * 1.3 * max(len(plot.groups) * len(plot.series), 3)
         case _:
@@ -158,27 +175,38 @@ def _steps(above: Any, axes: Any, plan: Sequence[Timed]) -> None:
 
 
 def _lanes(axes: Any, plot: Lanes) -> None:
+    from matplotlib.lines import Line2D  # noqa: PLC0415 - an extra
     from matplotlib.patches import Patch  # noqa: PLC0415 - an extra
 
     end = max((until for lane in plot.lanes for _, until, _ in lane.states), default=1.0)
     seen = set()
     for row, lane in enumerate(plot.lanes):
+        height = 0.4 if lane.thin else 0.74
         for at, until, state in lane.states:
             if until - at > end / 500:
                 seen.add(state)
-            axes.barh(row, until - at, 0.74, at, color=STATE_COLOURS[state], linewidth=0)
+            axes.barh(row, until - at, height, at, color=STATE_COLOURS[state], linewidth=0)
         for at, until in lane.stopped:
             axes.barh(
-                row, until - at, 0.74, at, fill=False, hatch="/////", linewidth=0, edgecolor="#333333"
+                row, until - at, height, at, fill=False, hatch="/////", linewidth=0, edgecolor="#333333"
             )  # fmt: skip
+        for at, state in lane.marks:
+            seen.add(state)
+            mark, colour = STATE_MARKS[state]
+            axes.plot([at], [row], mark, color=colour, markersize=7, zorder=4, clip_on=False)
     axes.set_yticks(range(len(plot.lanes)), [lane.name for lane in plot.lanes], fontsize="small")
     axes.set_ylim(len(plot.lanes) - 0.4, -0.6)
     axes.set_xlim(0, end)
     axes.tick_params(axis="y", length=0)
     axes.set_xlabel(plot.x)
-    handles = [
+    handles: list[Any] = [
         Patch(facecolor=STATE_COLOURS[state], edgecolor="#999999", linewidth=0.5, label=text)
         for state, text in plot.states.items()
+        if state in seen and state in STATE_COLOURS
+    ]
+    handles += [
+        Line2D([], [], marker=mark, color=colour, linestyle="", label=plot.states[state])
+        for state, (mark, colour) in STATE_MARKS.items()
         if state in seen
     ]
     if any(lane.stopped for lane in plot.lanes):

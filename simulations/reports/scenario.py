@@ -131,6 +131,10 @@ class Lane:
     name: str
     states: Sequence[tuple[float, float, str]]
     stopped: Sequence[tuple[float, float]] = ()
+    marks: Sequence[tuple[float, str]] = ()
+    """Moments, each with a state that has a mark."""
+    thin: bool = False
+    """The lane is not a member's."""
 
 
 @dataclass(frozen=True)

@@ -15,8 +15,8 @@ from simulations.cluster.record import Record, figures
 from simulations.cluster.report import (
     MEANINGS,
     comparison_document,
+    figure_table,
     record_document,
-    sections,
 )
 from simulations.cluster.story import lanes
 from simulations.commands import cluster as commands
@@ -182,8 +182,8 @@ def test_report_labels_figures_and_gives_the_replay_command() -> None:
     assert "Again: `the command`" in report
     rows = [line.strip("| ").split(" | ") for line in report if line.startswith("| ")]
     assert ["1.0 to 4.5", "partition", "node-000"] in [row[:3] for row in rows]
-    assert [MEANINGS["CPU of an agent, %"], "0.5"] in rows
-    assert ["packets delayed", "3"] in rows
+    assert [MEANINGS["CPU of an agent, %"], "0.5 % of a core"] in rows
+    assert ["Packets delayed", "3"] in rows
 
 
 def test_events_fired_together_are_all_counted() -> None:
@@ -206,23 +206,21 @@ def test_fire_step_has_no_recovery_time() -> None:
 
     report = record_document(Plan(name="mine"), record, "the command").lines
 
-    assert "| 10.0 | kill | c | - |" in report
+    assert "| 10.0 | kill | c | no agreement before the next step |" in report
     assert "| 12.0 | fire | a |  |" in report
 
 
-def test_time_tables_share_a_unit_and_counts_are_separate() -> None:
+def test_one_table_gives_each_figure_with_its_unit() -> None:
     record = killed(three(), noticed={"a": 4.0, "b": 5.0})
     record.fired("1", "deploy", "a", 5.0)
     record.arrived("1", "b", 5.0006)
     record.arrived("1", "c", 6.6)
 
-    found = {section.title: section for section in sections(figures([record]))}
+    found = {row[0]: row[1] for row in figure_table(record)[1]}
 
-    events = found["From the request that fired a user event"]
-    kills = found["From the kill of a process"]
-    assert (events.unit, kills.unit) == ("ms", "s")
-    assert dict(events.rows)[MEANINGS["event at all, s"]] == [pytest.approx(0.6)]
-    assert dict(kills.rows)[MEANINGS["kill noticed by all, s"]] == [5.0]
+    assert found[MEANINGS["events"]] == "1"
+    assert found[MEANINGS["event at all, s"]] == "0.6 ms"
+    assert found[MEANINGS["kill noticed by all, s"]] == "5 s"
 
 
 def test_timeline_has_one_lane_per_member() -> None:
@@ -306,7 +304,7 @@ def test_interrupted_comparison_keeps_the_process_report(
 
     report = (tmp_path / "report.md").read_text()
     assert "**Not complete: still to come: the simulated nodes.**" in report
-    assert "until every node showed it as failed: median of the kills | 5 |" in report
+    assert "Time until all nodes noticed a kill (median) | 5 s |" in report
 
 
 @pytest.mark.parametrize("command", ["cluster", "compare", "simulate"])

@@ -1,0 +1,173 @@
+"""``run``: a plan in virtual time, reported as ``cluster`` reports it."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from simulations.campaign.campaign import run_plan
+from simulations.campaign.faults import refuse_commands
+from simulations.cluster.cases import cases_of
+from simulations.cluster.live import case_lines, record_lines
+from simulations.cluster.record import Record
+from simulations.cluster.report import record_document
+from simulations.cluster.virtual import run_virtual
+from simulations.commands.campaign import on_all_cores, results_json, say_failure
+from simulations.commands.cluster import guarded, junit_option, save_junit
+from simulations.commands.terminal import (
+    PLAN_FORMAT,
+    Steps,
+    add_command,
+    jobs_option,
+    json_option,
+    positive,
+    say,
+    say_json,
+    say_report,
+)
+from simulations.reports.junit import Case, Excerpt
+from simulations.reports.text import printable
+
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Callable
+
+    from simulations.campaign.campaign import Result
+    from simulations.campaign.plan import Plan
+    from simulations.commands.terminal import Subparsers
+
+__all__ = ["add_to"]
+
+
+def add_to(commands: Subparsers) -> None:
+    """Add the subcommand."""
+    command = add_command(
+        commands, "run", "a plan from a file, in virtual time",
+        "Run a plan in virtual time, report its steps and expectations, and check every invariant.",
+        f"""examples:
+  python -m simulations run partition-and-heal               one of simulations/plans: some seconds
+  python -m simulations run faults.toml --out reports/mine   your own plan, with a report and plots
+  python -m simulations run faults.toml --seeds 20           with 20 seeds
+
+A plan with programs or commands needs real processes: use cluster.
+
+{PLAN_FORMAT}
+exit status: 1 when an expectation is unmet or an invariant broke.
+""",
+        parents=[json_option(), jobs_option(), junit_option()],
+    )  # fmt: skip
+    command.add_argument(
+        "plan", help="a .toml or .json file, or one of simulations/plans by its name"
+    )
+    command.add_argument("--seed", type=int, default=1, help="the first seed (1)")
+    command.add_argument("--seeds", type=positive, default=1, help="number of seeds (1)")
+    command.add_argument("--out", type=Path, metavar="DIR", help="write a report to this folder")
+    command.set_defaults(do=lambda options: guarded(options, _run), nodes=None)
+
+
+@dataclass(frozen=True)
+class _Seed:
+    """The two runs of one seed.
+
+    `result` is from a run as in a campaign, whose steps begin while the nodes join, so that its
+    failures replay exactly. `record` is from one as on processes, whose steps begin afterwards.
+    """
+
+    result: Result
+    record: Record
+    cases: list[Case]
+
+    @property
+    def failure(self) -> str:
+        """The first failure and how to repeat it, or an empty string."""
+        found = next((case.message for case in self.cases if case.failed), "")
+        return found and f"{printable(found)}; {self.result.replay}"
+
+
+def _run_seed(
+    path: str, plan: Plan, seed: int, on_progress: Callable[[str], None] = lambda _step: None
+) -> _Seed:
+    again = f"gossip simulate run {shlex.quote(path)} --seed {seed}"
+    result = run_plan(plan, seed, replay=again, on_progress=on_progress)
+    try:
+        record = run_virtual(plan, seed, on_progress=on_progress)
+        cases = cases_of(plan, record)
+    except Exception as error:  # noqa: BLE001 - a bug in the core must not hide its violation's trace
+        record = Record("simulator")
+        record.problems.append(f"the plan's steps were not measured: {error!r}")
+        cases = [
+            replace(case, result="error", message=f"{case.name} was not checked: {error!r}")
+            for case in cases_of(plan, record)
+        ]
+    invariants = Case("invariants", "the protocol's invariants hold")
+    if result.violations:
+        first, *rest = result.violations[0].splitlines()
+        trace = Excerpt("Trace", [printable(line) for line in (*rest, *result.trace)])
+        invariants = replace(invariants, result="failure", message=first, excerpts=[trace])
+    return _Seed(result, record, [*cases, invariants])
+
+
+def _run(options: argparse.Namespace, plan: Plan) -> int:
+    refuse_commands(plan)
+    if plan.servers:
+        sys.stderr.write("servers is ignored: in virtual time there is no catalog or KV store\n")
+    numbers = range(options.seed, options.seed + options.seeds)
+    work = partial(_run_seed, options.plan, plan)
+    if len(numbers) == 1:
+        seeds = [work(numbers[0], on_progress=Steps().on_progress)]
+        cases = seeds[0].cases
+    else:
+        seeds = on_all_cores(work, numbers, options.jobs, lambda seed: seed.failure)
+        cases = [
+            replace(
+                case,
+                name=f"seed {number}: {case.name}",
+                message=f"seed {number}: {case.message}",
+            )
+            for number, seed in zip(numbers, seeds, strict=True)
+            for case in seed.cases
+        ]
+    save_junit(options, plan.name, cases)
+    failed = [seed for seed in seeds if seed.failure]
+    shown = (failed or seeds)[0]
+    records = [seed.record for seed in seeds]
+    document = record_document(plan, shown.record, shown.result.replay, cases, records)
+    data = results_json([seed.result for seed in seeds], missing=[])
+    data["results"] = [
+        {**seed.result.to_dict(), "expectations": seed.record.expectations()} for seed in seeds
+    ]
+    data["failed"] = [one for one, seed in zip(data["results"], seeds, strict=True) if seed.failure]
+    document = replace(document, data={**document.data, **data, "seed": shown.result.seed})
+    if options.out:
+        document.save(options.out)
+    if options.json:
+        say_json(document.data)
+        for line in case_lines(cases) if failed else ():
+            sys.stderr.write(f"{line}\n")
+    else:
+        _say(plan, seeds, shown, cases)
+        if options.out:
+            say_report(options.out)
+    return 1 if failed else 0
+
+
+def _say(plan: Plan, seeds: list[_Seed], shown: _Seed, cases: list[Case]) -> None:
+    title = f"{printable(plan.name)}: {plan.nodes} nodes in virtual time, seed {shown.result.seed}"
+    say(title + (f"; the figures cover all {len(seeds)} seeds" if len(seeds) > 1 else ""))
+    for line in record_lines(shown.record, plan, [seed.record for seed in seeds]):
+        say(line)
+    broken = [seed.result for seed in seeds if seed.result.violations]
+    for result in broken:
+        say_failure(result)
+    if not broken:
+        say("No invariant of the protocol broke.")
+    if len(seeds) == 1:
+        say(f"trace {shown.result.digest}")
+    for line in case_lines(cases):
+        say(line)
+    if shown.failure and not broken:
+        say(f"replay: {shown.result.replay}")

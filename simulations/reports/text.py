@@ -1,0 +1,30 @@
+"""Make users' text safe to show: names, commands and whatever programs print."""
+
+from __future__ import annotations
+
+import re
+
+from simulations.replay.report import printable
+
+__all__ = ["code", "markdown", "printable", "shortened"]
+
+_MARKUP = re.compile(r"[\\`*<&~$#]|\](?=[(\[:])|(?<![^\W_])_|_(?![^\W_])")
+"""What Markdown could interpret within a line. `markdown_table` escapes the bar."""
+
+
+def markdown(text: str) -> str:
+    """Return one line of Markdown that shows `text` literally."""
+    return _MARKUP.sub(r"\\\g<0>", printable(text))
+
+
+def code(text: str) -> str:
+    """Return a Markdown code span, also for text with backticks."""
+    fence = "`" * (1 + max(map(len, re.findall("`+", text)), default=0))
+    space = " " if "`" in text else ""
+    return f"{fence}{space}{printable(text)}{space}{fence}"
+
+
+def shortened(text: str, most: int) -> str:
+    """Return printable text of at most `most` characters, ending in dots if it was cut."""
+    text = printable(text[: most + 1])
+    return text if len(text) <= most else f"{text[: most - 3]}..."

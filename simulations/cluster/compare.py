@@ -138,6 +138,7 @@ def compare_with_virtual(
     """
     refuse_commands(plan)
     real = run_processes(plan, on_progress, idle=IDLE)
+    real.end_faults(plan.seconds)
     save(real)
     way = real.facts[ONE_WAY]
     virtual = []

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from statistics import median
 from typing import TYPE_CHECKING, Any
 
@@ -20,6 +20,8 @@ __all__ = ["Deed", "Fired", "Record", "figures"]
 _NEVER = float("inf")
 _STARTS = frozenset({"restart", "join"})
 _CUTS = frozenset({"partition", "cut"})
+_UNTIL_HEALED = _CUTS | {"loss", "duplicate", "reorder", "delay", "slow", "disk_full", "seed_name"}
+"""Faults that last until a heal if they have no duration."""
 _STEP = 1.0
 """A process start or exit within this many seconds of a step is attributed to that step."""
 
@@ -127,6 +129,19 @@ class Record:
     def saw(self, by: str, about: str, status: int, at: float) -> None:
         """Record a status change in one node's view."""
         self.changes.append((at, by, about, status))
+
+    def end_faults(self, end: float) -> None:
+        """Let each fault last as long as it did: until a heal at most.
+
+        The final heal came at `end`, or when the last expectation was decided.
+        """
+        heals = [deed.at for deed in self.deeds if deed.what == "heal"]
+        end = max([end, *(verdict.until or 0.0 for verdict in self.verdicts)])
+        for index, deed in enumerate(self.deeds):
+            heal = min((at for at in heals if at > deed.at), default=max(end, deed.at))
+            endless = deed.until == deed.at and deed.what in _UNTIL_HEALED
+            if endless or deed.until > heal:
+                self.deeds[index] = replace(deed, until=heal)
 
     # Figures
 

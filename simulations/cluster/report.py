@@ -144,7 +144,9 @@ def record_document(
 
 def _story(plan: Plan, record: Record) -> Plot:
     where = f"{shortened(plan.name, 80)}, {plan.nodes} {record.kind}"
-    return lanes(record, f"{where}: what the others said of each member")
+    parts = {"each member as the others saw it": True, "programs": record.runs}
+    parts["expectations"] = record.verdicts
+    return lanes(record, f"{where}: {', '.join(part for part, shown in parts.items() if shown)}")
 
 
 def comparison_document(comparison: Comparison, again: str) -> Document:

@@ -21,8 +21,8 @@ __all__ = ["lanes", "steps"]
 MOST_LANES = 40
 """The lane limit. Larger pools show only members that stopped or changed status."""
 BESIDE = 12
-"""Up to this many programs get a lane each below their node. Of more, similar ones share a lane."""
-LABEL = 36
+"""Up to this many programs, or guests, get a lane each. Of more, similar ones share a lane."""
+LABEL = 40
 """Characters in the name of a lane."""
 NAMED = 3
 """A step that affects more nodes than this is labelled with a count instead of names."""
@@ -73,11 +73,8 @@ def lanes(record: Record, title: str) -> Lanes:
         shown.append(member)
         here = [key for key in programs if beside and key[1] == member.name]
         shown += [programs.pop(key) for key in here]
-    guests = [
-        Lane(f"guest {name}", list(_opinions(record, name))) for name in sorted(record.guests)
-    ]
     for kind, some in (
-        ("guests", guests), ("programs", _merged(programs)), ("expectations", _expectations(record))
+        ("guests", _guests(record)), ("programs", _merged(programs)), ("expectations", _expectations(record))
     ):  # fmt: skip
         kept = {id(lane) for lane in sorted(some, key=_interest, reverse=True)[:MOST_LANES]}
         shown += [lane for lane in some if id(lane) in kept]
@@ -92,6 +89,20 @@ def lanes(record: Record, title: str) -> Lanes:
 
 def _interest(lane: Lane) -> tuple[bool, int]:
     return any(state in {"crashed", "unmet"} for _, state in lane.marks), len(lane.states)
+
+
+def _guests(record: Record) -> list[Lane]:
+    """Return a lane per guest. Of many, those that joined and stayed alive share the last one's."""
+    found = [Lane(f"guest {name}", list(_opinions(record, name))) for name in sorted(record.guests)]
+    quiet = [
+        lane
+        for lane in found
+        if [state for *_, state in lane.states] in (["alive"], ["unknown", "alive"])
+    ]
+    if len(quiet) <= BESIDE:
+        return found
+    last = max(quiet, key=lambda lane: lane.states[-1][0])
+    return [replace(last, name=f"{len(quiet)} guests"), *(one for one in found if one not in quiet)]
 
 
 def _programs(record: Record) -> dict[tuple[str, str], Lane]:
@@ -140,7 +151,7 @@ def _expectations(record: Record) -> list[Lane]:
     found = []
     for (step, result), some in groups.items():
         ends = [record.length if verdict.until is None else verdict.until for verdict in some]
-        nodes = _names([verdict.node or "no node" for verdict in some], 1)
+        nodes = _names([verdict.node or "no node" for verdict in some], 2)
         marks = [(end, result) for end in ends if result]
         states = [(some[0].at, max(ends), "checking")]
         found.append(Lane(f"expect steps[{step}] on {nodes}", states, (), marks, thin=True))

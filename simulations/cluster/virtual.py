@@ -60,6 +60,7 @@ def run_virtual(
         world.run_to(min(world.now + 1.0, end))
     world.run_until(world.claims.decided, inf)
     faults.heal()
+    world.record.end_faults(plan.seconds)
     try:
         world.run_until(world.all_is_well, SETTLE_WITHIN, every=0.05)
     except NotReachedError as error:

@@ -162,6 +162,7 @@ def _unfinished(why: str) -> Case:
 
 def _save_stopped(options: argparse.Namespace, plan: Plan, record: Record) -> None:
     """Write the partial report of an interrupted run."""
+    record.end_faults(record.length)
     stop = _unfinished(f"the run was interrupted at {record.length:.1f} s")
     cases = [*cases_of(plan, record), stop]
     save_junit(options, plan.name, cases, record.length)
@@ -188,6 +189,7 @@ def run_on_processes(options: argparse.Namespace, plan: Plan) -> tuple[bool, Doc
     """Run a plan with a live table. Return a success flag, the report and the summary lines."""
     _discard_earlier_run(options.out)
     record = run_processes(plan, live_table(plan, progress_of(options)), logs=options.out)
+    record.end_faults(plan.seconds)
     cases = [*cases_of(plan, record), pool_case(record)]
     save_junit(options, plan.name, cases, record.length)
     good = not any(case.failed for case in cases)

@@ -90,6 +90,14 @@ def test_faults_of_campaigns_can_be_recorded(action):
     assert not any(name.startswith("strangers") for name in record.lives)
 
 
+def test_faults_are_reported_to_last_until_they_were_healed():
+    steps = CUT, {"at": 2, "do": "heal"}, {**CUT, "at": 3, "seconds": 90}
+
+    record = run_virtual(Plan.parse(plan_data(*steps)), 1)
+
+    assert [deed.until for deed in record.deeds] == pytest.approx([2, 2, 5])
+
+
 def test_run_reports_the_plans_own_steps(tmp_path, capsys):
     path = saved(tmp_path, {**CUT, "seconds": 4}, FIRE, name=NASTY)
 

@@ -84,7 +84,7 @@ def step_table(record: Record, plan: Plan | None) -> Table:
     rows: list[tuple[float, Sequence[str]]] = []
     for deed, took in record.recoveries():
         when = f"{deed.at:.1f}" + (f" to {deed.until:.1f}" if deed.until > deed.at else "")
-        whom = _names(deed.whom) or ("none" if deed.what in _ON_NODES else "the whole network")
+        whom = _names(deed.whom) or ("the whole network" if deed.what in _ON_ALL else "none")
         rows.append((deed.at, (when, printable(deed.what), whom, _after(record, deed, took))))
     for index, step in enumerate(plan.steps if plan else ()):
         if not (verdicts := [v for v in record.verdicts if v.step == index]):
@@ -175,7 +175,7 @@ def _document(data: dict[str, Any], drawn: Sequence[Plot], text: Iterable[str]) 
 
 MESSAGES: Final = frozenset({"fire", "ask", "tags", "plaintext", "rotate_key"})
 """Steps that do not affect membership."""
-_ON_NODES: Final = frozenset(name for name, (needs, _) in ACTIONS.items() if "nodes" in needs)
+_ON_ALL: Final = frozenset(name for name, (needs, _) in ACTIONS.items() if "nodes" not in needs)
 PLOTS = "<plots>"
 """The placeholder line that is replaced by the plots."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from gossip.events import UserEvent
 from simulations.campaign.plan import select
 from simulations.cluster.outcomes import Claim, Verdict
 from simulations.local.agent import ALIVE, FAILED, LEFT
@@ -47,20 +48,22 @@ class VirtualClaims:
         now = self._world.now - self._begun
         statuses: dict[str, int] = {}
         nodes = self._select(step.nodes)
-        why = "" if nodes else f"{step.nodes} selects no node"
+        empty = [] if nodes else [step.nodes]
         for selector, status in ((step.alive, ALIVE), (step.failed, FAILED), (step.left, LEFT)):
-            names = self._select(selector) if selector else []
-            if selector and not names:
-                why = f"{selector} selects no member"
-            statuses |= dict.fromkeys(names, status)
-        for node in nodes or [""]:
-            verdict = Verdict(number, node, now, now if why else None, why=why)
-            self._record.verdicts.append(verdict)
-            if not why:
-                trial = _Trial(step, Claim(statuses, step.event), verdict)
-                self._open.setdefault(node, []).append(trial)
-                self._try(trial, last=not step.within)
-                self._world.at(self._world.now + step.within, self._expire, trial)
+            if selector:
+                names = self._select(selector)
+                statuses |= dict.fromkeys(names, status)
+                empty += [] if names else [selector]
+        if empty:
+            why = f"{empty[0]} selects no node"
+            self._record.verdicts.append(Verdict(number, "", now, now, why=why))
+            return
+        for node in nodes:
+            trial = _Trial(step, Claim(statuses, step.event), Verdict(number, node, now))
+            self._record.verdicts.append(trial.verdict)
+            self._open.setdefault(node, []).append(trial)
+            self._try(trial, last=not step.within)
+            self._world.at(self._world.now + step.within, self._expire, trial)
 
     def look(self, node: str) -> None:
         """Try the open expectations of a node."""
@@ -91,10 +94,7 @@ class VirtualClaims:
         host = self._world.hosts[trial.verdict.node]
         if not host.running:
             return "is not running"
-        has_event = any(
-            event.name == trial.claim.event and host.name in event.arrived
-            for event in self._record.events.values()
-        )
+        has_event = any(event.name == trial.claim.event for event in host.told(UserEvent))
         view = {name: int(status) for name, status in host.statuses().items()}
         return trial.claim.objection(view, has_event=has_event)
 

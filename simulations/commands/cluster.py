@@ -204,7 +204,7 @@ def _discard_earlier_run(folder: Path) -> None:
     report = folder / "report.json"
     text = report.read_text(errors="replace") if report.is_file() else ""
     listed = [folder / name for name in re.findall(r'"file": "([^"/]+\.log)"', text)]
-    for log in (*listed, *folder.glob("node-[0-9][0-9][0-9]*.log")):
+    for log in (*listed, *folder.glob("node-[0-9][0-9][0-9].*log")):
         log.unlink(missing_ok=True)
         earlier_log(log).unlink(missing_ok=True)
     discard(folder)

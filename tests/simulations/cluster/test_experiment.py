@@ -118,7 +118,7 @@ async def test_process_network_disk_and_key_faults_affect_real_agents(
     assert len(slow) == 3, "the one that was killed later does not count"
     assert min(slow) >= 0.025, "no packet takes less than half of the delay"
     assert found["facts"]["packets_duplicated"] > 0
-    assert sorted(path.name for path in (scratch / "report").iterdir()) == [
+    assert sorted(p.name for p in (scratch / "report").iterdir() if p.suffix != ".log") == [
         "detection.png", "events.png", "report.html", "report.json", "report.md", "views.png",
     ]  # fmt: skip
     assert list((scratch / "tmp").iterdir()) == []

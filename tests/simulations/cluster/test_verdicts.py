@@ -60,7 +60,7 @@ def junit(path):
         ([KILL, expect(nodes="node-002", alive="all", within=9), {**KILL, "at": 3, "do": "restart", "nodes": "dead:1"}], ""),
         ([{**KILL, "do": "leave"}, expect(left="node-002", within=20)], ""),
         ([expect(nodes="dead:1", alive="all")], "dead:1 selects no node"),
-        ([expect(failed="dead:1")], "dead:1 selects no member"),
+        ([expect(failed="dead:1")], "dead:1 selects no node"),
         ([FIRE, expect(nodes="last:1", event="deploy")], ""),
         ([CUT, FIRE, expect(nodes="last:1", event="deploy", within=60)], "lacks the event deploy"),
     ],

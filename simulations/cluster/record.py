@@ -39,6 +39,11 @@ class Deed:
     whom: tuple[str, ...]
     """The nodes that were chosen."""
 
+    @property
+    def on_pool(self) -> bool:
+        """False for a step that affects only a program, such as ``kill app``."""
+        return " " not in self.what
+
 
 @dataclass(slots=True)
 class Fired:
@@ -243,10 +248,9 @@ class Record:
         ends = [end for _, end in right]
         found: list[tuple[Deed, float | None]] = []
         deeds = sorted(self.deeds, key=lambda deed: deed.at)
-        deeds = [deed for deed in deeds if deed.what != "expect"]
         for deed in deeds:
             since = self._done_at(deed)
-            limit = min((other.at for other in deeds if other.at > since), default=_NEVER)
+            limit = min((o.at for o in deeds if o.at > since and o.on_pool), default=_NEVER)
             at = bisect_right(ends, since)
             took = max(0.0, right[at][0] - since) if at < len(right) else _NEVER
             found.append((deed, took if since + took < limit or not took else None))

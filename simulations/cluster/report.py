@@ -108,11 +108,11 @@ def _names(names: Sequence[str]) -> str:
 
 def _after(record: Record, deed: Deed, took: float | None) -> str:
     """Say how long the pool took to recover from a step."""
-    if deed.what in MESSAGES or deed.what not in ACTIONS:  # or it concerns only a program
+    if deed.what in MESSAGES or not deed.on_pool:
         return ""
     if took is not None:
         return f"all agreed {took:.2f} s later"
-    if any(other.at > deed.until and other.what != "expect" for other in record.deeds):
+    if any(other.at > deed.until and other.on_pool for other in record.deeds):
         return "no agreement before the next step"
     return "no agreement"
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from simulations.cluster.outcomes import ProgramRun, Verdict
-    from simulations.cluster.record import Record
+    from simulations.cluster.record import Deed, Record
 
 __all__ = ["lanes", "steps"]
 
@@ -44,10 +44,13 @@ STATES: Final = {
 def steps(record: Record) -> list[Timed]:
     """Return the steps as plot annotations."""
     return [
-        Timed(deed.at, deed.until, deed.what.replace("_", " "), _names(deed.whom))
+        Timed(deed.at, deed.until, _action(deed), _names(deed.whom))
         for deed in sorted(record.deeds, key=lambda deed: deed.at)
-        if deed.what != "expect"
     ]
+
+
+def _action(deed: Deed) -> str:
+    return deed.what.replace("_", " ") if deed.on_pool else shortened(deed.what, LABEL)
 
 
 def _names(names: Sequence[str], most: int = NAMED) -> str:

@@ -109,6 +109,12 @@ def test_recovery_is_none_if_the_next_step_comes_first() -> None:
     assert [took for _, took in record.recoveries()] == [None, pytest.approx(3.0)]
 
 
+def test_a_step_on_a_program_does_not_cut_a_recovery_short() -> None:
+    record = killed(three(), noticed={"a": 4.0, "b": 5.0})
+    record.did(12.0, 12.0, "kill app", ["a"])
+    assert record.recoveries()[0][1] == 5.0
+
+
 def test_a_restarted_node_has_to_see_everybody_and_be_seen() -> None:
     record = killed(three(), noticed={"a": 4.0, "b": 5.0})
     record.began("c", 20.0)

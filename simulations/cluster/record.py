@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from statistics import median
 from typing import TYPE_CHECKING, Any
 
@@ -20,6 +20,8 @@ __all__ = ["Deed", "Fired", "Record", "figures"]
 _NEVER = float("inf")
 _STARTS = frozenset({"restart", "join"})
 _CUTS = frozenset({"partition", "cut"})
+_UNTIL_HEALED = _CUTS | {"loss", "duplicate", "reorder", "delay", "slow", "disk_full", "seed_name"}
+"""Faults that last until a heal if they have no duration."""
 _STEP = 1.0
 """A process start or exit within this many seconds of a step is attributed to that step."""
 
@@ -36,6 +38,11 @@ class Deed:
     """The action."""
     whom: tuple[str, ...]
     """The nodes that were chosen."""
+
+    @property
+    def on_pool(self) -> bool:
+        """False for a step that affects only a program, such as ``kill app``."""
+        return " " not in self.what
 
 
 @dataclass(slots=True)
@@ -86,6 +93,11 @@ class Record:
         self.epoch = 0.0
         """The Unix time of second 0, for finding lines in the logs."""
 
+    @property
+    def kind(self) -> str:
+        """What reports call the nodes."""
+        return "agents" if self.origin == "processes" else "simulated nodes"
+
     # Recording
 
     def begin(self, nodes: Iterable[str]) -> None:
@@ -122,6 +134,19 @@ class Record:
     def saw(self, by: str, about: str, status: int, at: float) -> None:
         """Record a status change in one node's view."""
         self.changes.append((at, by, about, status))
+
+    def end_faults(self, end: float) -> None:
+        """Let each fault last as long as it did: until a heal at most.
+
+        The final heal came at `end`, or when the last expectation was decided.
+        """
+        heals = [deed.at for deed in self.deeds if deed.what == "heal"]
+        end = max([end, *(verdict.until or 0.0 for verdict in self.verdicts)])
+        for index, deed in enumerate(self.deeds):
+            heal = min((at for at in heals if at > deed.at), default=max(end, deed.at))
+            endless = deed.until == deed.at and deed.what in _UNTIL_HEALED
+            if endless or deed.until > heal:
+                self.deeds[index] = replace(deed, until=heal)
 
     # Figures
 
@@ -225,7 +250,7 @@ class Record:
         deeds = sorted(self.deeds, key=lambda deed: deed.at)
         for deed in deeds:
             since = self._done_at(deed)
-            limit = min((other.at for other in deeds if other.at > since), default=_NEVER)
+            limit = min((o.at for o in deeds if o.at > since and o.on_pool), default=_NEVER)
             at = bisect_right(ends, since)
             took = max(0.0, right[at][0] - since) if at < len(right) else _NEVER
             found.append((deed, took if since + took < limit or not took else None))
@@ -289,7 +314,12 @@ class Record:
                     turns.append((life.began, name, None, ALIVE))
                 if life.ended is not None:
                     turns.append((life.ended, name, None, 0))
-        return sorted([*turns, *self.changes], key=lambda item: item[0])
+        changes = [change for change in self.changes if change[2] not in self.guests]
+        return sorted([*turns, *changes], key=lambda item: item[0])
+
+    def expectations(self) -> list[dict[str, Any]]:
+        """Return the verdicts in a JSON-serialisable form."""
+        return [asdict(verdict) for verdict in self.verdicts]
 
     def to_dict(self) -> dict[str, Any]:
         """Return a JSON-serialisable dict."""
@@ -319,6 +349,13 @@ class Record:
             "detections": self.detections(),
             "facts": self.facts,
             "problems": self.problems,
+            "expectations": self.expectations(),
+            "programs": [asdict(run) for run in self.runs],
+            "guests": sorted(self.guests),
+            "logs": [
+                {"node": node, "program": program, "file": path.name}
+                for (node, program), path in sorted(self.logs.items())
+            ],
         }
 
 

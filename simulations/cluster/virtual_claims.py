@@ -1,0 +1,105 @@
+"""Decide expectations without a command in virtual time."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from gossip.events import UserEvent
+from simulations.campaign.plan import select
+from simulations.cluster.outcomes import Claim, Verdict
+from simulations.local.agent import ALIVE, FAILED, LEFT
+
+if TYPE_CHECKING:
+    from random import Random
+
+    from simulations.campaign.plan import Step
+    from simulations.cluster.record import Record
+    from simulations.world.world import World
+
+__all__ = ["VirtualClaims"]
+
+
+@dataclass(slots=True)
+class _Trial:
+    step: Step
+    claim: Claim
+    verdict: Verdict
+    holding: bool = False
+    """It was true once, and must stay so."""
+
+
+class VirtualClaims:
+    """Adds verdicts to `record`. Call `look` whenever a node's view, events or life change."""
+
+    def __init__(self, world: World, record: Record, rng: Random) -> None:
+        self._world = world
+        self._record = record
+        self._rng = rng
+        self._begun = world.now
+        self._open: dict[str, list[_Trial]] = {}
+
+    def decided(self) -> bool:
+        """Whether every expectation that has begun is decided."""
+        return not any(self._open.values())
+
+    def expect(self, number: int, step: Step) -> None:
+        """Begin the step with this index."""
+        now = self._world.now - self._begun
+        statuses: dict[str, int] = {}
+        nodes = self._select(step.nodes)
+        empty = [] if nodes else [step.nodes]
+        for selector, status in ((step.alive, ALIVE), (step.failed, FAILED), (step.left, LEFT)):
+            if selector:
+                names = self._select(selector)
+                statuses |= dict.fromkeys(names, status)
+                empty += [] if names else [selector]
+        if empty:
+            why = f"{empty[0]} selects no node"
+            self._record.verdicts.append(Verdict(number, "", now, now, why=why))
+            return
+        for node in nodes:
+            trial = _Trial(step, Claim(statuses, step.event), Verdict(number, node, now))
+            self._record.verdicts.append(trial.verdict)
+            self._open.setdefault(node, []).append(trial)
+            self._try(trial, last=not step.within)
+            self._world.at(self._world.now + step.within, self._expire, trial)
+
+    def look(self, node: str) -> None:
+        """Try the open expectations of a node."""
+        for trial in list(self._open.get(node, ())):
+            self._try(trial)
+
+    def _select(self, selector: str) -> list[str]:
+        hosts = [self._world.hosts[name] for name in self._record.lives]
+        running = [host.name for host in hosts if host.running]
+        dead = [host.name for host in hosts if not host.running]
+        return list(dict.fromkeys(select(selector, running, dead, self._rng)))
+
+    def _expire(self, trial: _Trial) -> None:
+        if trial.verdict.until is None and not trial.holding:
+            self._try(trial, last=True)
+
+    def _try(self, trial: _Trial, *, last: bool = False) -> None:
+        if why := self._objection(trial):
+            if last or trial.holding:
+                self._decide(trial, why)
+        elif not trial.step.throughout:
+            self._decide(trial, "")
+        elif not trial.holding:
+            trial.holding = True
+            self._world.at(self._world.now + trial.step.throughout, self._decide, trial, "")
+
+    def _objection(self, trial: _Trial) -> str:
+        host = self._world.hosts[trial.verdict.node]
+        if not host.running:
+            return "is not running"
+        has_event = any(event.name == trial.claim.event for event in host.told(UserEvent))
+        view = {name: int(status) for name, status in host.statuses().items()}
+        return trial.claim.objection(view, has_event=has_event)
+
+    def _decide(self, trial: _Trial, why: str) -> None:
+        verdict = trial.verdict
+        if verdict.until is None:
+            verdict.until, verdict.met, verdict.why = self._world.now - self._begun, not why, why
+            self._open[verdict.node].remove(trial)

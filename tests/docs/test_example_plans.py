@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from xml.etree import ElementTree as ET
 
 import pytest
@@ -14,7 +15,8 @@ from tests.support.peers import missing
 
 
 @pytest.fixture
-def examples(tmp_path):
+def examples(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
     if os.geteuid():
         missing("the examples need root for their partitions")
     return shutil.copytree(ROOT / "docs" / "examples", tmp_path / "examples")

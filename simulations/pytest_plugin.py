@@ -80,9 +80,11 @@ def options_of(item: pytest.Item, seed: int | None) -> Options:
         raise pytest.UsageError(f"{item.nodeid}: gossip_cluster: {error}") from error
 
 
-def _loop_factory(options: Options) -> Callable[[], Any] | None:
+def _loop_factory(options: Options) -> Callable[[], Any]:
     if options.kind == "processes":
-        return None
+        from simulations.fixture.hosts import HostLoop  # noqa: PLC0415
+
+        return HostLoop
     from simulations.virtual import VirtualLoop  # noqa: PLC0415
 
     return lambda: VirtualLoop(options.seed, limit=options.limit)

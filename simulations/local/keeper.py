@@ -72,8 +72,8 @@ class Log:
             pass
 
 
-def descendants() -> dict[int, bytes]:
-    """Return the state of each process below this one, by pid."""
+def descendants(root: int = 0) -> dict[int, bytes]:
+    """Return the state of each process below `root`, or below this one, by pid."""
     children: dict[int, list[tuple[int, bytes]]] = {}
     for name in filter(str.isdecimal, os.listdir("/proc")):  # noqa: PTH208
         try:
@@ -82,7 +82,7 @@ def descendants() -> dict[int, bytes]:
         except (OSError, ValueError):  # it just ended
             continue
         children.setdefault(int(parent), []).append((int(name), state))
-    found = children.pop(os.getpid(), [])
+    found = children.pop(root or os.getpid(), [])
     for pid, _ in found:
         found += children.pop(pid, [])
     return dict(found)

@@ -25,7 +25,7 @@ def test_the_fixture_page_has_every_action_and_option():
     for_the_plugin = {"start", "close", "report"}
 
     assert (public | options) - for_the_plugin - set(
-        re.findall(r"`(\w+)", page("fixture"))
+        re.findall(r"`(?:await )?(\w+)", page("fixture"))
     ) == set()
 
 

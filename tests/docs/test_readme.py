@@ -93,9 +93,18 @@ def test_programs_without_asyncio_work_as_the_documentation_says() -> None:
     ]
 
 
-@pytest.mark.parametrize("name", ["README", "fixture"])
-def test_the_fixture_example_passes_in_another_project(name: str, tmp_path: Path) -> None:
-    (example,) = blocks("python", section(name, "Test your own service"))
+@pytest.mark.parametrize(
+    ("name", "title"),
+    [
+        ("README", "Test your own service"),
+        ("fixture", "Test your own service"),
+        ("fixture", "Test a program in any language"),
+    ],
+)
+def test_the_fixture_example_passes_in_another_project(
+    name: str, title: str, tmp_path: Path
+) -> None:
+    (example,) = blocks("python", section(name, title))
     (tmp_path / "test_service.py").write_text(example)
 
     done = subprocess.run(

@@ -6,7 +6,15 @@ It behaves well until a fault comes. Put it in place of worker.py in plan.toml t
 import time
 from contextlib import suppress
 
-from worker import ERRORS, LOCK, NAME, call, new_session, note, wait_if_standby
+from worker import (  # type: ignore[import-not-found]
+    ERRORS,
+    LOCK,
+    NAME,
+    call,
+    new_session,
+    note,
+    wait_if_standby,
+)
 
 wait_if_standby()
 session, is_leader = "", False

@@ -55,8 +55,10 @@ if TYPE_CHECKING:
         UserEvent,
     )
     from gossip.serf.coordinates import Coordinate, distance
+    from gossip.serf.event_log.receipts import Receipts
     from gossip.swim.evidence import Change
     from gossip.sync import SyncCluster, SyncSubscription
+    from gossip.wire.receipt import Receipt, ReceiptState
 
 __all__ = [
     "Change",
@@ -90,6 +92,9 @@ __all__ = [
     "QueryError",
     "QueryReceived",
     "QueryReplies",
+    "Receipt",
+    "ReceiptState",
+    "Receipts",
     "RecordError",
     "RotationStep",
     "Subscription",
@@ -123,6 +128,8 @@ _HOMES = {
     "gossip.api.queries": {"QueryReplies"},
     "gossip.serf.coordinates": {"Coordinate", "distance"},
     "gossip.api.subscriptions": {"Subscription"},
+    "gossip.serf.event_log.receipts": {"Receipts"},
+    "gossip.wire.receipt": {"Receipt", "ReceiptState"},
     "gossip.swim.evidence": {"Change"},
     "gossip.sync": {"SyncCluster", "SyncSubscription"},
 }

@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import asyncio
 import random
+from math import inf
 from operator import index
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
 from gossip.api.admission import Admission
+from gossip.api.firing import Firing
 from gossip.api.insight import PoolInsight
 from gossip.api.keys import KeyManager
 from gossip.api.publishing import Publisher
@@ -47,6 +49,7 @@ if TYPE_CHECKING:
     from gossip.api.queries import QueryHandler
     from gossip.events import Admit, Event
     from gossip.serf.event_log.entries import Mark
+    from gossip.serf.event_log.receipts import Receipts
     from gossip.serf.key_queries import KeyChange
 
 __all__ = ["Cluster", "Subscription"]
@@ -113,12 +116,15 @@ class Cluster(PoolInsight):
         """Changes the keys of the whole pool."""
         self.joiner = Joiner(self._usable, self._driver.wake)
         """Carries out `join` and `retry_join`. The agent configures it directly."""
+        self.firing = Firing(
+            self._usable, lambda: self._machine, self._driver.wake, self._reserve_time, self._stored
+        )
+        """Carries out `fire` and `deliver`. The agent uses it directly."""
         self.on_address_lost: Callable[[str], None] | None = None
         """Set before `start`: gets the reason if our address is gone and no other can be chosen."""
         self._handlers = QueryHandlers(self.respond, self._clock, self._stats)
         self._notices = NoticeLog(self._clock, self._stats)
         self._left: asyncio.Future[None] | None = None
-        self._firing = asyncio.Lock()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._closing: asyncio.Task[None] | None = None
         self._ended: asyncio.Future[None] | None = None
@@ -345,33 +351,51 @@ class Cluster(PoolInsight):
         member = node.members.get(name)
         return MemberStatus.NONE if member is None else member.status
 
-    async def fire(self, name: str, payload: bytes = b"", *, coalesce: bool = True) -> int:
+    async def fire(
+        self, name: str, payload: bytes = b"", *, coalesce: bool = True, large: bool = False
+    ) -> int:
         """Fire a user event to every member, ourselves included; returns its Lamport time.
 
-        Callers wait when events are fired faster than the pool's event ring allows. With a log
-        file, the event is written before this returns, unless that takes over 0.25 s.
+        Callers wait when events are fired faster than the pool can follow. With a log file, the
+        event is written before this returns, unless that takes over 0.25 s.
+
+        Args:
+            name: the event's name.
+            payload: its bytes.
+            coalesce: receivers may keep only the last of several events with this name.
+            large: permit a payload of up to 1 MiB. Serf and Consul get no event beyond their limit.
 
         Raises:
             LimitError: name and payload exceed the limit; nothing was sent.
             GossipError: the cluster is closed.
         """
-        self._usable()
-        checked_text("event name", name)
-        payload = checked_payload("event payload", payload)
-        async with self._firing:
-            # The wait is for time to pass, not for a condition that somebody could set.
-            while pause := self.node.event_pause(self._clock()):  # noqa: ASYNC110
-                await asyncio.sleep(pause)
-            if self._snapshot is not None:
-                await self._snapshot.reserve()
-            node, at = self._usable(), self._machine.wall()
-            ltime = node.user_event(name, payload, self._clock(), coalesce=coalesce, at=at)
-        self._driver.wake()
-        if self._event_log is None:
-            self.feed.release(node.event_log.entries.mark)
-        else:
-            await self.feed.released(node.event_log.entries.mark)
-        return ltime
+        return (await self.firing.send(name, payload, coalesce=coalesce, large=large)).ltime
+
+    async def deliver(
+        self,
+        name: str,
+        payload: bytes = b"",
+        timeout: float = 10.0,  # noqa: ASYNC109 - its end gives a result, not an error
+        *,
+        coalesce: bool = True,
+        large: bool = False,
+    ) -> Receipts:
+        """`fire` an event, and return what became of it at each member.
+
+        The call ends when every state is final, after `timeout` seconds, or when the cluster closes.
+
+        Raises:
+            LimitError: as for `fire`, or 256 events wait for receipts; nothing was sent.
+            GossipError: the cluster is closed.
+        """
+        if not 0 < timeout < inf:
+            raise ValueError(f"timeout {timeout} is not a positive number of seconds")
+        with self.firing.place():
+            sent = await self.firing.send(name, payload, coalesce=coalesce, large=large)
+            collection = self.firing.collect((sent.run, sent.seq, False), timeout)
+        with collection:
+            await collection.wait()
+            return collection.receipts()
 
     def query(
         self,
@@ -536,6 +560,17 @@ class Cluster(PoolInsight):
             writer = EventLogWriter(path, log, self._stats, self._machine, self._release_events)
             self._event_log = writer if await writer.open() else None
         return log
+
+    async def _reserve_time(self) -> None:
+        if self._snapshot is not None:
+            await self._snapshot.reserve()
+
+    async def _stored(self) -> None:
+        mark = self.node.event_log.entries.mark
+        if self._event_log is None:
+            self.feed.release(mark)
+        else:
+            await self.feed.released(mark)
 
     def _release_events(self, mark: Mark) -> None:
         self.feed.release(mark)

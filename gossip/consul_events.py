@@ -29,6 +29,7 @@ from gossip.errors import GossipError, WireError
 from gossip.events import UserEvent
 from gossip.patterns import Budget, PatternError, compile_pattern, searches
 from gossip.wire import codec
+from gossip.wire.user_event import CONSUL_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -44,6 +45,7 @@ __all__ = [
     "decode_event",
     "encode_event",
     "fired_event",
+    "id_of",
     "is_for_us",
     "read_event",
     "select_event",
@@ -54,7 +56,7 @@ logger = logging.getLogger(__name__)
 
 INTERNAL_PREFIX = "consul:"
 """The prefix of all names that Consul uses on the gossip layer."""
-EVENT_PREFIX = "consul:event:"
+EVENT_PREFIX = CONSUL_PREFIX
 """The prefix of the events that users fire."""
 VERSION = 1
 SERF_VERSION = 0
@@ -66,6 +68,7 @@ REMOTE_EXEC = "_rexec"
 
 _LAYER = "consul event"
 _UUID = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
+_LEADING_ID = re.compile(rb"(?s).\xa2ID(?:\xd9|\xda\x00)\x24(.{36})")
 
 
 class EventError(GossipError, ValueError):
@@ -165,6 +168,12 @@ def fired_event(received: UserEvent) -> FiredEvent:
     if received.name.startswith(EVENT_PREFIX):
         return decode_event(received.payload, received.ltime)
     return serf_event(received.name, received.payload, received.ltime)
+
+
+def id_of(received: UserEvent) -> bytes | None:
+    """Return the ID of a Consul event without decoding it. Agents write the ID first."""
+    found = _LEADING_ID.match(received.payload) if received.name.startswith(EVENT_PREFIX) else None
+    return found[1] if found else None
 
 
 def serf_event(name: str, payload: bytes, ltime: int) -> FiredEvent:

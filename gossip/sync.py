@@ -44,6 +44,7 @@ if TYPE_CHECKING:
         QueryReply,
         UserEvent,
     )
+    from gossip.serf.event_log.receipts import Receipts
     from gossip.swim.evidence import Change, Suspected
     from gossip.swim.evidence import Path as ProbePath
     from gossip.telemetry import Telemetry
@@ -273,9 +274,25 @@ class SyncCluster:
         """Declare that a failed member left; see `gossip.Cluster.force_leave`."""
         return self.call(lambda c: c.force_leave(name, prune=prune))
 
-    def fire(self, name: str, payload: bytes = b"", *, coalesce: bool = True) -> int:
+    def fire(
+        self, name: str, payload: bytes = b"", *, coalesce: bool = True, large: bool = False
+    ) -> int:
         """Fire a user event to every member; see `gossip.Cluster.fire`."""
-        return self.call(lambda c: c.fire(name, payload, coalesce=coalesce))
+        return self.call(lambda c: c.fire(name, payload, coalesce=coalesce, large=large))
+
+    def deliver(
+        self,
+        name: str,
+        payload: bytes = b"",
+        timeout: float = 10.0,
+        *,
+        coalesce: bool = True,
+        large: bool = False,
+    ) -> Receipts:
+        """Fire an event and wait for its receipts; see `gossip.Cluster.deliver`."""
+        return self.call(
+            lambda c: c.deliver(name, payload, timeout, coalesce=coalesce, large=large)
+        )
 
     def query(
         self,

@@ -2,39 +2,120 @@
 
 from __future__ import annotations
 
+import sys
+from http.client import HTTPMessage
+
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
-from agent.commands.support.client import ApiError, segment
+from agent.commands.support.client import DEFAULT_TIMEOUT, ApiError, Response, segment
 from agent.commands.support.requests import heading
+from agent.durations import parse_duration
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from typing import Any
+
     from agent.commands.support.base import Context
     from agent.flags import ParsedFlags
 
 __all__ = ["COMMAND"]
 
+WAIT = "10s"
+INCOMPLETE = 2
+"""The exit status if the event was fired, but not everything that was asked for is confirmed."""
+
 
 def run(context: Context) -> int:
-    """Fire the event and print its id."""
+    """Fire the event, and print its ID or its receipts."""
     flags, args = context.flags, list(context.args)
     name = flags.text("name") or (args.pop(0) if args else "")
     if not name:
         raise UsageError(["Event name must be specified"])
     if len(args) > 1:
         raise UsageError(["too many arguments: after the name there is one payload"])
-    query = _query(flags)
-    payload = args[0].encode("utf-8", "surrogateescape") if args else b""
+    query = _query(flags) | _delivery(flags)
     with heading("Error firing event"):
-        response = context.client().put(f"/v1/event/fire/{segment(name)}", query, payload)
-        event = response.json()
-        if not isinstance(event, dict) or not isinstance(event.get("ID"), str):
-            raise ApiError(f"the answer of {response.address} is not an event")
+        event = _fire(context, name, query, _payload(context, args))
+    if query.get("id", event["ID"]) != event["ID"]:
+        context.note("This agent ignores -id, so a retry fires the event again.")
+    has_receipts = "receipts" in query
+    lines, is_good = [f"Event ID: {event['ID']}"], True
+    if has_receipts or "Datacenters" in event:
+        from agent.commands.receipts import judge  # noqa: PLC0415 - most events have none
+
+        try:
+            results, is_good = judge(event, receipts=has_receipts, handled=flags.on("handled"))
+        except (KeyError, TypeError, AttributeError):
+            raise CommandError("The event was fired, but its receipts are malformed.") from None
+        if has_receipts and not context.json:
+            context.note(lines.pop())
+        lines += results
     if context.json:
         context.print_json(event)
     else:
-        context.print(f"Event ID: {event['ID']}")
-    return 0
+        context.print("\n".join(lines))
+    return 0 if is_good else INCOMPLETE
+
+
+def _payload(context: Context, args: list[str]) -> bytes:
+    if not (path := context.flags.text("payload-file")):
+        return args[0].encode("utf-8", "surrogateescape") if args else b""
+    if args:
+        raise UsageError(["give the payload as an argument or with -payload-file, not both"])
+    from agent.commands.support.arguments import read_data  # noqa: PLC0415 - rarely needed
+
+    return read_data(context, path if path == "-" else f"@{path}")
+
+
+def _fire(context: Context, name: str, query: dict[str, object], payload: bytes) -> dict[str, Any]:
+    client, path = context.client(), f"/v1/event/fire/{segment(name)}"
+    seconds = parse_duration(str(query.get("wait", WAIT)))
+    shows_progress = "receipts" in query and not context.json and sys.stderr.isatty()
+    try:
+        if shows_progress and "dc" not in query:
+            from agent.commands.receipts import fire_with_progress  # noqa: PLC0415 - as above
+
+            body = fire_with_progress(client, path, query, payload)
+            response = Response(client.address, HTTPMessage(), body)
+        else:
+            if shows_progress:
+                context.note(f"Waiting for receipts, at most {seconds:g} s")
+            timeout = DEFAULT_TIMEOUT + min(seconds, 3600)
+            response = client.request("PUT", path, query, body=payload, timeout=timeout, accept=502)
+    except ApiError as error:
+        if "?large" in str(error):
+            raise ApiError(str(error).replace("?large", "-large"), status=error.status) from None
+        if error.sent and not error.status:
+            retry = f"; repeat with -id={query['id']}" if "id" in query else ""
+            raise ApiError(f"{error}; the event may have been fired{retry}") from None
+        raise
+    event = response.json()
+    if not isinstance(event, dict) or not isinstance(event.get("ID"), str):
+        raise ApiError(f"the answer of {response.address} is not an event")
+    return event
+
+
+def _delivery(flags: ParsedFlags) -> dict[str, object]:
+    """Build the query parameters for receipts, retries and size."""
+    query: dict[str, object] = {}
+    if "wait" in flags.values or flags.on("handled"):
+        wait = flags.text("wait", WAIT)
+        try:
+            is_positive = parse_duration(wait) > 0
+        except ValueError:
+            is_positive = False
+        if not is_positive:
+            raise UsageError([f'flag -wait: "{wait}" is not a positive duration such as 10s'])
+        query |= {"receipts": "handled" if flags.on("handled") else "", "wait": wait}
+    if "id" in flags.values:
+        query["id"] = flags.text("id").strip().lower()
+    elif flags.text("datacenter") == "*" and not flags.on("serf"):
+        from uuid import uuid4  # noqa: PLC0415 - rarely needed
+
+        query["id"] = str(uuid4())  # known even if no answer comes
+    if flags.on("large"):
+        query["large"] = ""
+    return query
 
 
 def _query(flags: ParsedFlags) -> dict[str, object]:
@@ -70,7 +151,10 @@ COMMAND = Command(
     "[options] name [payload]",
     "Fires a user event: a name and a small payload that reach every member. `gossip event "
     "-name=<name> [payload]` is equivalent. Name and payload together must stay below about "
-    "400 bytes.\n\n"
+    "400 bytes, unless -large is given.\n\n"
+    "With -wait, the command counts the members by state and names those that lack the event or "
+    "whose handler failed. It exits with 0 if there are none, with 2 if there are or receipts are "
+    "unavailable, and with 1 on any other error.\n\n"
     "Filters are regular expressions. Each receiver keeps the event only if they match its own "
     "node and services.\n\n"
     "-serf fires a plain Serf event, which runs the matching handlers of Serf agents and "
@@ -90,12 +174,30 @@ COMMAND = Command(
             "With -serf, handlers may receive only the last of several consecutive events with "
             "this name (default true).",
         ),
-        Flag("datacenter", "Fire in this datacenter.", value="name", aliases=("dc",)),
+        Flag(
+            "datacenter",
+            "Fire in this datacenter, or with '*' in all.",
+            value="name",
+            aliases=("dc",),
+        ),
+        Flag("wait", "Wait this long at most for every member's receipt.", value="duration"),
+        Flag(
+            "handled",
+            "Also wait for the handlers, and fail if no member has one (default -wait=10s).",
+        ),
+        Flag(
+            "id", "The event's ID. Repeating the command with it never fires twice.", value="uuid"
+        ),
+        Flag("large", "Permit a payload of up to 1 MiB, which Serf and Consul agents do not get."),
+        Flag(
+            "payload-file", "Read the payload from this file, or with - from stdin.", value="path"
+        ),
         Flag("stale", "Accepted for compatibility; firing has no stale form.", hidden=True),
         *HTTP_FLAGS,
     ),
     examples=(
         ("gossip event deploy 1609030", "Fire an event with a payload."),
+        ("gossip event -wait=30s -handled deploy v2", "Learn whose handler failed."),
         ("gossip event -service=web -tag=canary restart", "Address some of the nodes."),
         ("gossip event -serf deploy 1609030", "Run the handlers of Serf agents."),
         ("gossip event -name=level -- -3", "A payload that begins with a dash follows --."),

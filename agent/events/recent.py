@@ -47,10 +47,16 @@ SIZE_LIMIT = 512
 
 
 def new_event(
-    name: str, payload: bytes = b"", *, node: str = "", service: str = "", tag: str = ""
+    name: str,
+    payload: bytes = b"",
+    *,
+    node: str = "",
+    service: str = "",
+    tag: str = "",
+    ident: str = "",
 ) -> UserEvent:
-    """Create an event with a new ID. Raise `EventError` if it is invalid."""
-    event = UserEvent(str(uuid.uuid4()), name, payload, node, service, tag)
+    """Create an event, by default with a new ID. Raise `EventError` if it is invalid."""
+    event = UserEvent(ident or str(uuid.uuid4()), name, payload, node, service, tag)
     check_event(event)
     return event
 

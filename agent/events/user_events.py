@@ -1,28 +1,29 @@
-"""Fires user events, and lists the logged events that are meant for this agent."""
+"""Decides which user events are meant for this agent, lists them, and gives their receipts."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from agent.events.recent import RING_SIZE, UserEvent, check_size, new_event
+from agent.events.ids import KnownIds
+from agent.events.recent import RING_SIZE, UserEvent
+from agent.events.sending import EventSender
 from agent.logs.lines import Value
-from agent.overload import BusyError
 from gossip.consul_events import (
     EVENT_PREFIX,
     INTERNAL_PREFIX,
     VERSION,
     EventError,
-    encode_event,
     fired_event,
     select_event,
-    serf_event,
 )
-from gossip.errors import LimitError, WireError
+from gossip.errors import WireError
 from gossip.events import EventsMissed, Gap
 from gossip.events import UserEvent as SerfEvent
+from gossip.wire.receipt import Receipt, ReceiptState
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -37,8 +38,6 @@ log = logging.getLogger(__name__)
 
 NEW_LEADER = "consul:new-leader"
 """The event that a server fires when it becomes leader. The payload is its name."""
-MAX_FIRING = 256
-"""Limit on events waiting to be sent. Further clients get a `BusyError`."""
 HOLD_TIMEOUT = 2.0
 """Seconds that an event without a stamp waits for many earlier ones, which the node is requesting."""
 HOLD_INTERVAL = 0.05
@@ -65,66 +64,35 @@ class UserEvents:
         self.kept = kept
         self._node_name = node_name
         self._services = services
-        self._firing = 0
-        cluster.feed.hides = self._hides
+        self._ids = KnownIds(cluster.feed)
+        self.sender = EventSender(cluster, self._ids)
+        self.outcome_of: Callable[[SerfEvent], Receipt] = lambda _: Receipt(ReceiptState.RECEIVED)
+        """Tells how the handlers fared with an event. The watches replace it."""
+        cluster.feed.hides, cluster.feed.judges = self._hides, self._judge
         self._newest = 0
         self._held: list[tuple[UserEvent, SerfEvent]] = []
         self._decoded: dict[tuple[int, str, bytes], UserEvent] = {}  # by `_hides`, for `_receive`
 
-    async def fire(
-        self, name: str, payload: bytes = b"", *, node: str = "", service: str = "", tag: str = ""
-    ) -> UserEvent:
-        """Fire an event in our datacenter. The result has no Lamport time yet.
-
-        `node`, `service` and `tag` are regular expressions that select the recipients.
-
-        Raises:
-            EventError: the name or a filter is invalid.
-            LimitError: the event is too large; nothing was sent.
-            BusyError: too many events are waiting to be sent.
-        """
-        event = new_event(name, payload, node=node, service=service, tag=tag)
-        body = encode_event(event)
-        check_size(event, body, self.cluster.config.user_event_size_limit)
-        await self._send(EVENT_PREFIX + event.name, body, coalesce=False)
-        return event
-
-    async def fire_serf(
-        self, name: str, payload: bytes = b"", *, coalesce: bool = True
-    ) -> UserEvent:
-        """Fire a plain Serf event, which runs the handlers of Serf agents, and return it.
-
-        With `coalesce`, handlers may receive only the last of several events with this name.
-
-        Raises:
-            EventError: the name has Consul's reserved prefix.
-            LimitError: the event is too large; nothing was sent.
-            BusyError: too many events are waiting to be sent.
-        """
-        if name.startswith(INTERNAL_PREFIX):
-            raise EventError(f"Names of Serf events cannot begin with {INTERNAL_PREFIX!r}")
-        ltime = await self._send(name, payload, coalesce=coalesce)
-        return serf_event(name, payload, ltime)
-
-    async def _send(self, name: str, payload: bytes, *, coalesce: bool) -> int:
-        if self._firing >= MAX_FIRING:
-            raise BusyError("too many events wait to be sent")
-        self._firing += 1
-        try:
-            return await self.cluster.fire(name, payload, coalesce=coalesce)
-        except LimitError:
-            limit = self.cluster.config.user_event_size_limit
-            raise LimitError(
-                f"user event exceeds configured limit of {limit} bytes after encoding"
-            ) from None
-        finally:
-            self._firing -= 1
+    def _judge(self, logged: SerfEvent, handled: bool) -> Receipt:  # noqa: FBT001 - as `judges`
+        """Give this agent's receipt for an event. That of a repeat is the first copy's."""
+        if logged.cursor is None:
+            is_for_us = False
+            with suppress(WireError, EventError):
+                is_for_us = self.read(logged) is not None
+            if not is_for_us:
+                return Receipt(ReceiptState.FILTERED)
+        if not handled:
+            return Receipt(ReceiptState.RECEIVED)
+        shown = logged if logged.cursor else self._ids.delivered_copy(logged)
+        return self.outcome_of(shown) if shown else Receipt(ReceiptState.FAILED)
 
     def _hides(self, received: SerfEvent) -> bool:
-        """Whether an event is internal, damaged or meant for other agents."""
+        """Whether an event is internal, damaged, a repeat or meant for other agents."""
         name = received.name
         if not name.startswith(INTERNAL_PREFIX):
             return False
+        if self._ids.is_repeat(received):
+            return True
         if name == NEW_LEADER:
             self._on_new_leader()
         elif not name.startswith(EVENT_PREFIX):
@@ -134,7 +102,7 @@ class UserEvents:
         except (WireError, EventError) as error:
             log.warning("event dropped name=%s error=%s", Value(name), Value(error))
             return True
-        if event is not None and len(self._decoded) < RING_SIZE:
+        if event is not None and not received.large and len(self._decoded) < RING_SIZE:
             self._decoded[received.ltime, name, received.payload] = event
         return event is None
 
@@ -142,7 +110,7 @@ class UserEvents:
         """Copy the log's entries of this start to the list, until the cluster closes."""
         async with self.cluster.subscribe(after=self.cluster.feed.start) as entries:
             async for entry in entries:
-                if isinstance(entry, SerfEvent):
+                if isinstance(entry, SerfEvent) and not entry.large:
                     self._receive(entry)
                 elif isinstance(entry, EventsMissed | Gap):
                     if isinstance(entry, Gap):

@@ -16,8 +16,6 @@ from agent.http.reading import WAIT
 from agent.secrets.credentials import digest
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
     from agent.forward.cache import Fetch
     from agent.http.endpoint import Route
 
@@ -44,10 +42,8 @@ def is_cached(route: Route, call: Call) -> bool:
     return wants and not call.hops and call.agent.config.http_config.use_cache
 
 
-async def answer_cached(
-    route: Route, call: Call, dispatch: Callable[[Call], Awaitable[Answer]]
-) -> Answer:
-    """Answer from the cache, which sends the request without ``?cached`` through `dispatch`.
+async def answer_cached(route: Route, call: Call) -> Answer:
+    """Answer from the cache, which sends the request again without ``?cached``.
 
     Raises:
         HttpError: 400 with Consul's text.
@@ -59,7 +55,7 @@ async def answer_cached(
     if route.blocks:  # Consul serves these during an outage, whatever the header says
         freshness = freshness._replace(stale_if_error=inf)
     cache, target = call.agent.cache, _plain_target(call)
-    fetch, key = _fetcher(call, target, dispatch), await _key(route, call, target)
+    fetch, key = _fetcher(call, target), await _key(route, call, target)
     if route.blocks and (query := blocking(call.parameters, default=WAIT)).index:
         answer, age = await cache.wait(key, fetch, query.index, query.wait)
         if (current := await _key(route, call, target)) != key:  # its rights changed meanwhile
@@ -86,9 +82,9 @@ async def _key(route: Route, call: Call, target: str) -> str:
     return f"{digest(call.token).hex()} {rights} {target}"
 
 
-def _fetcher(call: Call, target: str, dispatch: Callable[[Call], Awaitable[Answer]]) -> Fetch:
+def _fetcher(call: Call, target: str) -> Fetch:
     """Return a function that repeats the request, also after its client has gone."""
-    agent, token, from_client = call.agent, call.token, call.from_client
+    agent, token, from_client, dispatch = call.agent, call.token, call.from_client, call.dispatch
     headers = {TOKEN_HEADER: token} if token_of(call.parameters, call.headers) else {}
 
     async def fetch(index: int, wait: float) -> Answer:

@@ -35,7 +35,7 @@ from agent.http.access import OPEN, run_authorized
 from agent.http.access_log import redact
 from agent.http.answers import Renderer
 from agent.http.cached import answer_cached, is_cached
-from agent.http.endpoint import NOTHING, Forwards
+from agent.http.endpoint import EVERY_DATACENTER, NOTHING, Forwards
 from agent.http.error_responses import HttpError
 from agent.http.guard import Caller, Guard
 from agent.http.query import blocking, check_scope, parse_parameters, token_of
@@ -108,11 +108,11 @@ class Dispatcher:
         """Answer a request. Exceptions become the error responses that Consul gives.
 
         Args:
-            call: the request. Its `monitor`, `rest` and `parameters` are filled in here.
+            call: the request. Its `monitor`, `dispatch`, `rest` and `parameters` are filled in here.
             caller: the client, if the request came through the HTTP interface.
             unsealed: another agent forwarded the request without sealing it.
         """
-        call.monitor = self._monitor
+        call.monitor, call.dispatch = self._monitor, self.dispatch
         try:
             target = self._checked_target(call, caller)
             route, call.rest = self.router.find(target)
@@ -166,7 +166,7 @@ class Dispatcher:
         if route.check is not None:
             route.check(call)
         if call.parameters and (
-            (route.blocks and call.waits) or (route.blocks_on_wait and call.get("wait"))
+            (route.blocks and call.waits) or (route.waits and route.waits(call))
         ):
             with self._gate.blocking_slot():
                 return await self._serve(route, call)
@@ -200,7 +200,7 @@ class Dispatcher:
     async def _serve(self, route: Route, call: Call) -> Answer:
         try:
             if is_cached(route, call):
-                return await answer_cached(route, call, self.dispatch)
+                return await answer_cached(route, call)
             return await self._handle_or_forward(route, call)
         except GossipError as error:
             answer = _error_answer(error)
@@ -238,6 +238,8 @@ class Dispatcher:
         """Return the datacenter that a request is for."""
         if route.forwards is Forwards.ACL:
             return self._agent.config.acl_datacenter
+        if route.fans_out and call.get("dc") == EVERY_DATACENTER:
+            return self._agent.config.datacenter
         named = route.datacenter(await call.read_body(route.max_body)) if route.datacenter else ""
         return named or call.get("dc") or self._agent.config.datacenter
 
@@ -277,7 +279,7 @@ class Dispatcher:
         return None
 
     async def _forward(self, route: Route, call: Call, datacenter: str, server: str = "") -> Answer:
-        wait = 0.0
+        wait = route.waits(call) if route.waits else 0.0
         if route.blocks:
             query = blocking(call.parameters)  # rejects invalid parameters before forwarding
             wait = query.wait if query.index else 0.0

@@ -20,16 +20,28 @@ if TYPE_CHECKING:
 
     from agent.acl.rights import Rights
     from agent.agent import Agent
+    from agent.forward.messages import Answer
     from agent.http.access import Access
     from agent.http.filters.fields import Fields
     from agent.monitoring.monitor import Monitor
 
-__all__ = ["NOTHING", "Call", "Forwards", "Methods", "Paced", "Reply", "Route", "Rows"]
+__all__ = [
+    "EVERY_DATACENTER",
+    "NOTHING",
+    "Call",
+    "Forwards",
+    "Methods",
+    "Paced",
+    "Reply",
+    "Route",
+    "Rows",
+]
 
 T = TypeVar("T")
 
 NOTHING: Final = object()
 """The data of a reply without a body; None is JSON's null."""
+EVERY_DATACENTER: Final = "*"
 
 
 class Methods(enum.Enum):
@@ -118,6 +130,7 @@ class Call:
         paced: set with `matches`. Runs the work that applies it; see `agent.http.filters.pacing`.
         rights: the rights of the request's token; None while ACLs are off.
         shows: the predicate for items that the token may see; None allows all.
+        dispatch: answers another request, as the listener of this one would.
     """
 
     agent: Agent
@@ -135,6 +148,7 @@ class Call:
     rights: Rights | None = None
     shows: Callable[[Any], bool] | None = None
     monitor: Monitor = field(init=False)
+    dispatch: Callable[[Call], Awaitable[Answer]] = field(init=False)
 
     @property
     def token(self) -> str:
@@ -239,7 +253,9 @@ class Route:
         secret: the request or answer contains keys, so a forwarded request must be sealed.
         check: validates a request before it is forwarded or handled. Raises `HttpError` or
             `GossipError`.
-        blocks_on_wait: the route has no index, and blocks if ``?wait=`` is given.
+        waits: for a route that blocks without an index: the seconds that a request may wait, or 0.
+            Unlike other writes, such a request ends if its client disconnects.
+        fans_out: the handler serves ``?dc=*`` on this agent.
         writes: the route changes state, or reveals secrets and is guarded as if it did.
     """
 
@@ -260,7 +276,8 @@ class Route:
     filters: Fields | None = None
     secret: bool = False
     check: Callable[[Call], None] | None = None
-    blocks_on_wait: bool = False
+    waits: Callable[[Call], float] | None = None
+    fans_out: bool = False
     writes: bool = field(init=False)
 
     def __post_init__(self) -> None:

@@ -17,6 +17,7 @@ from agent.events.cursors import Place
 from agent.logs.lines import Value
 from agent.model.event_filters import USER
 from agent.model.watches import EVENT, POOL, HttpHandler, ScriptHandler
+from agent.watches.outcomes import FAILED, RECEIVED, RUNNING, Outcomes
 from gossip.consul_events import fired_event
 from gossip.events import EventsMissed, UserEvent
 
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from agent.model.watches import Plan
     from gossip.api.event_feed import EventFeed
     from gossip.consul_events import FiredEvent
+    from gossip.wire.receipt import Receipt
 
 __all__ = ["EventReader", "Taken", "identity_of", "warn_missed"]
 
@@ -74,8 +76,11 @@ class EventReader:
         self.missed = 0
         self.again: list[Taken] | None = None
         self.delayed: list[Taken] = []
+        self._outcomes = Outcomes(first)
+        self._closed_at: int | None = None
         if cursor.place is not None:
             self._resume(cursor.place)
+            self._resume_outcomes()
         if self.again is None:
             cursor.save(self._place(), 0.0)
 
@@ -85,6 +90,7 @@ class EventReader:
 
     def __exit__(self, *_exception: object) -> None:
         self._feed.listeners.discard(self.wake)
+        self._closed_at = self.end
         if self._cursor.is_deleted and (place := self._cursor.place):
             waiting = sum(1 for _ in self._between(place.after, self.end))
             lost = place.running + place.delayed + waiting
@@ -105,6 +111,8 @@ class EventReader:
             if isinstance(entry, UserEvent):
                 self._position += 1
                 if taken := self._wanted(self._position, entry):
+                    if self._coalesces(entry):
+                        self._outcomes.delay(taken.event.name, taken.position)
                     return taken
                 continue
             self._position = feed.position(entry.cursor or "") or 0
@@ -122,12 +130,26 @@ class EventReader:
 
     def rest(self) -> None:
         """Save the progress, when each taken event is handled, delayed or not for this handler."""
+        self._outcomes.settled = self._position
         self._cursor.save(self._place(), SKIP_DELAY)
 
-    async def run(self, events: Sequence[Taken], handle: Callable[[int], Awaitable[bool]]) -> None:
+    def outcome_of(self, logged: UserEvent) -> Receipt:
+        """Return how this handler fared with an event of the log."""
+        position = self._feed.position(logged.cursor or "") or 0
+        taken, closed_at = self._wanted(position, logged), self._closed_at
+        if taken is None or (closed_at is not None and position > closed_at):
+            return RECEIVED
+        found = self._outcomes.of(
+            position, taken.event.name, is_coalescable=self._coalesces(logged)
+        )
+        return FAILED if found == RUNNING and closed_at is not None else found
+
+    async def run(
+        self, events: Sequence[Taken], handle: Callable[[int], Awaitable[Receipt]]
+    ) -> None:
         """Run the handler for some events. Every run passes here, with its range and outcome.
 
-        `handle` gets the number of losses, and returns whether the handler succeeded.
+        `handle` gets the number of losses, and returns the handler's outcome.
         """
         cursor, missed, before = self._cursor, self.missed, self._cursor.place
         after = events[0].position - 1 if events else self._position
@@ -143,10 +165,30 @@ class EventReader:
             if cursor.place is begun and before is not None:  # the handler has not started
                 cursor.save(before, 0.0)
             raise
-        succeeded = await handle(missed)
-        log.debug("run ended after=%d events=%d succeeded=%s", after, len(events), succeeded)
+        outcome = await handle(missed)
+        log.debug("run ended after=%d events=%d outcome=%s", after, len(events), outcome.state)
+        self._note_outcome(events, outcome)
         self.missed, self.again, self._repeats = 0, None, 0
         cursor.save(self._place(), END_DELAY)
+
+    def _coalesces(self, logged: UserEvent) -> bool:
+        return logged.coalesce and self._plan.kind == POOL
+
+    def _note_outcome(self, events: Sequence[Taken], outcome: Receipt) -> None:
+        outcomes, names = self._outcomes, [taken.event.name for taken in events]
+        outcomes.settled = self._position
+        if events and self._coalesces(events[0].logged):
+            is_last = all(taken.event.name != names[0] for taken in self.delayed)
+            outcomes.add_coalesced(names[0], outcome, is_last=is_last)
+        elif events:
+            outcomes.add(events[0].position, events[-1].position, names, outcome)
+
+    def _resume_outcomes(self) -> None:
+        outcomes = self._outcomes
+        outcomes.forgotten = self._position
+        outcomes.settled = self.again[0].position - 1 if self.again else self._position
+        for taken in self.delayed:
+            outcomes.delay(taken.event.name, taken.position)
 
     def _place(self) -> Place:
         cursor, delayed = self._feed.cursor, self.delayed

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from agent.watches.event_reader import EventReader, Taken
+    from gossip.wire.receipt import Receipt
 
     Shows: TypeAlias = Callable[[str], bool]
     """Tells whether a token may read the events with a name."""
@@ -33,7 +34,7 @@ BURST = 20
 async def watch_events(
     reader: EventReader,
     rights: Callable[[], Awaitable[Shows]],
-    handle: Callable[[News], Awaitable[bool]],
+    handle: Callable[[News], Awaitable[Receipt]],
     *,
     idempotent: bool,
 ) -> None:
@@ -44,7 +45,7 @@ async def watch_events(
     index, is_first = event_index(()), True
     clock, next_at = asyncio.get_running_loop().time, -math.inf
 
-    async def run(missed: int) -> bool:
+    async def run(missed: int) -> Receipt:
         return await handle(News(index, None, b"[%b]\n" % b",".join(parts), missed))
 
     while True:

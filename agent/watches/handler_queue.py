@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from agent.model.watches import Plan
     from agent.watches.event_reader import EventReader, Taken
     from agent.watches.serf_handlers import Invocation
+    from gossip.wire.receipt import Receipt
 
 __all__ = ["HandlerQueue"]
 
@@ -37,7 +38,7 @@ class HandlerQueue:
         self,
         plan: Plan,
         reader: EventReader | None,
-        handle: Callable[[Invocation], Awaitable[bool]],
+        handle: Callable[[Invocation], Awaitable[Receipt]],
     ) -> None:
         self._plan = plan
         self._reader = reader
@@ -100,7 +101,7 @@ class HandlerQueue:
             taken = reader.delayed.pop(0)
             await reader.run([taken], partial(self._handle_event, taken))
 
-    async def _handle_event(self, taken: Taken, missed: int) -> bool:
+    async def _handle_event(self, taken: Taken, missed: int) -> Receipt:
         event = taken.event
         return await self._handle(user_event(event.name, event.ltime, event.payload, missed))
 

@@ -19,6 +19,7 @@ from agent.pools import witnesses
 from agent.process.captured import MAX_OUTPUT, Tail
 from agent.watches.event_reader import warn_missed
 from agent.watches.handler_queue import HandlerQueue
+from agent.watches.outcomes import FAILED
 from agent.watches.script import run_logged
 from agent.watches.serf_handlers import member_event, query
 from gossip.errors import GossipError
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     from agent.watches.event_reader import EventReader
     from agent.watches.serf_handlers import Invocation
     from gossip.aio import Cluster
+    from gossip.wire.receipt import Receipt
 
 __all__ = ["PoolEvents"]
 
@@ -47,11 +49,11 @@ class PoolEvents:
     """Runs the programs that handle the events and queries of an agent's pool.
 
     The cluster must be started before the first plan runs. `count` awaits a handler, and records
-    and returns whether it succeeded.
+    and returns its outcome.
     """
 
     def __init__(
-        self, cluster: Cluster, count: Callable[[Awaitable[bool]], Awaitable[bool]]
+        self, cluster: Cluster, count: Callable[[Awaitable[Receipt]], Awaitable[Receipt]]
     ) -> None:
         self._cluster = cluster
         self._count = count
@@ -83,7 +85,7 @@ class PoolEvents:
                         queue.end_burst()
             handling.cancel()
 
-    async def _handle(self, plan: Plan, call: Invocation) -> bool:
+    async def _handle(self, plan: Plan, call: Invocation) -> Receipt:
         return await self._count(self._run(plan, call, Tail()))
 
     def _events(self) -> MergedEvents:
@@ -116,23 +118,22 @@ class PoolEvents:
     async def _answer(self, plan: Plan, call: Invocation, asked: QueryReceived) -> None:
         await self._count(self._run_and_respond(plan, call, asked))
 
-    async def _run_and_respond(self, plan: Plan, call: Invocation, asked: QueryReceived) -> bool:
+    async def _run_and_respond(self, plan: Plan, call: Invocation, asked: QueryReceived) -> Receipt:
         output = _Answer()
-        if not await self._run(plan, call, output):
-            return False
-        if not output.total:
-            return True
+        outcome = await self._run(plan, call, output)
+        if not (outcome.state.is_good and output.total):
+            return outcome
         try:
             if output.total > MAX_OUTPUT:
                 raise GossipError(f"the program printed {output.total} bytes")
             await self._cluster.respond(asked, output.data)
         except GossipError as error:
             log.warning("query not answered name=%s error=%s", Value(asked.name), Value(error))
-            return False
-        return True
+            return FAILED
+        return outcome
 
-    async def _run(self, plan: Plan, call: Invocation, output: Tail) -> bool:
-        """Run a plan's program, log its output, and return whether it succeeded."""
+    async def _run(self, plan: Plan, call: Invocation, output: Tail) -> Receipt:
+        """Run a plan's program, log its output, and return its outcome."""
         assert isinstance(plan.handler, ScriptHandler)  # noqa: S101 - see `agent.model.watches`
         what = f"{call.kind}:{call.name}" if call.name else call.kind
         env = call.environment(self._cluster.local_member())

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from agent.logs.lines import Value
 from agent.process.captured import Tail
 from agent.process.programs import run_program
+from gossip.wire.receipt import Receipt, ReceiptState
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -30,7 +31,7 @@ _LINES = {
 }
 
 
-async def run_handler(handler: ScriptHandler, news: News) -> bool:
+async def run_handler(handler: ScriptHandler, news: News) -> Receipt:
     """Run a watch's handler with the result on stdin and its index in ``CONSUL_INDEX``."""
     subject = "watch", handler.args[0]
     return await run_logged(subject, handler.args, Tail(), news.data, news.environment)
@@ -42,15 +43,15 @@ async def run_logged(
     output: Tail,
     stdin: bytes,
     env: Mapping[str, str],
-) -> bool:
-    """Return whether a program succeeded. `subject` is ``watch`` or ``event``, and a name."""
+) -> Receipt:
+    """Return how a program fared. `subject` is ``watch`` or ``event``, and a name."""
     (cannot_run, failed, said), name = _LINES[subject[0]], Value(subject[1])
     try:
         code = await run_program(args, output, stdin=stdin, env=env)
     except (OSError, RuntimeError, ValueError) as error:  # out of threads, or NUL in a name
         log.error(cannot_run, name, getattr(error, "strerror", None) or Value(error))
-        return False
+        return Receipt(ReceiptState.FAILED)
     if code:
         log.error(failed, name, code)
     log.debug(said, name, Value(output.captured()))
-    return code == 0
+    return Receipt(ReceiptState.FAILED if code else ReceiptState.HANDLED, code)

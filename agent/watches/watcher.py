@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import Counter
+from collections import Counter, deque
+from contextlib import contextmanager
 from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple, assert_never
@@ -21,6 +22,7 @@ from agent.net.dial import Dialer
 from agent.net.names import Names
 from agent.watches.event_reader import EventReader, identity_of
 from agent.watches.event_watch import watch_events
+from agent.watches.outcomes import RECEIVED, RUNNING, worst
 from agent.watches.pool_events import PoolEvents
 from agent.watches.progress import AnswerError, Progress, retry_delay
 from agent.watches.script import run_handler
@@ -29,7 +31,7 @@ from gossip.errors import GossipError
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable
+    from collections.abc import Awaitable, Callable, Iterable, Iterator
     from pathlib import Path
 
     from agent.events.cursors import Cursor
@@ -38,6 +40,8 @@ if TYPE_CHECKING:
     from agent.model.watches import Plan
     from agent.watches.event_watch import Shows
     from agent.watches.progress import News
+    from gossip.events import UserEvent
+    from gossip.wire.receipt import Receipt
 
 __all__ = ["Watches"]
 
@@ -51,6 +55,8 @@ MAX_DIGITS = 20
 """The length of the largest 64-bit index."""
 MAX_SHOWN = 200
 """Bytes of an error response to log."""
+MAX_REMOVED = 16
+"""Readers of removed plans that are kept, for the receipts of the events that they had."""
 
 
 class _Running(NamedTuple):
@@ -89,6 +95,10 @@ class Watches:
         self._handling = 0
         self._closed = False
         self._tasks = Tasks(log)
+        self._readers: dict[Cursor, EventReader] = {}
+        self._removed: deque[EventReader] = deque(maxlen=MAX_REMOVED)
+        if user_events is not None:
+            user_events.outcome_of = self._outcome_of
 
     async def open(self) -> None:
         """Load the cursors of the previous start."""
@@ -149,14 +159,23 @@ class Watches:
         elif cursor is None:
             await self._pool.handle_all(plan, None)
         else:
-            with self._reader(plan, cursor, from_start=from_start) as reader:
+            with self._reading(plan, cursor, from_start=from_start) as reader:
                 if plan.kind == EVENT:
                     rights, handle = partial(self._rights, plan), partial(self._handle, plan)
                     await watch_events(reader, rights, handle, idempotent=plan.idempotent)
                 else:
                     await self._pool.handle_all(plan, reader)
 
-    def _reader(self, plan: Plan, cursor: Cursor, *, from_start: bool) -> EventReader:
+    def _outcome_of(self, logged: UserEvent) -> Receipt:
+        """Return how the handlers fared with an event of the log."""
+        is_changing = any(one.cursor and one.cursor not in self._readers for one in self._running)
+        if self._starting or self._closed or is_changing:
+            return RUNNING
+        readers = (*self._readers.values(), *self._removed)
+        return worst(reader.outcome_of(logged) for reader in readers)
+
+    @contextmanager
+    def _reading(self, plan: Plan, cursor: Cursor, *, from_start: bool) -> Iterator[EventReader]:
         """Make a reader. A watch that a reload adds begins with the list, a handler at the end."""
         feed = self._feed
         assert feed is not None  # noqa: S101 - see `_run`
@@ -164,7 +183,14 @@ class Watches:
         if not from_start:
             listed = RING_SIZE if plan.kind == EVENT else 0
             first = max(first, (feed.position(feed.end) or 0) - listed)
-        return EventReader(feed, cursor, plan, first)
+        with EventReader(feed, cursor, plan, first) as reader:
+            self._readers[cursor] = reader
+            try:
+                yield reader
+            finally:
+                self._removed.append(reader)
+                if self._readers.get(cursor) is reader:  # a changed plan may have taken the cursor
+                    del self._readers[cursor]
 
     async def _rights(self, plan: Plan) -> Shows:
         """Find which events a watch may read. Its events wait while the token is refused."""
@@ -209,27 +235,27 @@ class Watches:
             return progress.answered(index, answer.body, elapsed)
         return await asyncio.to_thread(progress.answered, index, answer.body, elapsed)
 
-    async def _handle(self, plan: Plan, news: News) -> bool:
+    async def _handle(self, plan: Plan, news: News) -> Receipt:
         match plan.handler:
             case ScriptHandler() as handler:
                 return await self._count(run_handler(handler, news))
             case HttpHandler() as handler:
                 return await self._count(call_handler(self._dialer, handler, news))
             case None:
-                return True
+                return RECEIVED
             case _:
                 assert_never(plan.handler)
 
-    async def _count(self, handling: Awaitable[bool]) -> bool:
-        """Await a handler, and count and return whether it succeeded."""
+    async def _count(self, handling: Awaitable[Receipt]) -> Receipt:
+        """Await a handler, and count and return its outcome."""
         self._counts["handled"] += 1
         self._handling += 1
         try:
-            succeeded = await handling
+            outcome = await handling
         finally:
             self._handling -= 1
-        self._counts["handlers_failed"] += not succeeded
-        return succeeded
+        self._counts["handlers_failed"] += not outcome.state.is_good
+        return outcome
 
 
 def _index_of(answer: Answer) -> int:

@@ -16,12 +16,14 @@ from agent.net.dial import ClientTls, DialError
 from agent.net.http_client import AnswerError, Request, send
 from agent.process.captured import Tail
 from agent.secrets.in_urls import url_secrets
+from agent.watches.outcomes import FAILED, HANDLED
 from agent.watches.progress import MISSED_HEADER
 
 if TYPE_CHECKING:
     from agent.model.watches import HttpHandler
     from agent.net.dial import Dialer
     from agent.watches.progress import News
+    from gossip.wire.receipt import Receipt
 
 __all__ = ["call_handler"]
 
@@ -31,8 +33,8 @@ MAX_BODY = 1024 * 1024
 """Maximum bytes of a response body to read."""
 
 
-async def call_handler(dialer: Dialer, handler: HttpHandler, news: News) -> bool:
-    """Send the result, log the response, and return whether its status was 2xx."""
+async def call_handler(dialer: Dialer, handler: HttpHandler, news: News) -> Receipt:
+    """Send the result, log the response, and return the outcome. Only 2xx is a success."""
     where = Value(urlsplit(handler.url).hostname)  # the rest of a URL may hold secrets
     try:
         async with asyncio.timeout(handler.timeout):
@@ -44,11 +46,11 @@ async def call_handler(dialer: Dialer, handler: HttpHandler, news: News) -> bool
     else:
         if 200 <= status < 300:
             log.debug("watch handler said host=%s output=%s", where, Value(output))
-            return True
+            return HANDLED
         log.error("watch handler failed host=%s status=%d output=%s", where, status, Value(output))
-        return False
+        return FAILED
     log.error("watch handler not reached host=%s error=%s", where, Value(reason))
-    return False
+    return FAILED
 
 
 async def _send(dialer: Dialer, handler: HttpHandler, news: News) -> tuple[int, str]:

@@ -13,9 +13,10 @@ from gossip.errors import GossipError
 from gossip.events import EventsMissed, UserEvent
 from gossip.serf.event_log.entries import check_cursor
 from gossip.system.waiters import Waiters
+from gossip.wire.receipt import Receipt, ReceiptState
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from gossip.serf.event_log.entries import Entries, Entry, Mark
     from gossip.serf.event_log.log import EventLog
@@ -36,11 +37,14 @@ class EventFeed:
     Attributes:
         hides: set before the cluster starts. It is asked once about each event, and True keeps the
             event from all readers of the log. Other members can still fetch it.
+        judges: set before the cluster starts. It gives this member's receipt for a logged event.
+            Its second argument says whether the sender wants the outcome of handlers.
         listeners: set whenever there are new entries.
     """
 
     def __init__(self) -> None:
         self.hides: Callable[[UserEvent], bool] | None = None
+        self.judges: Callable[[UserEvent, bool], Receipt] | None = None
         self.listeners: set[asyncio.Event] = set()
         self._entries: Entries | None = None
         self._start = 0
@@ -83,6 +87,15 @@ class EventFeed:
         """
         return self._log.read(after, self._until, limit)
 
+    @property
+    def size(self) -> int:
+        """The number of entries that the log has, hidden ones too."""
+        return len(self._log)
+
+    def events(self) -> Iterator[UserEvent]:
+        """Yield the log's events, newest first, hidden and unwritten ones too. Do not await in between."""
+        return self._log.events()
+
     async def wait(self, after: str = "", seconds: float | None = None) -> bool:
         """Wait until `read` has something. Return False after `seconds`, or if the cluster closes."""
         await self._waiters.until(None, lambda: self._closed or bool(self.read(after, 1)), seconds)
@@ -106,6 +119,8 @@ class EventFeed:
         self._start = log.entries.end
         if self.hides is not None:
             log.hides = self._hides
+        if self.judges is not None:
+            log.judges = self._judge
         self._released = log.entries.mark
         self._wake()
 
@@ -115,6 +130,14 @@ class EventFeed:
         except Exception:  # it runs inside the protocol
             logger.exception("the function that hides events failed")
             return False
+
+    def _judge(self, event: UserEvent, handled: bool) -> Receipt:  # noqa: FBT001 - as `judges`
+        try:
+            assert self.judges is not None  # noqa: S101 - see `open`
+            return self.judges(event, handled)
+        except Exception:  # it runs inside the protocol
+            logger.exception("the function that gives receipts failed")
+            return Receipt(ReceiptState.FAILED)
 
     def release(self, mark: Mark) -> None:
         """Show the entries up to a mark."""

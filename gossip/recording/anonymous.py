@@ -24,6 +24,8 @@ from gossip.swim.exchange import TIMED_OUT
 from gossip.wire import serf
 from gossip.wire.address import format_address, is_usable
 from gossip.wire.messages import Ack, UserMessage, decode_message
+from gossip.wire.receipt import Receipt
+from gossip.wire.user_event import CONSUL_PREFIX
 from gossip.wire.values import decode_filter
 
 if TYPE_CHECKING:
@@ -74,6 +76,8 @@ class Anonymizer:
 
     def _value(self, name: str, value: Any) -> Any:
         match value:
+            case Receipt():
+                return value
             case str():
                 return self._text(value)
             case bytes():
@@ -132,8 +136,9 @@ class Anonymizer:
     def _new_text(self, text: str) -> str:
         if text in _WORDS:
             return text
-        if text.startswith(INTERNAL_PREFIX):
-            return INTERNAL_PREFIX + self._token(text.removeprefix(INTERNAL_PREFIX))
+        for prefix in (INTERNAL_PREFIX, CONSUL_PREFIX):  # the core reads these
+            if text.startswith(prefix):
+                return prefix + self._token(text.removeprefix(prefix))
         try:
             return format_address(self._ip(ip_address(text).packed), 1)[0]
         except ValueError:

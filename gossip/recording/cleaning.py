@@ -20,6 +20,7 @@ from gossip.wire.keyring import decode_key, encode_key
 from gossip.wire.limits import STREAM_SLICE
 from gossip.wire.messages import Message, PushPull, UserMessage, decode_message
 from gossip.wire.pull import Announce, PullAnswer, PullRequest
+from gossip.wire.receipt import ReceiptAnswer, ReceiptQuestion
 
 if TYPE_CHECKING:
     from gossip.recording.format import Effect, Step
@@ -36,7 +37,7 @@ _PUBLIC = {
     "PacketCodec.label_bytes", "PacketCodec.label_header",
     "StreamCodec.label_bytes", "StreamCodec.label_header", "PoolCoordinates._payload",
     "EventLog._seed", "Runs.advertised", "Runs._remembered", "Runs._by_age", "Ordering.holes",
-    "Ordering._own_run", "UserEvent.run", "EventsMissed.run",
+    "Ordering._own_run", "UserEvent.run", "EventsMissed.run", "Tally.subject",
 }  # fmt: skip
 _INVALID = b"\xc1"
 """Neither a message type nor the start of a msgpack value."""
@@ -119,7 +120,7 @@ class Cleaner:
                     for event in message.events:
                         event.payload = self._payload(event.payload)
                     return message.encode()
-                case PullRequest() | Announce():
+                case PullRequest() | Announce() | ReceiptQuestion() | ReceiptAnswer():
                     return message.encode()
         except WireError:
             pass

@@ -11,6 +11,7 @@ A failure never reaches the node. While the recorder is paused, its earlier step
 from __future__ import annotations
 
 import logging
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -21,6 +22,8 @@ from gossip.recording.checkpoint import capture
 from gossip.recording.format import ADDRESS_INPUTS
 from gossip.recording.ring import Ring
 from gossip.wire.messages import Message, UserMessage
+from gossip.wire.pull import PullAnswer
+from gossip.wire.serf import decode_serf
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -31,6 +34,7 @@ if TYPE_CHECKING:
     from gossip.serf.node import Node
     from gossip.swim.exchange import Exchange
     from gossip.wire.address import Address
+    from gossip.wire.receipt import Receipt, Subject
     from gossip.wire.stream import StreamReader
 
     _Arguments = Callable[..., tuple[Any, ...]]
@@ -45,6 +49,8 @@ QUIET_TIME = 0.15
 """Seconds until the next timer that suit a checkpoint. A late timer would count as a stall."""
 BATCH = 64
 """Packets and timeouts that are encoded together."""
+LARGE = 16 << 10
+"""Bytes beyond which only the length of a payload is kept. Its content would flush the ring."""
 
 _OTHER_INPUTS: dict[str, _Arguments] = {
     **dict.fromkeys(("leave", "event_pause", "close_queries"), lambda now: (now,)),
@@ -52,9 +58,13 @@ _OTHER_INPUTS: dict[str, _Arguments] = {
     "join": lambda addresses, now, ignore_old=True: (now, addresses, ignore_old),
     "join_members": lambda peers, now, **_: (now, peers),
     "force_leave": lambda name, now, prune=False, **_: (now, name, prune),
-    "user_event": lambda name, payload, now, coalesce=True, at=0.0: (
-        now, name, payload, coalesce, at
+    "user_event": lambda name, payload, now, coalesce=True, at=0.0, large=False: (
+        now, name, len(payload) if len(payload) > LARGE else payload, coalesce, at, large
     ),
+    "ask_receipts": lambda subject, timeout, now, **_: (
+        now, int.from_bytes(subject[0]), *subject[1:], timeout
+    ),
+    "close_receipts": lambda number, now: (now, number),
     "query": lambda q, now, **_: (
         now, q.name, q.payload, q.nodes, q.tags, q.request_ack, q.relay_factor, q.timeout
     ),
@@ -124,6 +134,7 @@ class Recorder:
         self._tap_packets(membership)
         _tap(membership, "dial", self._dial)
         _tap(membership, "accept", self._accept)
+        _tap(node.receipts, "own_receipt", self._own_receipt)
         self._tap_frequent(node)
         self._tap_inputs(node, 0, _OTHER_INPUTS)
         self._checkpoint()
@@ -258,11 +269,16 @@ class Recorder:
             raise
         if message is not None and not self.paused:
             try:
-                encode = message.encode_stream if type(message) is UserMessage else message.encode
-                self._note("stream", encode(), reader.sealed, getattr(message, "skipped", 0))
+                data = _without_large(message) if type(message) is UserMessage else message.encode()
+                self._note("stream", data, reader.sealed, getattr(message, "skipped", 0))
             except Exception as error:  # noqa: BLE001 - must not reach the node
                 self._pause(error)
         return message
+
+    def _own_receipt(self, find: Callable[[Subject], Receipt], subject: Subject) -> Receipt:
+        receipt = find(subject)
+        self._note("receipt", receipt.state.value, receipt.exit)
+        return receipt
 
     def _dial(self, dial: Callable[[Exchange], None], exchange: Exchange) -> None:
         self._note("dial", type(exchange).__name__, exchange.address, self._follow(exchange))
@@ -284,6 +300,18 @@ class Recorder:
         reader: Any = exchange.reader
         reader.read = _weakly(self._read, reader)
         return self._last_number
+
+
+def _without_large(message: UserMessage) -> bytes:
+    """Encode a TCP message, with zeros for the payloads of large events."""
+    with suppress(WireError):
+        answer = decode_serf(message.payload) if len(message.payload) > LARGE else None
+        if type(answer) is PullAnswer and any(len(e.payload) > LARGE for e in answer.events):
+            for event in answer.events:
+                if len(event.payload) > LARGE:
+                    event.payload = bytes(len(event.payload))
+            message = UserMessage(answer.encode())
+    return message.encode_stream()
 
 
 def _weakly(function: Callable[..., Any], owner: object) -> Callable[..., Any]:

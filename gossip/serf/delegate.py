@@ -19,6 +19,7 @@ from gossip.serf.members import describe_member
 from gossip.swim.members import Status
 from gossip.wire.address import join_host_port
 from gossip.wire.pull import Announce, PullRequest
+from gossip.wire.receipt import ReceiptAnswer, ReceiptQuestion
 from gossip.wire.serf import (
     JoinIntent,
     LeaveIntent,
@@ -117,8 +118,19 @@ class SerfDelegate:
                 node.queries.forward(message, sealed=sealed)
             case QueryResponse():
                 node.query_manager.receive(message, now, source=source, sealed=sealed)
+            case _:
+                self._receive_ours(message, now)
+
+    def _receive_ours(self, message: object, now: float) -> None:
+        """Dispatch a datagram that only this software sends."""
+        node = self._node
+        match message:
             case Announce():
                 node.user_events.pulls.see(message.sender, message.digest, now)
+            case ReceiptQuestion():
+                node.receipts.answer(message)
+            case ReceiptAnswer():
+                node.receipts.receive(message, now)
             case _:
                 node.stats["messages_unexpected_serf"] += 1
 

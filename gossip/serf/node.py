@@ -5,7 +5,7 @@
     handle_timeout                   take_dials    exchanges to open TCP connections for
     join, leave, force_leave,        take_events   events for the application
     user_event, query, respond,      take_notices  lines for the operator's log
-    set_tags                         next_timeout  when to call handle_timeout
+    ask_receipts, set_tags           next_timeout  when to call handle_timeout
 
 Inputs never raise because of what came from the network. `now` is the driver's monotonic time in
 seconds; inside, local time is used (see `gossip.swim.clock`).
@@ -21,6 +21,7 @@ from gossip.serf.coalesce import Coalescer
 from gossip.serf.conflict import NameConflict
 from gossip.serf.delegate import SerfDelegate
 from gossip.serf.event_log.log import EventLog
+from gossip.serf.event_log.receipts import ReceiptDesk, Tally
 from gossip.serf.incoming_queries import Queries
 from gossip.serf.intents import Intents
 from gossip.serf.key_queries import KeyChange, KeyQueries
@@ -55,6 +56,7 @@ if TYPE_CHECKING:
     from gossip.swim.exchange import Exchange
     from gossip.wire.address import Address
     from gossip.wire.keyring import Keyring
+    from gossip.wire.receipt import Subject
 
 __all__ = ["Node"]
 
@@ -180,6 +182,7 @@ class Node:
             },
         )
         self.user_events = UserEvents(self, requests)
+        self.receipts = ReceiptDesk(self)
         self._departure: Departure | None = None
         now = self.enter(now)
         self._rejoin: Rejoin | None = None
@@ -296,14 +299,39 @@ class Node:
         return self.user_events.pause(self.enter(now))
 
     def user_event(
-        self, name: str, payload: bytes, now: float, *, coalesce: bool = True, at: float = 0.0
+        self,
+        name: str,
+        payload: bytes,
+        now: float,
+        *,
+        coalesce: bool = True,
+        at: float = 0.0,
+        large: bool = False,
     ) -> int:
         """Fire a user event; returns its Lamport time. `at` is the Unix time, for display.
+
+        `large` permits a payload beyond the limit of gossip.
 
         Raises:
             LimitError: it is too large; the clock has not moved.
         """
-        return self.user_events.fire(name, payload, self.enter(now), coalesce=coalesce, at=at)
+        return self.user_events.fire(
+            name, payload, self.enter(now), coalesce=coalesce, at=at, large=large
+        )
+
+    def ask_receipts(
+        self, subject: Subject, timeout: float, now: float, *, on_done: Callable[[float], None]
+    ) -> Tally:
+        """Ask all members what became of an event, for at most `timeout` seconds.
+
+        Raises:
+            LimitError: too many events wait for receipts.
+        """
+        return self.receipts.begin(subject, timeout, self.enter(now), on_done)
+
+    def close_receipts(self, number: int, now: float) -> None:
+        """Stop collecting the receipts of a tally."""
+        self.receipts.close(number, self.enter(now))
 
     def query(
         self,
@@ -327,8 +355,11 @@ class Node:
         self.query_manager.close(open_query, self.enter(now))
 
     def close_queries(self, now: float) -> None:
-        """Close all outgoing queries at shutdown."""
-        self.query_manager.close_all(self.enter(now))
+        """Close all outgoing queries and tallies at shutdown."""
+        now = self.enter(now)
+        self.query_manager.close_all(now)
+        for number in list(self.receipts.tallies):
+            self.receipts.close(number, now)
 
     def respond(self, query: QueryReceived, payload: bytes, now: float) -> None:
         """Answer a query that was delivered to the application.

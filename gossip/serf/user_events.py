@@ -3,6 +3,8 @@
 An event with a stamp is delivered by `gossip.serf.event_log.ordering`, once and in its sender's
 order. For one without, `gossip.serf.ring` detects duplicates and `repair` requests missed ones, as
 far as the ring reaches. Both kinds fill the ring, for the push/pulls of other software.
+
+A *large* event is neither gossiped nor in the ring. Each member that gets it has others pull it.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ from zlib import crc32
 from gossip.errors import LimitError
 from gossip.events import UserEvent
 from gossip.serf.event_log.answers import Answers
+from gossip.serf.event_log.entries import OVERHEAD
 from gossip.serf.event_log.ordering import Ordering, Outcome
 from gossip.serf.event_log.pulls import Pulls
 from gossip.serf.event_log.twins import Twins
@@ -23,7 +26,7 @@ from gossip.serf.ring import MAX_BUFFERED_EVENTS, Verdict
 from gossip.serf.tags import is_capable
 from gossip.swim.members import Status
 from gossip.wire.messages import UserMessage
-from gossip.wire.user_event import stamped
+from gossip.wire.user_event import CONSUL_PREFIX, LARGE_MAX, stamped
 
 if TYPE_CHECKING:
     from gossip.serf.node import Node
@@ -70,7 +73,7 @@ class UserEvents:
         node, log = self._node, self._log
         if log.highest and node.witness(node.event_clock, log.highest):
             for _, entry in log.entries.retained:
-                if type(entry) is UserEvent:
+                if type(entry) is UserEvent and not entry.large:
                     self.twins.is_repeat(entry)
                     node.ring.offer(entry, node.event_clock.time)
             node.ring.min_time = log.highest + 1
@@ -82,33 +85,61 @@ class UserEvents:
             return 0.0
         return self._pacer.pause(now)
 
-    def fire(self, name: str, payload: bytes, now: float, *, coalesce: bool, at: float) -> int:
-        """Fire an event at the Unix time `at`; returns its Lamport time.
+    def fire(
+        self, name: str, payload: bytes, now: float, *, coalesce: bool, at: float, large: bool
+    ) -> int:
+        """Fire an event at the Unix time `at`; returns its Lamport time. `large` only permits.
 
         Raises:
             LimitError: it is too large; the clock has not moved.
         """
-        node = self._node
-        limit = node.config.user_event_size_limit
-        size = len(name.encode("utf-8", "surrogateescape")) + len(payload)
-        if size > limit:
-            raise LimitError(f"user event of {size} bytes exceeds the limit of {limit} bytes")
-        ltime = node.event_clock.upcoming
-        plain = UserEvent(ltime, name, payload, coalesce).encode()
-        if len(plain) > limit:
-            raise LimitError(
-                f"user event of {len(plain)} bytes, encoded, exceeds the limit of {limit} bytes"
-            )
+        node, ltime = self._node, self._node.event_clock.upcoming
+        large = large and self.is_large(name, payload)
+        if not large and (excess := self._excess(UserEvent(ltime, name, payload, coalesce))):
+            raise LimitError(excess)
         node.event_clock.increment()
         stamp = self.ordering.next_stamp(round(at, 3), now)
-        event = stamped(ltime, name, payload, coalesce, stamp)
+        event = stamped(ltime, name, payload, coalesce, stamp, large=large)
         self._store(event, now)
         self.ordering.offer(event, stamp, now, now, is_ours=True)
-        encoded = event.encode()
-        if not self._fits(encoded) and self._has_plain_member():
-            encoded = plain  # capable members may then deliver it out of order
-        node.broadcast(self._queue, encoded, None, now)
+        if not large:
+            encoded = event.encode()
+            if not self._fits(encoded) and self._has_plain_member():
+                # Capable members may then deliver it out of order.
+                encoded = event.encode(with_stamp=False)
+            node.broadcast(self._queue, encoded, None, now)
         return ltime
+
+    def is_large(self, name: str, payload: bytes) -> bool:
+        """Whether the next event is too large for gossip. Raise as `fire` if it cannot be sent."""
+        config, ltime = self._node.config, self._node.event_clock.upcoming
+        if not self._excess(UserEvent(ltime, name, payload, coalesce=False)):
+            return False
+        if excess := self._excess(UserEvent(ltime, name, b"", coalesce=False)):
+            raise LimitError(f"the name alone is too long: {excess}")
+        # The payload of an event in Consul's format also holds its ID, name and filters.
+        wrapping = config.user_event_size_limit if name.startswith(CONSUL_PREFIX) else 0
+        if len(payload) > LARGE_MAX + wrapping:
+            raise LimitError(f"payload of {len(payload)} bytes exceeds the limit of {LARGE_MAX}")
+        if not config.event_retention:
+            raise LimitError("members fetch a large event from the log, but event_retention is 0")
+        if OVERHEAD + len(name) + len(payload) > config.event_log_size - self._log.reserved:
+            raise LimitError(
+                f"a large event must fit the log, but event_log_size is {config.event_log_size}"
+            )
+        if not is_capable(self._node.membership.own.info.meta):
+            raise LimitError("members fetch a large event only if our tags leave room for a mark")
+        return True
+
+    def _excess(self, plain: UserEvent) -> str:
+        """Say how an event exceeds the limit of gossip. Empty if it does not."""
+        limit = self._node.config.user_event_size_limit
+        size = len(plain.name.encode("utf-8", "surrogateescape")) + len(plain.payload)
+        if size > limit:
+            return f"user event of {size} bytes exceeds the limit of {limit} bytes"
+        if (size := len(plain.encode())) > limit:
+            return f"user event of {size} bytes, encoded, exceeds the limit of {limit} bytes"
+        return ""
 
     # Receiving
 
@@ -229,6 +260,8 @@ class UserEvents:
         return verdict is Verdict.NEW
 
     def _store(self, event: UserEvent, now: float) -> Verdict:
+        if event.large:
+            return Verdict.OVER_LIMIT
         verdict = self._node.ring.offer(event, self._node.event_clock.time)
         if verdict is Verdict.NEW:
             self._repair.received(event.ltime, now)
@@ -243,7 +276,7 @@ class UserEvents:
             node.membership.meter.count_event(event.name)
             node.notify(event, now)
         is_small = len(event.name) + len(event.payload) <= SURELY_FITS
-        if not is_small and event.run and not self._fits(event.encode()):
+        if event.large or (not is_small and event.run and not self._fits(event.encode())):
             self.pulls.announce(now)
 
     def _fits(self, encoded: bytes) -> bool:

@@ -26,6 +26,7 @@ from gossip.wire.limits import EVENTS_MAX, PUSH_PULL_NODES_MAX
 from gossip.wire.messages import MessageType, UserMessage, decode_message
 from gossip.wire.packet import PacketCodec
 from gossip.wire.pull import Announce, PullAnswer, PullMessage, PullRequest
+from gossip.wire.receipt import ReceiptAnswer, ReceiptQuestion
 from gossip.wire.serf import Query, QueryResponse, Relay, SerfMessage, SerfType, decode_serf
 from gossip.wire.stream import StreamCodec, StreamReader
 from gossip.wire.user_event import Stamp, read_stamp
@@ -162,7 +163,7 @@ def _stream_message(data: bytes) -> dict[str, Any]:
 
 def _serf(data: bytes) -> dict[str, Any]:
     message = decode_serf(data)
-    if isinstance(message, PullRequest | PullAnswer | Announce):
+    if isinstance(message, PullMessage):
         return {"serf_type": data[0], **_pull(message)}
     described: dict[str, Any] = {"serf_type": data[0], "serf_name": _SERF_NAMES[SerfType(data[0])]}
     if data[0] == SerfType.PUSH_PULL:
@@ -181,10 +182,18 @@ def _pull(message: PullMessage) -> dict[str, Any]:
     body: dict[str, Any]
     match message:
         case PullRequest():
-            heads = {run.hex(): head for run, head in message.heads.items()}
+            heads = {ident.hex(): head for ident, head in message.heads.items()}
             name, body = "pullRequest", {"To": message.to, "Floor": message.floor, "Heads": heads}
         case Announce():
             name, body = "announce", {"From": message.sender, "Digest": message.digest}
+        case ReceiptQuestion(sender, (run, seq, handled)) | ReceiptAnswer(
+            sender, (run, seq, handled)
+        ):
+            name = "receiptQuestion"
+            body = {"From": sender, "Run": run.hex(), "Seq": seq, "Handled": handled}
+            if isinstance(message, ReceiptAnswer):
+                name = "receiptAnswer"
+                body |= {"State": message.receipt.state.value, "Exit": message.receipt.exit}
         case PullAnswer():
             name = "pullAnswer"
             body = {"Busy": message.busy, "Digest": message.digest}
@@ -197,6 +206,7 @@ def _pull(message: PullMessage) -> dict[str, Any]:
             body["Events"] = [
                 {"CC": e.coalesce, "LTime": e.ltime, "Name": e.name, "Payload": e.payload.hex()}
                 | {"G": _stamp(stamp)}
+                | ({"Large": True} if e.large else {})
                 for e in message.events
                 if (stamp := e.stamp)
             ]

@@ -1,6 +1,7 @@
 """The messages with which members of ours fetch each other's events: Serf type 64, then a kind.
 
-A request and its answer are user messages on one TCP connection. An announcement is a datagram.
+A request and its answer are user messages on one TCP connection. An announcement is a datagram,
+and so are the messages of `gossip.wire.receipt`.
 Other software logs a warning for this type, so it goes only to members with the mark of
 `gossip.serf.tags`.
 """
@@ -28,6 +29,7 @@ from gossip.wire.codec import (
 )
 from gossip.wire.limits import PULL_EVENTS_MAX, PULL_RUNS_MAX
 from gossip.wire.messages import field_error, read_fields
+from gossip.wire.receipt import ReceiptAnswer, ReceiptQuestion, answer_from, question_from
 from gossip.wire.user_event import (
     RUN_SIZE,
     SEQ_MAX,
@@ -39,6 +41,8 @@ from gossip.wire.user_event import (
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+    from gossip.wire.user_event import Stamp
 
 __all__ = [
     "Announce",
@@ -60,6 +64,8 @@ class PullKind(IntEnum):
     REQUEST = 0
     ANSWER = 1
     ANNOUNCE = 2
+    RECEIPT_QUESTION = 3
+    RECEIPT_ANSWER = 4
 
 
 @dataclass(slots=True)
@@ -122,11 +128,7 @@ class PullAnswer:
             {
                 "Busy": self.busy,
                 "Digest": self.digest,
-                "Events": [
-                    [*write_stamp(stamp), event.ltime, event.name, event.payload, event.coalesce]
-                    for event in self.events
-                    if (stamp := event.stamp)
-                ],
+                "Events": [_event_row(event, event.stamp) for event in self.events if event.stamp],
                 "More": self.more,
                 "Runs": [[r.run, r.origin, r.known, r.expired, r.start, r.age] for r in self.runs],
                 "Settled": self.settled,
@@ -146,7 +148,7 @@ class Announce:
         return b"\x40\x02" + pack({"Digest": self.digest, "From": self.sender})
 
 
-PullMessage: TypeAlias = PullRequest | PullAnswer | Announce
+PullMessage: TypeAlias = PullRequest | PullAnswer | Announce | ReceiptQuestion | ReceiptAnswer
 
 
 def decode_pull(data: bytes) -> PullMessage:
@@ -160,6 +162,10 @@ def decode_pull(data: bytes) -> PullMessage:
             return read_fields(_request_from, data[1:], "pullRequest")
         case PullKind.ANNOUNCE:
             return read_fields(_announce_from, data[1:], "announce")
+        case PullKind.RECEIPT_QUESTION:
+            return read_fields(question_from, data[1:], "receiptQuestion")
+        case PullKind.RECEIPT_ANSWER:
+            return read_fields(answer_from, data[1:], "receiptAnswer")
         case PullKind.ANSWER:
             scanner = StateScanner(data[1:], "pullAnswer")
             try:
@@ -211,10 +217,15 @@ def _run_from(row: object) -> RunState:
     return RunState(run, name(f, b"Origin"), known, expired, start, u32(f, b"Age"))
 
 
+def _event_row(event: UserEvent, stamp: Stamp) -> list[object]:
+    row = [*write_stamp(stamp), event.ltime, event.name, event.payload, event.coalesce]
+    return [*row, True] if event.large else row
+
+
 def _event_from(row: object) -> UserEvent:
     match row:
-        case [_, _, _, _, int(ltime), bytes(text), bytes(payload), bool(coalesce), *_]:
+        case [_, _, _, _, int(ltime), bytes(text), bytes(payload), bool(coalesce), *rest]:
             if (stamp := read_stamp(row)) and type(ltime) is int and ltime >= 0:
                 name = text.decode("utf-8", "surrogateescape")
-                return stamped(ltime, name, payload, coalesce, stamp)
+                return stamped(ltime, name, payload, coalesce, stamp, large=rest[:1] == [True])
     raise FieldError(b"Events", "an event is malformed")

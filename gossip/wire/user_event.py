@@ -10,9 +10,11 @@ from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
 from gossip.wire.codec import Fields, boolean, pack, raw, text, u64
-from gossip.wire.limits import NAME_MAX
+from gossip.wire.limits import MIB, NAME_MAX
 
 __all__ = [
+    "CONSUL_PREFIX",
+    "LARGE_MAX",
     "RUN_SIZE",
     "SEQ_MAX",
     "Stamp",
@@ -23,6 +25,10 @@ __all__ = [
     "write_stamp",
 ]
 
+CONSUL_PREFIX: Final = "consul:event:"
+"""Starts the name of an event in Consul's format; see `gossip.consul_events`."""
+LARGE_MAX: Final = MIB
+"""Bytes of a large event's payload."""
 RUN_SIZE: Final = 8
 SEQ_MAX: Final = 2**63 - 1
 MILLISECONDS_MAX: Final = 253_402_300_799_000
@@ -36,7 +42,7 @@ Stamp: TypeAlias = tuple[bytes, int, float, str]
 class UserEvent:
     """An application's message to all members; `coalesce` allows merging same-named ones.
 
-    The other fields are None for an event from Serf, Consul or release 0.2.0, except `cursor`.
+    `origin`, `run`, `seq` and `fired_at` are None for an event from Serf, Consul or release 0.2.0.
     """
 
     ltime: int
@@ -53,6 +59,8 @@ class UserEvent:
     """The Unix time on the origin's clock, for display."""
     cursor: str | None = field(default=None, compare=False, repr=False, kw_only=True)
     """Its place in this member's log. None if the log hides it from readers."""
+    large: bool = field(default=False, compare=False, repr=False, kw_only=True)
+    """It exceeds the limit of gossip, so only members of ours get it."""
 
     @property
     def stamp(self) -> Stamp | None:
@@ -74,12 +82,20 @@ class UserEvent:
         return b"\x03" + pack(fields)
 
 
-def stamped(ltime: int, name: str, payload: bytes, coalesce: bool, stamp: Stamp) -> UserEvent:  # noqa: FBT001 - as in the class
+def stamped(
+    ltime: int,
+    name: str,
+    payload: bytes,
+    coalesce: bool,  # noqa: FBT001 - as in the class
+    stamp: Stamp,
+    *,
+    large: bool = False,
+) -> UserEvent:
     """Create an event with a stamp."""
     run, seq, fired_at, origin = stamp
     return UserEvent(
-        ltime, name, payload, coalesce, origin=origin, run=run, seq=seq, fired_at=fired_at
-    )
+        ltime, name, payload, coalesce, origin=origin, run=run, seq=seq, fired_at=fired_at, large=large
+    )  # fmt: skip
 
 
 def write_stamp(stamp: Stamp) -> list[object]:

@@ -12,9 +12,12 @@ from gossip.errors import GossipError, UnfitRecordError, WireError
 from gossip.events import QueryReceived
 from gossip.recording.checkpoint import ignore, restore
 from gossip.recording.cleaning import stream_message
+from gossip.recording.format import MAX_VALUE
 from gossip.recording.recorder import EXCHANGE_INPUTS, NODE_INPUTS
 from gossip.serf.outgoing_queries import Question
 from gossip.wire.messages import Message, PushPull
+from gossip.wire.receipt import Receipt, ReceiptState
+from gossip.wire.user_event import RUN_SIZE
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -24,6 +27,7 @@ if TYPE_CHECKING:
     from gossip.serf.node import Node
     from gossip.swim.exchange import Exchange
     from gossip.wire.address import Address
+    from gossip.wire.receipt import Subject
 
 __all__ = ["Player"]
 
@@ -48,6 +52,7 @@ class Player:
         self.output: list[Effect] = []
         self._effects: tuple[Effect, ...] = ()
         self._verdicts: deque[str | None] = deque()
+        self._receipts: deque[Effect] = deque()
         self._dialed: dict[Effect, deque[Exchange]] = {}
         self._exchanges: dict[int, Exchange] = {}
         self._reader: Any = SimpleNamespace(
@@ -61,6 +66,7 @@ class Player:
         node.membership.packet_codec.decode = self._decode
         node.membership.send_packet = self._send
         node.membership.dial = self._dial
+        node.receipts.own_receipt = self._own_receipt
 
     def play(self, step: Step) -> None:
         """Repeat one input."""
@@ -69,6 +75,7 @@ class Player:
             raise UnfitRecordError(f"the record has an unknown input {name!r:.80}")
         self.now = float(now)
         self._verdicts = deque(effect[1] for effect in self._effects if effect[0] == "admit")
+        self._receipts = deque(effect for effect in self._effects if effect[0] == "receipt")
         if not number:
             with suppress(GossipError):  # the application got the same error
                 self._call(name, values, now)
@@ -80,7 +87,7 @@ class Player:
                 self._adopt(effect[3], waiting.popleft())
         self.node.take_notices()
 
-    def _call(self, name: str, values: list[Any], now: float) -> None:  # noqa: C901 - a table
+    def _call(self, name: str, values: list[Any], now: float) -> None:  # noqa: C901, PLR0912 - a table
         node = self.node
         match name, values:
             case "receive_packet", [address]:
@@ -92,8 +99,13 @@ class Player:
                 node.join(addresses, now, ignore_old=ignore_old)
             case "force_leave", [member, prune]:
                 node.force_leave(member, now, prune=prune, on_sent=ignore)
-            case "user_event", [event, payload, coalesce, at]:
-                node.user_event(event, payload, now, coalesce=coalesce, at=at)
+            case "user_event", [event, payload, coalesce, at, large]:
+                payload = bytes(min(payload, MAX_VALUE)) if isinstance(payload, int) else payload
+                node.user_event(event, payload, now, coalesce=coalesce, at=at, large=large)
+            case "ask_receipts", [run, seq, handled, timeout]:
+                node.ask_receipts(
+                    (run.to_bytes(RUN_SIZE), seq, handled), timeout, now, on_done=ignore
+                )
             case "query", _:
                 node.query(Question(*values), now, on_reply=ignore, on_closed=ignore)
             case "close_query", [ltime, query_id]:
@@ -129,6 +141,10 @@ class Player:
         if isinstance(message, PushPull):
             message.skipped = skipped
         return message
+
+    def _own_receipt(self, _subject: Subject) -> Receipt:
+        _, state, status = self._receipts.popleft() if self._receipts else ("", "pending", None)
+        return Receipt(ReceiptState(state), status)
 
     def _send(self, parts: Sequence[bytes], address: Address, **_layers: bool) -> None:
         self.output.append(("sent", tuple(parts), address))

@@ -60,7 +60,9 @@ class _PlainDelegate(SerfDelegate):
 
 
 class _PlainEvents(UserEvents):
-    def fire(self, name: str, payload: bytes, now: float, *, coalesce: bool, at: float) -> int:
+    def fire(
+        self, name: str, payload: bytes, now: float, *, coalesce: bool, at: float, large: bool
+    ) -> int:
         event = UserEvent(self._node.event_clock.increment(), name, payload, coalesce)
         self._store(event, now)
         self._deliver(event, now)

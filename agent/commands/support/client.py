@@ -216,23 +216,27 @@ class Client:
         path: str,
         query: Mapping[str, object] | None = None,
         *,
+        body: bytes | None = None,
         timeout: float | None = None,
         max_line: int = MAX_LINE,
     ) -> Generator[str]:
         """Yield the lines of an endless response. Without `timeout` it may be idle for hours.
 
+        With `body`, the request is a PUT, whose response has an end.
+
         Raises:
-            ApiError: as for `request`, and whenever the response ends.
+            ApiError: as for `request`, and whenever the response to a GET ends.
         """
-        connection = self._connection()
+        connection, method = self._connection(), "GET" if body is None else "PUT"
         try:
             with self._connection_errors(timeout or DEFAULT_TIMEOUT):
-                answer = self._ask(connection, "GET", _target(path, query), None, timeout)
+                answer = self._ask(connection, method, _target(path, query), body, timeout)
                 if answer.status != 200:
                     raise _refusal(answer.status, answer.read(MAX_LINE))
                 while line := answer.readline(max_line):
                     yield line.decode("utf-8", "replace").removesuffix("\n")
-            raise ApiError(f"{self.address} ended the connection", sent=True)
+            if body is None:
+                raise ApiError(f"{self.address} ended the connection", sent=True)
         finally:
             connection.close()
 

@@ -1,4 +1,4 @@
-"""``/v1/event``: fire user events and list the recent ones."""
+"""``/v1/event/list``: the recent user events."""
 
 from __future__ import annotations
 
@@ -7,14 +7,11 @@ from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
-from agent.events.recent import SIZE_LIMIT, UserEvent, check_event
 from agent.events.rendering import render_event
-from agent.http.access import in_path, lists, writes
+from agent.http.access import lists
 from agent.http.answers import to_json
-from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
-from agent.http.error_responses import HttpError
-from agent.http.query import blocking, parse_truth
-from agent.http.unsupported import REMOTE_EXEC
+from agent.http.endpoint import Call, Methods, Reply, Route
+from agent.http.query import blocking
 from gossip.consul_events import fired_event
 from gossip.events import EventsMissed, Gap
 
@@ -22,86 +19,19 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from agent.acl.rights import Rights
-    from agent.events.recent import Logged
+    from agent.events.recent import Logged, UserEvent
     from gossip.serf.event_log.entries import Entry
 
 __all__ = ["render_entry", "routes"]
 
 
 def routes() -> tuple[Route, ...]:
-    """Return the routes."""
+    """Return the route."""
     return (
-        Route(
-            "/v1/event/fire/",
-            Methods.UPDATE,
-            fire,
-            writes("event", in_path),
-            forwards=Forwards.DATACENTER,
-            max_body=SIZE_LIMIT,
-            check=_check_fire,
-        ),
         Route(
             "/v1/event/list", Methods.READ, recent, lists("event", attrgetter("name")), blocks=True
         ),
     )
-
-
-async def fire(call: Call) -> Reply:
-    """Fire an event with the body as its payload, and return it.
-
-    ``?node=``, ``?service=`` and ``?tag=`` select its receivers. A Consul event is returned without
-    its Lamport time.
-
-    ``?serf`` fires a plain Serf event and ``?serf=false`` a Consul event. ``?coalesce`` applies to
-    Serf events only.
-    """
-    payload = await call.read_body(SIZE_LIMIT)
-    if call.rest == "_rexec" and b'"Session"' in payload:  # `consul exec` would report success
-        raise REMOTE_EXEC.refusal()
-    if _is_serf(call):
-        coalesce = _truth(call, "coalesce", default=True)
-        return Reply(
-            render_event(
-                await call.agent.user_events.fire_serf(call.rest, payload, coalesce=coalesce)
-            )
-        )
-    event = await call.agent.user_events.fire(
-        call.rest,
-        payload,
-        node=call.get("node"),
-        service=call.get("service"),
-        tag=call.get("tag"),
-    )
-    return Reply(render_event(event))
-
-
-def _check_fire(call: Call) -> None:
-    """Reject an invalid event before it is forwarded."""
-    if not call.rest:
-        raise HttpError(400, "Missing name")
-    if not call.parameters:
-        return
-    node, service, tag = (call.get(key) for key in ("node", "service", "tag"))
-    check_event(UserEvent("", call.rest, b"", node, service, tag))
-    if _truth(call, "serf", default=False) and (node or service):
-        raise HttpError(400, "A Serf event reaches every member: it cannot have filters")
-    if _truth(call, "coalesce", default=False) and not _is_serf(call):
-        raise HttpError(400, "Only Serf events are coalesced: add ?serf")
-
-
-def _is_serf(call: Call) -> bool:
-    """Whether to fire a plain Serf event. Unfiltered events default to ``serf_events``."""
-    filtered = call.get("node") or call.get("service")
-    return _truth(call, "serf", default=call.agent.config.serf_events and not filtered)
-
-
-def _truth(call: Call, name: str, *, default: bool) -> bool:
-    if not call.has(name):
-        return default
-    try:
-        return parse_truth(call.get(name), empty=True)
-    except ValueError as error:
-        raise HttpError(400, f"Invalid {name}: {error}") from None
 
 
 async def recent(call: Call) -> Reply:

@@ -34,14 +34,18 @@ _ACCESS = lists("event", attrgetter("name"))
 
 def routes() -> tuple[Route, ...]:
     """Return the routes. Consul has none of them."""
-    return (Route("/v1/event/feed", Methods.READ, feed, _ACCESS, blocks_on_wait=True),)
+    return (Route("/v1/event/feed", Methods.READ, feed, _ACCESS, waits=_wait),)
+
+
+def _wait(call: Call) -> float:
+    return blocking(call.parameters, default=0.0).wait
 
 
 async def feed(call: Call) -> Reply:
     """Return the entries of the [event log](#the-event-feed) after the cursor ``?after=``."""
     Guard.of(call.agent.config).check_path("/v1/event/list")  # it has the same events
     clock, log = asyncio.get_running_loop().time, call.agent.cluster.feed
-    deadline = clock() + blocking(call.parameters, default=0.0).wait
+    deadline = clock() + _wait(call)
     limit, cursor = _limit(call), _after(call)
     is_waiting = True
     while True:

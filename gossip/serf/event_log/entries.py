@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import re
 from collections import deque
+from itertools import chain, islice
 from typing import TYPE_CHECKING, TypeAlias
 
 from gossip.errors import CursorError
@@ -26,6 +27,8 @@ __all__ = ["MAX_STARTS", "Entries", "Entry", "Mark", "check_cursor", "size_of"]
 OVERHEAD = 256
 """Bytes that an entry counts for, besides its name and payload."""
 LINGERING = 4096
+HIDDEN_LINGERING = 256
+"""Small hidden events that are kept after they expire. With a short retention, receipts need them."""
 MAX_STARTS = 1024
 """Earlier starts whose cursors stay valid."""
 _CURSOR = re.compile("([0-9a-f]{16})-(0|[1-9][0-9]{0,18})")
@@ -70,6 +73,7 @@ class Entries:
         self.first = self.end = 0
         self._visible: deque[Entry] = deque()
         self._lingering = self._lingering_size = 0
+        self._hidden: deque[Entry] = deque(maxlen=HIDDEN_LINGERING)
 
     @property
     def mark(self) -> Mark:
@@ -99,6 +103,8 @@ class Entries:
             if entry.cursor is not None:
                 self._lingering += 1
                 self._lingering_size += size
+            elif type(entry) is UserEvent and not entry.large:
+                self._hidden.append(entry)
             yield entry
         while self._lingering and (
             len(self._visible) > LINGERING or self.size + self._lingering_size > room
@@ -106,6 +112,17 @@ class Entries:
             self._lingering -= 1
             self._lingering_size -= size_of(self._visible.popleft())
             self.first += 1
+
+    def __len__(self) -> int:
+        return len(self.retained) + self._lingering + len(self._hidden)
+
+    def events(self) -> Iterator[UserEvent]:
+        """Yield every event that is still here, hidden ones too. The newest come first."""
+        lingering = reversed(list(islice(self._visible, self._lingering)))
+        retained = (entry for _, entry in reversed(self.retained))
+        for entry in chain(retained, lingering, reversed(self._hidden)):
+            if type(entry) is UserEvent:
+                yield entry
 
     def position(self, cursor: str) -> int | None:
         """Return the position of a cursor, or None if it does not belong to this log.

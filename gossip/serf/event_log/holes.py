@@ -17,8 +17,8 @@ GRAIN = 0.25
 MAX_ANSWERED = 16
 """Answers kept per hole, besides the origin's."""
 
-Held: TypeAlias = tuple[int, str, bytes, bool, float]
-"""Lamport time, name, payload, coalesce flag and Unix time of an event."""
+Held: TypeAlias = tuple[int, str, bytes, bool, float, bool]
+"""Lamport time, name, payload, coalesce flag and Unix time of an event, and whether it is large."""
 
 
 class Hole:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from gossip.events import EventsMissed
 from gossip.serf.event_log.entries import Entries
 from gossip.serf.event_log.runs import Runs
+from gossip.wire.receipt import Receipt, ReceiptState
 from gossip.wire.user_event import RUN_SIZE
 
 if TYPE_CHECKING:
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 
     from gossip.config import Config
     from gossip.events import UserEvent
+    from gossip.wire.receipt import Subject
 
 __all__ = ["EventLog"]
 
@@ -28,6 +30,8 @@ class EventLog:
         highest: the highest Lamport time ever logged.
         reserved: bytes of events that wait for earlier ones. They count against the size.
         hides: decides whether readers should not see an event.
+        judges: gives the receipt for a logged event. Its second argument says whether the outcome
+            of handlers is wanted.
     """
 
     def __init__(self, config: Config, nonce: bytes) -> None:
@@ -41,6 +45,7 @@ class EventLog:
         self.highest = 0
         self.reserved = 0
         self.hides: Callable[[UserEvent], bool] | None = None
+        self.judges: Callable[[UserEvent, bool], Receipt] | None = None
 
     def new_id(self) -> bytes:
         """Return bytes that no other process has, for a run."""
@@ -66,6 +71,21 @@ class EventLog:
         self.entries.append(notice, now)
         self.trim(now)
         return notice
+
+    def receipt(self, subject: Subject) -> Receipt:
+        """Return what became of an event here."""
+        ident, seq, handled = subject
+        run = self.runs.get(ident)
+        if run is None or seq > run.head:
+            return Receipt(ReceiptState.PENDING)
+        found = (one for one in self.entries.events() if one.seq == seq and one.run == ident)
+        if (event := next(found, None)) is None:
+            is_forgotten = seq <= run.expired
+            return Receipt(ReceiptState.FAILED if is_forgotten else ReceiptState.MISSED)
+        if self.judges is not None:
+            return self.judges(event, handled)
+        is_filtered = event.cursor is None and self.hides is not None
+        return Receipt(ReceiptState.FILTERED if is_filtered else ReceiptState.RECEIVED)
 
     def trim(self, now: float) -> None:
         """Apply the retention and the bounds."""

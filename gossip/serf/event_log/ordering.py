@@ -81,6 +81,11 @@ class Ordering:
         self._updates = runs.updates
         return self._own_run, runs.head(self._own_run) + 1, fired_at, self._node.config.name
 
+    @property
+    def last_fired(self) -> tuple[bytes, int]:
+        """The run and number of the event that this node has just fired."""
+        return self._own_run, self._runs.head(self._own_run)
+
     def _is_crowded_out(self, last_at: float) -> bool:
         runs = self._runs
         return (
@@ -119,7 +124,7 @@ class Ordering:
             return Outcome.ACCEPTED
         if (hole := self.expect(run, origin, seq, last_at, now)) is None:
             return Outcome.OVER_LIMIT
-        held = event.ltime, event.name, event.payload, event.coalesce, fired_at
+        held = event.ltime, event.name, event.payload, event.coalesce, fired_at, event.large
         if (log.reserved + _size(held)) * HELD_SHARE > self._node.config.event_log_size:
             return Outcome.OVER_LIMIT
         hole.held[seq] = held
@@ -178,7 +183,7 @@ class Ordering:
             head += 1
             self._log.reserved -= _size(held)
             stamp = run, head, held[4], hole.origin
-            self._advance(stamped(*held[:4], stamp), stamp, hole.last_at, now)
+            self._advance(stamped(*held[:4], stamp, large=held[5]), stamp, hole.last_at, now)
         if head >= hole.known:
             self.holes.pop(run, None)
         else:
@@ -190,4 +195,4 @@ def _size(held: Held) -> int:
 
 
 def _event(run: bytes, seq: int, origin: str, held: Held) -> UserEvent:
-    return stamped(*held[:4], (run, seq, held[4], origin))
+    return stamped(*held[:4], (run, seq, held[4], origin), large=held[5])

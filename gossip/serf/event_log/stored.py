@@ -240,7 +240,8 @@ def _row(entry: Entry, at: float) -> tuple[object, ...]:
     match entry:
         case UserEvent():
             kind = _Kind.HIDDEN if entry.cursor is None else _Kind.EVENT
-            return kind, at, entry.ltime, entry.name, entry.payload, entry.coalesce, entry.stamp
+            row = kind, at, entry.ltime, entry.name, entry.payload, entry.coalesce, entry.stamp
+            return (*row, True) if entry.large else row
         case EventsMissed():
             return _Kind.MISSED, at, entry.origin, entry.run, entry.first, entry.last
         case Gap():
@@ -251,7 +252,8 @@ def _entry(kind: int, at: float, *values: Any) -> tuple[float, Entry, bool]:
     """Return the time, the entry and whether readers see it."""
     match kind:
         case _Kind.EVENT | _Kind.HIDDEN:
-            event = stamped(*values) if values[4] else UserEvent(*values[:4])
+            large = len(values) > 5
+            event = stamped(*values[:5], large=large) if values[4] else UserEvent(*values[:4])
             return at, event, kind == _Kind.EVENT
         case _Kind.MISSED:
             return at, EventsMissed(*values), True

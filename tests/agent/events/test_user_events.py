@@ -19,7 +19,7 @@ async def test_a_restart_lists_only_the_newest_of_what_it_caught_up(tmp_path):
     async with running("one") as one:
         async with running("two", data_dir=str(tmp_path)) as two:
             await two.agent.join(one.gossip)
-            await one.agent.user_events.fire("before")
+            await one.agent.user_events.sender.fire("before")
             await eventually(two.agent.events.recent)
         for _ in range(6):
             await asyncio.gather(*(one.agent.cluster.fire("missed") for _ in range(100)))
@@ -32,7 +32,7 @@ async def test_a_restart_lists_only_the_newest_of_what_it_caught_up(tmp_path):
 async def test_only_an_event_without_a_stamp_waits_for_earlier_ones():
     async with running() as agent:
         await receive_plain(agent, 400, "ahead")
-        await agent.agent.user_events.fire("stamped")
+        await agent.agent.user_events.sender.fire("stamped")
         await eventually(lambda: len(ltimes(agent)) == 2)
         assert ltimes(agent) == [401, 400]
 
@@ -45,7 +45,7 @@ async def test_a_listed_id_is_omitted_and_each_event_is_decoded_once(monkeypatch
         body = encode_event(UserEvent(str(uuid.uuid4()), "a"))
         for _ in range(2):
             await agent.agent.cluster.fire(EVENT_PREFIX + "a", body)
-        await agent.agent.user_events.fire("b")
+        await agent.agent.user_events.sender.fire("b")
         await eventually(lambda: agent.agent.events.recent("b"))
         assert (ltimes(agent), decode.call_count) == ([1, 3], 3)
 
@@ -55,7 +55,7 @@ async def test_events_that_leave_the_log_before_they_are_listed_are_counted():
         node = agent.agent.cluster.node
         for _ in range(9):
             node.user_event("a", b"", node.local_time)
-        await agent.agent.user_events.fire("a")
+        await agent.agent.user_events.sender.fire("a")
         await eventually(lambda: agent.agent.events.count == 10)
         answer = await agent.get("/v1/event/list?name=a&detailed")
         assert [entry.get("LTime", entry["Kind"]) for entry in answer.json] == ["gap", 8, 9, 10]
@@ -64,7 +64,7 @@ async def test_events_that_leave_the_log_before_they_are_listed_are_counted():
 
 async def test_a_notice_ends_a_detailed_query_and_is_counted():
     async with running() as agent:
-        await agent.agent.user_events.fire("a")
+        await agent.agent.user_events.sender.fire("a")
         metrics = "/v1/agent/metrics?format=prometheus"
         assert "\ngossip_events_missed_total 0\n" in (await agent.get(metrics)).text
         plain = await agent.get("/v1/event/list")

@@ -52,7 +52,9 @@ def test_the_episodes_are_bounded(monkeypatch, caplog):
 async def test_overview_and_explain_name_it_after_the_journal_has_turned_over(capsys):
     async with invented("a") as (agent, others):
         others.flap("a", 4)
-        await agent.agent.user_events.fire("wake")  # the driver then announces the invented changes
+        await agent.agent.user_events.sender.fire(
+            "wake"
+        )  # the driver then announces the invented changes
         await agent.get("/v1/status/leader")
         for _ in range(JOURNAL_SIZE):
             others.node.journal.record("one", State.ALIVE, 0.0)

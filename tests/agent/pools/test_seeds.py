@@ -139,10 +139,10 @@ async def test_a_late_seed_gives_its_earlier_events_only_to_a_member_with_histor
                 await late.agent.join(friend.gossip)
                 await friend.agent.leave()
         await late.agent.join(late.gossip)  # a shared list of seeds, of which only its own answers
-        await pool.agent.user_events.fire("earlier")
+        await pool.agent.user_events.sender.fire("earlier")
         late.agent.cluster.joiner.keep([pool.gossip])
         await eventually(lambda: late.agent.cluster.member("pool") is not None)
-        await pool.agent.user_events.fire("later")
+        await pool.agent.user_events.sender.fire("later")
         await eventually(lambda: bool(late.agent.events.recent("later")))
 
         assert bool(late.agent.events.recent("earlier")) == has_history
@@ -150,11 +150,11 @@ async def test_a_late_seed_gives_its_earlier_events_only_to_a_member_with_histor
 
 async def test_a_newcomer_that_is_joined_while_it_starts_still_skips_old_events() -> None:
     async with running("pool") as pool, running("other") as other:
-        await pool.agent.user_events.fire("old")
+        await pool.agent.user_events.sender.fire("old")
         async with running("new", start_join=(pool.gossip,)) as new:
             await other.agent.join(new.gossip)
             await new.agent.join_configured()
-            await pool.agent.user_events.fire("later")
+            await pool.agent.user_events.sender.fire("later")
             await eventually(lambda: bool(new.agent.events.recent("later")))
 
             assert not new.agent.events.recent("old")

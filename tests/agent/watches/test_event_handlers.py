@@ -113,7 +113,7 @@ async def test_queries_are_answered_while_an_event_is_handled(
     os.mkfifo(gate)
     entry = f"user,query=test $SERF_EVENT = user && cat {gate} || echo free"
     async with handling(one, entry) as watches:
-        await one.agent.user_events.fire_serf("slow", coalesce=False)
+        await one.agent.user_events.sender.fire_serf("slow", coalesce=False)
         await eventually(lambda: watches.stats()["handling"] == 1)
         assert await answers(one, "load") == [b"free\n"]
         await asyncio.to_thread(gate.write_text, "go")
@@ -124,11 +124,11 @@ async def test_handlers_receive_events_in_order_under_their_plain_names(
 ) -> None:
     file = tmp_path / "told"
     async with handling(one, f"user=(echo $SERF_USER_EVENT $SERF_USER_LTIME; cat) >>{file}"):
-        await one.agent.user_events.fire_serf("plain", b"v1", coalesce=False)
-        await one.agent.user_events.fire("consuls", b"v2")
-        await one.agent.user_events.fire("for-others", b"v3", node="^x$")
+        await one.agent.user_events.sender.fire_serf("plain", b"v1", coalesce=False)
+        await one.agent.user_events.sender.fire("consuls", b"v2")
+        await one.agent.user_events.sender.fire("for-others", b"v3", node="^x$")
         await one.agent.cluster.fire("consul:new-leader", b"x", coalesce=False)
-        await one.agent.user_events.fire_serf("last", coalesce=False)
+        await one.agent.user_events.sender.fire_serf("last", coalesce=False)
         await eventually(lambda: file.exists() and "last" in file.read_text())
 
     assert file.read_text() == "plain 1\nv1\nconsuls 2\nv2\nlast 5\n"

@@ -47,7 +47,7 @@ def losses(file: Path) -> list[int]:
 async def fire(one: TestAgent, *names: str) -> None:
     count = one.agent.events.count + len(names)
     for name in names:
-        await one.agent.user_events.fire(name)
+        await one.agent.user_events.sender.fire(name)
     await eventually(lambda: one.agent.events.count == count)
 
 
@@ -59,7 +59,7 @@ async def test_busy_watches_and_handlers_lose_none_of_400_events(
     async with handling(one, *plans, f"user={busy(handled, gate)}"):
         await eventually(lambda: told(every) and told(some))
         for number in range(400):
-            await one.agent.user_events.fire("ab"[number % 2], b"%d" % number)
+            await one.agent.user_events.sender.fire("ab"[number % 2], b"%d" % number)
         gate.touch()
         await eventually(lambda: len(told(handled)) == 400 and len(told(every)) == 3, within=60)
 
@@ -127,7 +127,7 @@ async def test_a_missed_notice_reaches_the_next_run_of_every_handler_once(
         await miss(one, "far", 3, 9)
         await eventually(lambda: told(eager) == [[], []])
         for runs in (1, 2):
-            await one.agent.user_events.fire("a", b"1")
+            await one.agent.user_events.sender.fire("a", b"1")
             await eventually(
                 lambda runs=runs: (
                     [len(told(plain)), len(told(eager)), len(told(handled)), len(receiver.requests)]
@@ -192,7 +192,7 @@ async def test_a_busy_event_handler_gets_the_last_event_of_each_burst(
 ) -> None:
     monkeypatch.setattr(handler_queue, "QUEUE", queue)
     file, fast, gate = tmp_path / "told", tmp_path / "fast", tmp_path / "gate"
-    send = one.agent.user_events.fire_serf
+    send = one.agent.user_events.sender.fire_serf
     async with handling(one, f"user={busy(file, gate)}", f"user=cat >>{fast}"):
         await send("a", b"0", coalesce=False)
         await eventually(lambda: told(file))
@@ -230,7 +230,7 @@ async def test_a_restarted_server_gives_the_missed_events_to_its_list_and_handle
         json.dumps({"watches": [watch], "event_handlers": [f"user=cat >>{handled}"]})
     )
     argv = client(tmp_path, "-server", f"-config-file={settings}", f"-retry-join={one.gossip}")
-    await one.agent.user_events.fire("old", b"-1")
+    await one.agent.user_events.sender.fire("old", b"-1")
     with started(*argv) as agent:
         await asyncio.to_thread(agent.until, "joined nodes")
         port = agent.lan_port
@@ -238,7 +238,7 @@ async def test_a_restarted_server_gives_the_missed_events_to_its_list_and_handle
             await asyncio.to_thread(agent.get, "/v1/agent/leave", "PUT")
         await asyncio.to_thread(agent.end, None if leaves else signal.SIGTERM)
     for number in range(10):
-        await one.agent.user_events.fire("missed", b"%d" % number)
+        await one.agent.user_events.sender.fire("missed", b"%d" % number)
 
     with started(*argv, f"-serf-lan-port={port}") as agent:
         await asyncio.to_thread(agent.until, "Log data")

@@ -196,7 +196,7 @@ async def test_handlers_run_while_the_disk_hangs(
     monkeypatch.setattr(os, "write", hang)
     async with handling(one, f"user=cat >>{file}"):
         for number in range(3):
-            await one.agent.user_events.fire("a", b"%d" % number)
+            await one.agent.user_events.sender.fire("a", b"%d" % number)
         await eventually(lambda: told(file) == [0, 1, 2])
         mended.set()
 
@@ -220,7 +220,7 @@ async def test_equal_watches_are_numbered_and_a_reload_deletes_only_removed_curs
         new = [shell(f"cat >>{added}"), *event_handler_plans(f"user=cat >>{handled}")]
         watches.follow([shell(f"cat >>{file}", token="another"), *new])
         await idle(watches, 6)
-        await one.agent.user_events.fire("b", b"1")
+        await one.agent.user_events.sender.fire("b", b"1")
         await idle(watches, 9)
         assert len(cursor_files(data)) == 3
 

@@ -14,6 +14,7 @@ from agent.decode import Body
 from agent.forward.messages import Answer
 from agent.model.watches import watch_definition
 from agent.watches import watcher
+from agent.watches.outcomes import FAILED, HANDLED
 from agent.watches.progress import Progress
 from agent.watches.watcher import LARGE, Watches
 from tests.support.agents import eventually
@@ -59,7 +60,7 @@ def run(
     async def handle(_handler: ScriptHandler, news: News) -> bool:
         told.append(news.value)
         await asyncio.sleep(10)
-        return len(told) != 2
+        return HANDLED if len(told) != 2 else FAILED
 
     async def work() -> dict[str, int]:
         watches = Watches(endpoints.ask)

@@ -60,14 +60,14 @@ def told(file: Path) -> list[Any]:
 async def test_a_program_gets_existing_events_and_then_each_new_one_once(tmp_path: Path) -> None:
     file, indexes = tmp_path / "told", tmp_path / "indexes"
     async with running() as one:
-        await one.agent.user_events.fire("deploy", b"v0")
+        await one.agent.user_events.sender.fire("deploy", b"v0")
         await eventually(lambda: one.agent.events.index() > 1)
         text = f"echo $CONSUL_INDEX >>{indexes}; cat >>{file}"
         async with watching(one, shell(text, name="deploy")) as watches:
             await eventually(lambda: len(told(file)) == 1)
             for number in (1, 2, 3):
-                await one.agent.user_events.fire("other")
-                await one.agent.user_events.fire("deploy", f"v{number}".encode())
+                await one.agent.user_events.sender.fire("other")
+                await one.agent.user_events.sender.fire("deploy", f"v{number}".encode())
                 await eventually(lambda number=number: len(told(file)) == number + 1)
             stats = watches.stats()
         events = (await one.get("/v1/event/list?name=deploy")).json
@@ -110,7 +110,7 @@ async def test_runs_never_overlap_and_changes_in_between_are_batched(
 
         await eventually(lambda: len(told(file)) == 1)
         for number in range(3):
-            await one.agent.user_events.fire(f"e{number}")
+            await one.agent.user_events.sender.fire(f"e{number}")
         await eventually(lambda: len(one.agent.events.recent()) == 3)
         assert watches.stats()["handling"] == 1
         assert log.read_text() == "begin\n"
@@ -130,7 +130,7 @@ async def test_a_program_that_fails_is_counted_and_logged_and_runs_the_next_time
     plans = (shell(text), plan(args=["/nonexistent/x"]))
     async with running() as one, watching(one, *plans) as watches:
         await eventually(lambda: watches.stats()["handlers_failed"] == 2)
-        await one.agent.user_events.fire("again")
+        await one.agent.user_events.sender.fire("again")
         await eventually(lambda: watches.stats()["handlers_failed"] == 4)
         stats = (await one.get("/v1/agent/self")).json["Stats"]["watches"]
 
@@ -196,7 +196,7 @@ async def test_an_http_handler_receives_the_result_as_a_request() -> None:
     async with running() as one, receiving() as receiver:
         header = {"X-A": ["b", "c"], "content-type": ["text/plain"]}
         async with watching(one, receiver.plan(header=header)) as watches:
-            await one.agent.user_events.fire("deploy", b"v1")
+            await one.agent.user_events.sender.fire("deploy", b"v1")
             await eventually(lambda: receiver.requests[-1:] and "deploy" in str(receiver.requests))
             await eventually(lambda: watches.stats()["handling"] == 0)
             assert watches.stats()["handlers_failed"] == 0
@@ -223,7 +223,7 @@ async def test_an_http_handler_fails_on_errors_redirects_and_timeouts(
             await eventually(
                 lambda failures=failures: watches.stats()["handlers_failed"] == failures
             )
-            await one.agent.user_events.fire("again")
+            await one.agent.user_events.sender.fire("again")
         await eventually(lambda: len(receiver.requests) == 4)
 
     assert "watch handler failed host=127.0.0.1 status=500 output=hi" in caplog.text

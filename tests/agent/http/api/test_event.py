@@ -219,7 +219,7 @@ async def test_cve_2025_11374_a_broken_length_is_a_bad_request(one: TestAgent) -
 async def test_too_many_queued_events_are_429(
     one: TestAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agent.events.user_events.MAX_FIRING", 0)
+    monkeypatch.setattr("agent.events.sending.MAX_FIRING", 0)
     answer = await one.put("/v1/event/fire/x")
     assert (answer.status, answer.headers["retry-after"]) == (429, "1")
     assert one.agent.cluster.stats()["event_time"] == "1"
@@ -237,7 +237,9 @@ async def test_an_empty_list_has_index_one(one: TestAgent) -> None:
 
 async def test_three_hundred_events_leave_the_newest_256_in_order(one: TestAgent) -> None:
     for number in range(300):
-        await one.agent.user_events.fire("even" if number % 2 == 0 else "odd", str(number).encode())
+        await one.agent.user_events.sender.fire(
+            "even" if number % 2 == 0 else "odd", str(number).encode()
+        )
 
     async def complete() -> Answer | None:
         answer = await one.get("/v1/event/list")
@@ -336,7 +338,7 @@ async def test_l10_events_wake_a_hundred_waiting_clients_within_50_ms(one: TestA
     for client in clients:
         client.add_done_callback(lambda _: arrived.append(time.monotonic()))
     started = time.monotonic()
-    await one.agent.user_events.fire("x")
+    await one.agent.user_events.sender.fire("x")
     await asyncio.gather(*clients)
     # Clients and server share this process, and the machine: half of them, with room for noise.
     assert sorted(arrived)[50] - started < 0.25

@@ -24,7 +24,7 @@ async def page(agent, query=""):
 
 async def fire(agent, *names):
     for name in names:
-        await agent.agent.user_events.fire(name)
+        await agent.agent.user_events.sender.fire(name)
 
 
 def names(entries):

@@ -1,0 +1,93 @@
+"""Shows the receipts and the datacenters' results of ``gossip event``, and judges them."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+
+from agent.commands.support.base import printable
+from agent.commands.support.client import MAX_BODY, ApiError
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+    from typing import Any
+
+    from agent.commands.support.client import Client
+
+__all__ = ["fire_with_progress", "judge"]
+
+_GOOD = ("handled", "received", "filtered", "unsupported")
+_BAD = ("failed", "missed", "down", "running", "pending", "silent")
+_PROGRESS = '{"Progress":'
+
+
+def fire_with_progress(
+    client: Client, path: str, query: Mapping[str, object], payload: bytes
+) -> bytes:
+    """Return the answer to a request for receipts, and meanwhile show their counts on stderr."""
+    answer = []
+    try:
+        for line in client.lines(
+            path, {**query, "progress": ""}, body=payload, timeout=75, max_line=MAX_BODY
+        ):
+            if line.startswith(_PROGRESS):
+                _show(f"Waiting: {_counts(json.loads(line)['Progress'])}")
+            else:
+                answer.append(line)
+    except (ValueError, AttributeError):
+        raise ApiError(f"the answer of {client.address} is not an event", sent=True) from None
+    finally:
+        _show("")
+    return "\n".join(answer).encode()
+
+
+def _show(text: str) -> None:
+    width = os.get_terminal_size(sys.stderr.fileno()).columns or 80
+    sys.stderr.write(f"\r\x1b[K{text[: width - 1]}")
+    sys.stderr.flush()
+
+
+def judge(answer: Mapping[str, Any], *, receipts: bool, handled: bool) -> tuple[list[str], bool]:
+    """Return the lines that describe an answer, and whether the event did what was asked."""
+    results = answer.get("Datacenters") or {"": answer}
+    lines, is_good, states = [], True, set()
+    for datacenter, result in results.items():
+        found, error = result.get("Receipts"), result.get("Error")
+        if error:
+            summary = f"error: {error}"
+        elif result["ID"] != answer["ID"]:
+            summary = (
+                f"fired as {result['ID']} by an older server: no receipts, and a retry repeats it"
+            )
+        elif not found:
+            summary = "fired, but without receipts, as by an older agent" if receipts else "fired"
+        else:
+            seen = [member["State"] for member in found["Members"].values()]
+            summary = _counts({state: seen.count(state) for state in _GOOD + _BAD})
+            states.update(seen)
+        lines.append(f"{datacenter}: {summary}" if datacenter else summary)
+        lines += _bad_members(found) if found else ()
+        is_good &= not error and (not receipts or bool(found and found["Complete"]))
+    if is_good and handled and "handled" not in states:
+        lines.append("No member has a handler for this event.")
+        is_good = False
+    return [printable(line) for line in lines], is_good
+
+
+def _counts(counts: Mapping[str, int]) -> str:
+    parts = [f"{counts[state]} {state}" for state in _GOOD + _BAD if counts.get(state)]
+    return ", ".join(parts) or "no member that the token may read"
+
+
+def _bad_members(receipts: Mapping[str, Any]) -> Iterator[str]:
+    members = receipts["Members"].items()
+    bad = [(name, one) for state in _BAD for name, one in members if one["State"] == state]
+    width = max((len(name) for name, _ in bad), default=0)
+    for name, one in bad:
+        status = one.get("Exit")
+        how = "" if not status else f", exit {status}" if status > 0 else f", signal {-status}"
+        yield f"  {name:{width}}  {one['State']}{how}"
+    if not bad and not receipts["Complete"]:
+        yield "  incomplete at members that the token may not read"

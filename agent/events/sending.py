@@ -1,0 +1,140 @@
+"""Fires the events of an agent's clients, in Consul's format or as plain Serf events."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import TYPE_CHECKING, NamedTuple
+
+from agent.events.recent import check_size, new_event
+from agent.overload import BusyError
+from gossip.consul_events import (
+    EVENT_PREFIX,
+    INTERNAL_PREFIX,
+    EventError,
+    encode_event,
+    fired_event,
+    serf_event,
+)
+from gossip.errors import LimitError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from agent.events.ids import KnownIds
+    from gossip.aio import Cluster
+    from gossip.api.firing import Sent
+    from gossip.consul_events import FiredEvent
+
+__all__ = ["EventSender", "Fired"]
+
+MAX_FIRING = 256
+"""Limit on events waiting to be sent. Further clients get a `BusyError`."""
+MAX_LARGE = 16
+"""Limit on requests whose large event is being read or waits to be sent."""
+
+
+class Fired(NamedTuple):
+    """An event with its run and number. They are None if an agent without receipts fired it first."""
+
+    event: FiredEvent
+    run: bytes | None
+    seq: int | None
+
+
+class EventSender:
+    """Sends events into the LAN pool.
+
+    Both methods that fire raise `LimitError` if the event is too large, and `BusyError` if too many
+    wait to be sent. Nothing was sent then. `large` permits a payload beyond the limit of gossip.
+    """
+
+    def __init__(self, cluster: Cluster, ids: KnownIds) -> None:
+        self._cluster = cluster
+        self._ids = ids
+        self._firing = self._large = 0
+        self._named: dict[tuple[str, str], asyncio.Event] = {}  # set when that event was sent
+
+    async def fire(
+        self,
+        name: str,
+        payload: bytes = b"",
+        *,
+        ident: str = "",
+        large: bool = False,
+        **filters: str,
+    ) -> Fired:
+        """Fire a Consul event, unless the log has one with this name and the ID `ident`.
+
+        The result has no Lamport time. Raise `EventError` if the name or a filter is invalid.
+        """
+        event = new_event(name, payload, ident=ident, **filters)
+        name, body = EVENT_PREFIX + event.name, self.encode(event, large=large)
+        key = name, event.id
+        with self._counted():
+            while earlier := self._named.get(key):
+                await earlier.wait()
+            if ident and (found := self._logged(name, event.id)):
+                return found
+            self._named[key] = asyncio.Event()
+            try:
+                sent = await self._send(name, body, coalesce=False, large=large)
+            finally:
+                self._named.pop(key).set()
+        return Fired(event, sent.run, sent.seq)
+
+    async def fire_serf(
+        self, name: str, payload: bytes = b"", *, coalesce: bool = True, large: bool = False
+    ) -> Fired:
+        """Fire a plain Serf event. Raise `EventError` if its name has Consul's reserved prefix."""
+        if name.startswith(INTERNAL_PREFIX):
+            raise EventError(f"Names of Serf events cannot begin with {INTERNAL_PREFIX!r}")
+        with self._counted():
+            sent = await self._send(name, payload, coalesce=coalesce, large=large)
+        return Fired(serf_event(name, payload, sent.ltime), sent.run, sent.seq)
+
+    def encode(self, event: FiredEvent, *, large: bool) -> bytes:
+        """Encode a Consul event. A large one must be within the limit without its payload."""
+        body, limit = encode_event(event), self._cluster.config.user_event_size_limit
+        check_size(event, encode_event(replace(event, payload=b"")) if large else body, limit)
+        return body
+
+    @contextmanager
+    def large_place(self) -> Iterator[None]:
+        """Count a request that may bring a large payload. Raise `BusyError` if there are too many."""
+        if self._large >= MAX_LARGE:
+            raise BusyError("too many large events wait to be sent")
+        self._large += 1
+        try:
+            yield
+        finally:
+            self._large -= 1
+
+    @contextmanager
+    def _counted(self) -> Iterator[None]:
+        if self._firing >= MAX_FIRING:
+            raise BusyError("too many events wait to be sent")
+        self._firing += 1
+        try:
+            yield
+        finally:
+            self._firing -= 1
+
+    def _logged(self, name: str, ident: str) -> Fired | None:
+        """Return the first copy that has a stamp, or else the first without one."""
+        copies = list(self._ids.copies(name, ident.encode()))[::-1]
+        if first := min(copies, key=lambda copy: copy.run is None, default=None):
+            return Fired(replace(fired_event(first), ltime=0), first.run, first.seq)
+        return None
+
+    async def _send(self, name: str, payload: bytes, *, coalesce: bool, large: bool) -> Sent:
+        try:
+            return await self._cluster.firing.send(name, payload, coalesce=coalesce, large=large)
+        except LimitError:
+            if large:
+                raise
+            limit = self._cluster.config.user_event_size_limit
+            raise LimitError(
+                f"user event exceeds configured limit of {limit} bytes after encoding"
+            ) from None

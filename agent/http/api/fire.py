@@ -1,0 +1,235 @@
+"""``/v1/event/fire``: fire a user event, here or in all datacenters, and report its receipts."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections import Counter
+from contextlib import ExitStack, contextmanager
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urlencode
+
+from agent.events.recent import SIZE_LIMIT, new_event
+from agent.events.rendering import render_event
+from agent.forward.forwarder import NO_SERVERS
+from agent.forward.messages import TOKEN_HEADER
+from agent.http.access import in_path, writes
+from agent.http.answers import to_json
+from agent.http.api.fire_options import check_fire, fire_options
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
+from agent.http.error_responses import HttpError, TooLargeError
+from agent.http.query import token_of
+from agent.http.unsupported import REMOTE_EXEC
+from agent.overload import BusyError
+from gossip.errors import GossipError, LimitError
+from gossip.wire.user_event import LARGE_MAX
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Iterator
+
+    from agent.events.sending import Fired
+    from agent.forward.messages import Answer
+    from agent.http.api.fire_options import FireOptions
+    from gossip.api.firing import Collection
+    from gossip.consul_events import FiredEvent
+
+__all__ = ["routes"]
+
+USE_LARGE = "; add ?large for a payload of up to 1 MiB"
+REMOTE_SHARE = 0.9
+"""The share of ``?wait=`` that each datacenter has for its receipts. The rest is for the way."""
+PROGRESS_INTERVAL = 0.2
+MAX_ERROR = 500
+"""Bytes of a datacenter's error that are shown."""
+
+
+def routes() -> tuple[Route, ...]:
+    """Return the route."""
+    return (
+        Route(
+            "/v1/event/fire/",
+            Methods.UPDATE,
+            fire,
+            writes("event", in_path),
+            forwards=Forwards.DATACENTER,
+            body=_payload,
+            check=check_fire,
+            waits=lambda call: fire_options(call).wait,
+            fans_out=True,
+        ),
+    )
+
+
+async def fire(call: Call) -> Reply:
+    """Fire an event with the body as its payload, and return it.
+
+    ``?node=``, ``?service=`` and ``?tag=`` select its receivers. A Consul event is returned without
+    its Lamport time. ``?serf`` fires a plain Serf event and ``?serf=false`` a Consul event.
+    ``?coalesce`` applies to Serf events only.
+
+    ``?receipts`` or ``?receipts=handled`` adds each member's state, within ``?wait=``; ``?progress``
+    sends counts meanwhile. ``?id=`` makes a retry safe, ``?dc=*`` fires in all datacenters, and
+    ``?large`` permits a payload of 1 MiB.
+    """
+    options = fire_options(call)
+    if options.everywhere:
+        return await _fire_everywhere(call, options)
+    if not options.receipts:
+        return Reply(render_event((await _fire_here(call, options)).event))
+    firing = call.agent.cluster.firing
+    with ExitStack() as place:
+        try:
+            place.enter_context(firing.place())
+        except LimitError as error:
+            raise BusyError(str(error)) from None
+        except GossipError as error:
+            raise HttpError(400, str(error)) from None
+        event, run, seq = await _fire_here(call, options)
+        if run is None or seq is None:
+            return Reply(render_event(event) | {"Receipts": None})
+        collection = firing.collect((run, seq, options.handled), options.wait)
+    if options.progress:
+        lines = _progress(call, event, collection)
+        return Reply(headers={"Content-Type": "application/x-ndjson"}, lines=lines)
+    with collection:
+        await collection.wait()
+    return Reply(_with_receipts(call, event, collection))
+
+
+async def _payload(call: Call) -> bytes:
+    is_large = fire_options(call).large
+    try:
+        payload = await call.read_body(LARGE_MAX if is_large else SIZE_LIMIT)
+    except TooLargeError as error:
+        error.text += "" if is_large else USE_LARGE
+        raise
+    if call.rest == "_rexec" and b'"Session"' in payload:  # `consul exec` would report success
+        raise REMOTE_EXEC.refusal()
+    return payload
+
+
+async def _fire_here(call: Call, options: FireOptions) -> Fired:
+    sender, large = call.agent.user_events.sender, options.large
+    with _refusals(large=large), sender.large_place() if large else ExitStack():
+        payload = await _payload(call)
+        if options.serf:
+            return await sender.fire_serf(
+                call.rest, payload, coalesce=options.coalesce, large=large
+            )
+        return await sender.fire(
+            call.rest, payload, ident=options.ident, large=large, **_filters(call)
+        )
+
+
+def _filters(call: Call) -> dict[str, str]:
+    return {key: call.get(key) for key in ("node", "service", "tag")}
+
+
+@contextmanager
+def _refusals(*, large: bool) -> Iterator[None]:
+    """Explain an event that is too large. Without ``?large``, the status is Consul's."""
+    try:
+        yield
+    except LimitError as error:
+        raise HttpError(400 if large else 500, f"{error}{'' if large else USE_LARGE}") from None
+
+
+# Receipts
+
+
+def _with_receipts(call: Call, event: FiredEvent, collection: Collection) -> dict[str, Any]:
+    receipts = collection.receipts()
+    members = {
+        name: {"State": receipt.state.value, "Exit": receipt.exit}
+        for name, receipt in receipts.members.items()
+        if _may_see(call, name)
+    }
+    return render_event(event) | {"Receipts": {"Complete": receipts.complete, "Members": members}}
+
+
+def _may_see(call: Call, member: str) -> bool:
+    return call.rights is None or call.rights.reads("node", member)
+
+
+async def _progress(call: Call, event: FiredEvent, collection: Collection) -> AsyncGenerator[str]:
+    """Yield the counts by state from time to time, and then the answer."""
+    with collection:
+        while not await collection.wait(PROGRESS_INTERVAL):
+            members = collection.receipts().members.items()
+            counts = Counter(one.state.value for name, one in members if _may_see(call, name))
+            yield json.dumps({"Progress": counts})
+    yield to_json(_with_receipts(call, event, collection), pretty=False).decode().rstrip()
+
+
+# All datacenters
+
+
+async def _fire_everywhere(call: Call, options: FireOptions) -> Reply:
+    """Send the request to each datacenter, ours too, under one ID."""
+    deadline = asyncio.get_running_loop().time() + options.wait
+    event = new_event(call.rest, await _payload(call), ident=options.ident, **_filters(call))
+    with _refusals(large=options.large):
+        call.agent.user_events.sender.encode(event, large=options.large)
+    datacenters = await _datacenters(call, deadline)
+    wait = max(deadline - asyncio.get_running_loop().time(), 0.01) * REMOTE_SHARE
+    kept = {key: call.get(key) for key in ("large", "receipts") if call.has(key)}
+    query = kept | _filters(call) | {"id": event.id, "serf": "false", "wait": f"{wait:.3f}s"}
+
+    async def fire_in(datacenter: str) -> dict[str, Any]:
+        parameters = urlencode(query | {"dc": datacenter}, errors="surrogateescape")
+        try:
+            async with asyncio.timeout_at(deadline):
+                answer = await _again(call, "PUT", f"{call.target.partition('?')[0]}?{parameters}")
+        except TimeoutError:
+            return _result(f"no answer within {options.wait:g}s; the event may have been fired")
+        return _result_of(answer)
+
+    results = await asyncio.gather(*map(fire_in, datacenters))
+    body = render_event(event) | {"Datacenters": dict(zip(datacenters, results, strict=True))}
+    return Reply(body, status=502 if any(result["Error"] for result in results) else 200)
+
+
+async def _datacenters(call: Call, deadline: float) -> list[str]:
+    """Return all datacenters. Only servers know them, so a client does not answer by itself."""
+    agent, cause = call.agent, NO_SERVERS
+    if agent.config.server:
+        return agent.datacenters()
+    if any(server.ours for server in agent.servers.of(agent.config.datacenter)):
+        try:
+            async with asyncio.timeout_at(deadline):
+                answer = await _again(call, "GET", "/v1/catalog/datacenters")
+        except TimeoutError:
+            cause = "no answer in time"
+        else:
+            if answer.status == 200:
+                return [str(name) for name in json.loads(answer.body)]
+            cause = _text(answer)
+    raise GossipError(f"{cause}: ?dc=* needs a server to list the datacenters; nothing was fired")
+
+
+async def _again(call: Call, method: str, target: str) -> Answer:
+    """Dispatch another request with the client's token and body."""
+    headers = {TOKEN_HEADER: call.token} if token_of(call.parameters, call.headers) else {}
+    again = Call(
+        call.agent, method, target, headers, call.read_body,
+        hops=call.hops, from_client=call.from_client,
+    )  # fmt: skip
+    return await call.dispatch(again)
+
+
+def _result_of(answer: Answer) -> dict[str, Any]:
+    if answer.status != 200:
+        return _result(_text(answer))
+    try:
+        fired = json.loads(answer.body)
+        return _result("", fired["ID"], fired.get("Receipts"))
+    except (ValueError, TypeError, KeyError):
+        return _result("the answer is not an event")
+
+
+def _result(error: str, ident: str = "", receipts: object = None) -> dict[str, Any]:
+    return {"Error": error, "ID": ident, "Receipts": receipts}
+
+
+def _text(answer: Answer) -> str:
+    return answer.body[:MAX_ERROR].decode("utf-8", "replace") or f"status {answer.status}"

@@ -1,0 +1,102 @@
+"""The parameters of ``/v1/event/fire``, and the combinations that cannot work."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, NamedTuple
+
+from agent.durations import parse_duration
+from agent.events.recent import UserEvent, check_event
+from agent.http.endpoint import EVERY_DATACENTER
+from agent.http.error_responses import HttpError
+from agent.http.query import MAX_WAIT, parse_truth
+
+if TYPE_CHECKING:
+    from agent.http.endpoint import Call
+
+__all__ = ["FireOptions", "check_fire", "fire_options"]
+
+WAIT = 10.0
+"""Seconds for receipts and for other datacenters, unless ``?wait=`` is given."""
+HANDLED = "handled"
+_UUID = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE | re.ASCII)
+
+
+class FireOptions(NamedTuple):
+    """How to fire an event. `wait` is 0 if the request waits for nobody."""
+
+    serf: bool = False
+    coalesce: bool = True
+    ident: str = ""
+    large: bool = False
+    receipts: bool = False
+    handled: bool = False
+    progress: bool = False
+    everywhere: bool = False
+    wait: float = 0.0
+
+
+def check_fire(call: Call) -> None:
+    """Reject an invalid event before it is forwarded."""
+    if not call.rest:
+        raise HttpError(400, "Missing name")
+    if not call.parameters:
+        return
+    node, service, tag = (call.get(key) for key in ("node", "service", "tag"))
+    check_event(UserEvent("", call.rest, b"", node, service, tag))
+    options = fire_options(call)
+    is_here = call.get("dc") in {"", call.agent.config.datacenter} and not call.hops
+    for is_wrong, cause in (
+        (options.serf and (node or service), "A Serf event reaches every member: it cannot have filters"),
+        (options.serf and options.ident, "A Serf event has no ID: ?id cannot be combined with ?serf"),
+        (options.serf and options.everywhere, "A Serf event has no ID: ?dc=* cannot be combined with ?serf"),
+        (options.coalesce and call.has("coalesce") and not options.serf, "Only Serf events are coalesced: add ?serf"),
+        (options.progress and not options.receipts, "?progress needs ?receipts"),
+        (options.progress and not is_here, "?progress works only in this agent's datacenter"),
+    ):  # fmt: skip
+        if is_wrong:
+            raise HttpError(400, cause)
+
+
+def fire_options(call: Call) -> FireOptions:
+    """Parse the parameters. Raise `HttpError` for a malformed one."""
+    serf_events = bool(call.agent.config.serf_events)
+    if not call.parameters:
+        return FireOptions(serf=serf_events)
+    if call.has("id") and not _UUID.fullmatch(call.get("id")):
+        raise HttpError(400, "Invalid id: it has to be a UUID, as from uuidgen")
+    handled, everywhere = call.get("receipts") == HANDLED, call.get("dc") == EVERY_DATACENTER
+    receipts = handled or _truth(call, "receipts", default=False, also=f", or {HANDLED}")
+    needs_consul = call.get("node") or call.get("service") or call.has("id") or everywhere
+    return FireOptions(
+        serf=_truth(call, "serf", default=serf_events and not needs_consul),
+        coalesce=_truth(call, "coalesce", default=True),
+        ident=call.get("id").lower(),
+        large=_truth(call, "large", default=False),
+        receipts=receipts,
+        handled=handled,
+        progress=_truth(call, "progress", default=False),
+        everywhere=everywhere,
+        # Consul's Go client adds ?wait to every request, so alone it means nothing.
+        wait=_wait(call) if receipts or everywhere else 0.0,
+    )
+
+
+def _wait(call: Call) -> float:
+    try:
+        seconds = parse_duration(call.get("wait")) if call.has("wait") else WAIT
+    except ValueError:
+        seconds = 0.0
+    if seconds <= 0:
+        raise HttpError(400, 'Invalid wait: it has to be a positive duration such as "10s"')
+    return min(seconds, MAX_WAIT)
+
+
+def _truth(call: Call, name: str, *, default: bool, also: str = "") -> bool:
+    if not call.has(name):
+        return default
+    try:
+        return parse_truth(call.get(name), empty=True)
+    except ValueError as error:
+        cause = f"it has to be empty{also}" if also else error
+        raise HttpError(400, f"Invalid {name}: {cause}") from None

@@ -1,0 +1,83 @@
+"""Remembers how the runs of one watch or event handler ended, for the receipts of their events."""
+
+from __future__ import annotations
+
+from collections import deque
+from itertools import takewhile
+from typing import TYPE_CHECKING, NamedTuple
+
+from gossip.wire.receipt import Receipt, ReceiptState
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+__all__ = ["FAILED", "HANDLED", "RECEIVED", "RUNNING", "Outcomes", "worst"]
+
+MAX_RUNS = 4096
+
+RECEIVED, HANDLED = Receipt(ReceiptState.RECEIVED), Receipt(ReceiptState.HANDLED)
+RUNNING, FAILED = Receipt(ReceiptState.RUNNING), Receipt(ReceiptState.FAILED)
+_WORSE = [one.state for one in (RECEIVED, HANDLED, RUNNING, FAILED)]
+
+
+def worst(receipts: Iterable[Receipt]) -> Receipt:
+    """Return the receipt for several handlers or runs. Without any, the event was only received."""
+    return max(
+        receipts, key=lambda one: (_WORSE.index(one.state), one.exit is not None), default=RECEIVED
+    )
+
+
+class _Run(NamedTuple):
+    first: int
+    last: int
+    names: tuple[str, ...]
+    is_coalesced: bool
+    settled: int
+    receipt: Receipt
+
+
+class Outcomes:
+    """The outcomes by log position. An event has that of the run that covered it.
+
+    Attributes:
+        settled: the events up to here are handled, delayed, or not for this handler.
+        forgotten: the outcomes up to here may be unknown, as after a restart.
+    """
+
+    def __init__(self, settled: int) -> None:
+        self.settled = settled
+        self.forgotten = 0
+        self._runs: deque[_Run] = deque()
+        self._delayed: dict[str, tuple[int, int]] = {}
+
+    def delay(self, name: str, position: int) -> None:
+        """Note a coalescable event. The next run for its name covers it, even if it is dropped."""
+        self._delayed[name] = self._delayed.get(name, (position,))[0], position
+
+    def add(self, first: int, last: int, names: Iterable[str], receipt: Receipt) -> None:
+        """Note a run that got the events with these names between two positions."""
+        self._add(_Run(first, last, tuple(set(names)), False, self.settled, receipt))  # noqa: FBT003
+
+    def add_coalesced(self, name: str, receipt: Receipt, *, is_last: bool) -> None:
+        """Note a run for the delayed events of a name. Equal Lamport times give several."""
+        first, last = self._delayed.pop(name) if is_last else self._delayed[name]
+        self._add(_Run(first, last, (name,), True, self.settled, receipt))  # noqa: FBT003
+
+    def _add(self, run: _Run) -> None:
+        self._runs.append(run)
+        if len(self._runs) > MAX_RUNS:
+            self.forgotten = max(self.forgotten, self._runs.popleft().last)
+
+    def of(self, position: int, name: str, *, is_coalescable: bool) -> Receipt:
+        """Return the receipt for an event that passes the handler's filter."""
+        delayed = self._delayed.get(name) if is_coalescable else None
+        if position > self.settled or (delayed and position >= delayed[0]):
+            return RUNNING
+        covering = [
+            run.receipt
+            for run in takewhile(lambda run: run.settled >= position, reversed(self._runs))
+            if run.first <= position <= run.last
+            and name in run.names
+            and (is_coalescable or not run.is_coalesced)
+        ]
+        return FAILED if not covering and position <= self.forgotten else worst(covering)

@@ -1,0 +1,209 @@
+"""Asks every member what became of an event, and answers such questions.
+
+The sender asks in rounds, each for the members without a final state. Members never speak unasked,
+so the pace of the questions is that of the answers, and a lost answer needs no special case.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+from gossip.errors import GossipError, LimitError
+from gossip.events import MemberStatus
+from gossip.serf.tags import is_capable
+from gossip.swim.members import Status
+from gossip.wire.messages import UserMessage
+from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptQuestion, ReceiptState
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from gossip.serf.node import Node
+    from gossip.swim.timers import Timer
+    from gossip.wire.receipt import Subject
+
+__all__ = ["MAX_TALLIES", "ReceiptDesk", "Receipts", "Tally"]
+
+QUESTIONS, INTERVAL = 32, 0.016
+"""All tallies together send at most this many questions in this many seconds."""
+FIRST_PAUSE, LAST_PAUSE, GROWTH = 0.05, 0.5, 1.5
+"""Seconds between two rounds."""
+MAX_TALLIES = 256
+
+_SILENT, _DOWN = Receipt(ReceiptState.SILENT), Receipt(ReceiptState.DOWN)
+_UNSUPPORTED = Receipt(ReceiptState.UNSUPPORTED)
+
+
+@dataclass(frozen=True, slots=True)
+class Receipts:
+    """What became of an event.
+
+    Attributes:
+        complete: every state is good.
+        members: the receipt of each member that was known at the firing and has not left, by name.
+    """
+
+    complete: bool
+    members: dict[str, Receipt]
+
+
+class Tally:
+    """The receipts of one event while they are collected.
+
+    Attributes:
+        number: identifies it in `ReceiptDesk.close`.
+        done: all states are final, or the time is up.
+    """
+
+    def __init__(self, number: int, subject: Subject, on_done: Callable[[float], None]) -> None:
+        self.number = number
+        self.subject = subject
+        self.on_done = on_done
+        self.done = False
+        self.members: dict[str, Receipt] = {}
+        self.open: dict[str, None] = {}
+        self.to_ask: list[str] = []
+        self.pause = FIRST_PAUSE
+        self.deadline: Timer | None = None
+        self.next_round: Timer | None = None
+
+    def receipts(self) -> Receipts:
+        """Return the states so far."""
+        members = dict(sorted(self.members.items()))
+        return Receipts(all(one.state.is_good for one in members.values()), members)
+
+
+class ReceiptDesk:
+    """Both sides of the receipts of one node.
+
+    Attributes:
+        tallies: the open ones, by number; read only.
+    """
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._timers = node.membership.timers
+        self.tallies: dict[int, Tally] = {}
+        self._last_number = 0
+        self._asking: deque[Tally] = deque()  # those within a round
+        self._timer: Timer | None = None
+        self._window_end = 0.0
+        self._allowance = 0
+
+    # Answering
+
+    def own_receipt(self, subject: Subject) -> Receipt:
+        """Return this member's state. Flight records store the result, since they omit the log."""
+        return self._node.event_log.receipt(subject)
+
+    def answer(self, question: ReceiptQuestion) -> None:
+        """Answer a member."""
+        node = self._node
+        record = node.membership.table.get(question.sender)
+        if record is None or record.status is Status.LEFT or not is_capable(record.info.meta):
+            node.stats["receipt_questions_refused"] += 1
+            return
+        subject = question.subject
+        answer = ReceiptAnswer(node.config.name, subject, self.own_receipt(subject))
+        node.membership.send_to(record, [UserMessage(answer.encode()).encode()])
+
+    # Asking
+
+    def check(self, reserved: int = 0) -> None:
+        """Raise `GossipError` unless one more tally can begin, besides `reserved` ones."""
+        if not is_capable(self._node.membership.own.info.meta):
+            raise GossipError("members send receipts only if our tags leave room for a mark")
+        if len(self.tallies) + reserved >= MAX_TALLIES:
+            raise LimitError(f"{MAX_TALLIES} events wait for receipts already")
+
+    def begin(
+        self, subject: Subject, timeout: float, now: float, on_done: Callable[[float], None]
+    ) -> Tally:
+        """Collect the receipts of the present members for at most `timeout` seconds."""
+        self.check()
+        self._last_number += 1
+        tally = self.tallies[self._last_number] = Tally(self._last_number, subject, on_done)
+        tally.open = dict.fromkeys(member.info.name for member in self._node.members)
+        tally.members = dict.fromkeys(tally.open, _SILENT)
+        tally.deadline = self._timers.call_at(now + timeout, partial(self.close, tally.number))
+        self._begin_round(tally, now)
+        return tally
+
+    def receive(self, answer: ReceiptAnswer, now: float) -> None:
+        """Note a member's answer in each tally that waits for it."""
+        for tally in [one for one in self.tallies.values() if one.subject == answer.subject]:
+            if answer.sender in tally.open:
+                self._note(tally, answer.sender, answer.receipt)
+                self._close_if_final(tally, now)
+
+    def close(self, number: int, now: float) -> None:
+        """End a tally, if it is still open."""
+        if tally := self.tallies.pop(number, None):
+            self._judge(tally)
+            tally.done = True
+            tally.to_ask.clear()
+            self._timers.cancel(tally.deadline)
+            self._timers.cancel(tally.next_round)
+            tally.on_done(now)
+
+    def _close_if_final(self, tally: Tally, now: float) -> None:
+        if not tally.open:
+            self.close(tally.number, now)
+
+    def _note(self, tally: Tally, name: str, receipt: Receipt) -> None:
+        tally.members[name] = receipt
+        if receipt.state.is_final:
+            del tally.open[name]
+
+    def _judge(self, tally: Tally) -> None:
+        """Settle the members that need no question: ourselves, and those that cannot answer."""
+        node = self._node
+        for name in list(tally.open):
+            member = node.members.get(name)
+            if name == node.config.name:
+                self._note(tally, name, self.own_receipt(tally.subject))
+            elif member is None or member.status is MemberStatus.LEFT:
+                del tally.open[name], tally.members[name]
+            elif member.status is MemberStatus.FAILED:
+                self._note(tally, name, _DOWN)
+            elif not is_capable(member.info.meta):
+                self._note(tally, name, _UNSUPPORTED)
+
+    def _begin_round(self, tally: Tally, now: float) -> None:
+        self._judge(tally)
+        self._close_if_final(tally, now)
+        if not tally.done:
+            tally.to_ask = list(tally.open)
+            self._asking.append(tally)
+            if self._timer is None:
+                self._ask(now)
+
+    def _ask(self, now: float) -> None:
+        """Send the questions that the pace allows, taking the tallies in turn."""
+        self._timer = None
+        if now >= self._window_end:
+            self._window_end, self._allowance = now + INTERVAL, QUESTIONS
+        while self._asking and self._allowance:
+            tally = self._asking.popleft()
+            if tally.to_ask:
+                self._send_question(tally, tally.to_ask.pop())
+            if tally.to_ask:
+                self._asking.append(tally)
+            elif not tally.done:
+                begin = partial(self._begin_round, tally)
+                tally.next_round = self._timers.call_at(now + tally.pause, begin)
+                tally.pause = min(tally.pause * GROWTH, LAST_PAUSE)
+        if self._asking:
+            self._timer = self._timers.call_at(self._window_end, self._ask)
+
+    def _send_question(self, tally: Tally, name: str) -> None:
+        node, membership = self._node, self._node.membership
+        record = membership.table.get(name) if name in tally.open else None
+        if record and record is not membership.own and is_capable(record.info.meta):
+            question = ReceiptQuestion(node.config.name, tally.subject)
+            membership.send_to(record, [UserMessage(question.encode()).encode()])
+            node.stats["receipt_questions"] += 1
+            self._allowance -= 1

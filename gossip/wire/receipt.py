@@ -1,0 +1,122 @@
+"""The datagrams with which a sender asks what became of an event: Serf type 64, kinds 3 and 4."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import NamedTuple, TypeAlias
+
+from gossip.wire.codec import FieldError, Fields, boolean, int64, name, pack, raw, text, uint
+from gossip.wire.user_event import RUN_SIZE, SEQ_MAX
+
+__all__ = [
+    "Receipt",
+    "ReceiptAnswer",
+    "ReceiptQuestion",
+    "ReceiptState",
+    "Subject",
+    "answer_from",
+    "question_from",
+]
+
+
+class ReceiptState(StrEnum):
+    """What became of an event at one member. The first four are good."""
+
+    RECEIVED = "received"
+    """It has the event. If handlers were asked for, none applies."""
+    HANDLED = "handled"
+    """All of its handlers for the event succeeded."""
+    FILTERED = "filtered"
+    """It has the event, whose filters exclude it."""
+    UNSUPPORTED = "unsupported"
+    """It is alive but cannot confirm, like an agent of Serf or Consul."""
+    FAILED = "failed"
+    """A handler failed or was interrupted, or the member no longer knows the outcome."""
+    MISSED = "missed"
+    """It has given the event up."""
+    DOWN = "down"
+    """The member has failed."""
+    RUNNING = "running"
+    """A handler still runs, or waits for its turn."""
+    PENDING = "pending"
+    """It answers, but lacks the event so far."""
+    SILENT = "silent"
+    """It has not answered."""
+
+    @property
+    def is_good(self) -> bool:
+        """Whether nothing is known to have gone wrong, or is still to come."""
+        return self in _GOOD
+
+    @property
+    def is_final(self) -> bool:
+        """Whether the sender stops asking."""
+        return self not in _OPEN
+
+
+_GOOD = frozenset({"received", "handled", "filtered", "unsupported"})
+_OPEN = frozenset({"running", "pending", "silent"})
+_CONCLUDED = frozenset({"unsupported", "down", "silent"})
+_ANSWERED = {state.value: state for state in ReceiptState if state not in _CONCLUDED}
+
+
+class Receipt(NamedTuple):
+    """One member's state. `exit` is a handler's exit status, negative for a signal, if known."""
+
+    state: ReceiptState
+    exit: int | None = None
+
+
+Subject: TypeAlias = tuple[bytes, int, bool]
+"""An event's run and number, and whether the outcome of its handlers is wanted."""
+
+
+@dataclass(slots=True)
+class ReceiptQuestion:
+    """Asks for a receipt. It is answered at the address that the member list has for `sender`."""
+
+    sender: str
+    subject: Subject
+
+    def encode(self) -> bytes:
+        """Write the message with its Serf type byte."""
+        return b"\x40\x03" + pack(_fields(self.sender, self.subject))
+
+
+@dataclass(slots=True)
+class ReceiptAnswer:
+    """The receipt of the member `sender`."""
+
+    sender: str
+    subject: Subject
+    receipt: Receipt
+
+    def encode(self) -> bytes:
+        """Write the message with its Serf type byte."""
+        receipt = {"State": self.receipt.state.value, "Exit": self.receipt.exit}
+        return b"\x40\x04" + pack(_fields(self.sender, self.subject) | receipt)
+
+
+def _fields(sender: str, subject: Subject) -> dict[str, object]:
+    run, seq, handled = subject
+    return {"From": sender, "Run": run, "Seq": seq, "Handled": handled}
+
+
+def question_from(f: Fields) -> ReceiptQuestion:
+    """Read the map of a question."""
+    return ReceiptQuestion(name(f, b"From"), _subject(f))
+
+
+def answer_from(f: Fields) -> ReceiptAnswer:
+    """Read the map of an answer."""
+    if (state := _ANSWERED.get(text(f, b"State"))) is None:
+        raise FieldError(b"State", "it is no state that a member reports")
+    status = None if f.get(b"Exit") is None else int64(f, b"Exit")
+    return ReceiptAnswer(name(f, b"From"), _subject(f), Receipt(state, status))
+
+
+def _subject(f: Fields) -> Subject:
+    if len(run := raw(f, b"Run")) != RUN_SIZE:
+        raise FieldError(b"Run", f"it does not have {RUN_SIZE} bytes")
+    return run, uint(f, b"Seq", SEQ_MAX), boolean(f, b"Handled")

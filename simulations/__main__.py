@@ -66,8 +66,9 @@ def main(arguments: Sequence[str] | None = None, program: str = PROGRAM) -> int:
     # Importing the other commands would triple the start time.
     named = [name for name in arguments[:1] if name in COMMANDS]
     options = command_line(named or COMMANDS, program).parse_args(arguments)
+    status = 0
     try:
-        status: int = options.do(options)
+        status = options.do(options)
         sys.stdout.flush()
     except KeyboardInterrupt:
         sys.stderr.write("\nInterrupted.\n")
@@ -75,7 +76,6 @@ def main(arguments: Sequence[str] | None = None, program: str = PROGRAM) -> int:
     except BrokenPipeError:
         # The reader closed the pipe. Redirect stdout so that the flush at exit does not fail.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return 0
     except OSError as error:
         sys.stderr.write(f"error: {error}\n")
         return 1

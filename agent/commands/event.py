@@ -114,7 +114,7 @@ def _delivery(flags: ParsedFlags) -> dict[str, object]:
 
         query["id"] = str(uuid4())  # known even if no answer comes
     if flags.on("large"):
-        query["large"] = ""
+        query["large"] = "true"
     return query
 
 

@@ -73,7 +73,7 @@ class Entries:
         self.first = self.end = 0
         self._visible: deque[Entry] = deque()
         self._lingering = self._lingering_size = 0
-        self._hidden: deque[Entry] = deque(maxlen=HIDDEN_LINGERING)
+        self._unshown: deque[Entry] = deque(maxlen=HIDDEN_LINGERING)
 
     @property
     def mark(self) -> Mark:
@@ -104,7 +104,7 @@ class Entries:
                 self._lingering += 1
                 self._lingering_size += size
             elif type(entry) is UserEvent and not entry.large:
-                self._hidden.append(entry)
+                self._unshown.append(entry)
             yield entry
         while self._lingering and (
             len(self._visible) > LINGERING or self.size + self._lingering_size > room
@@ -114,13 +114,13 @@ class Entries:
             self.first += 1
 
     def __len__(self) -> int:
-        return len(self.retained) + self._lingering + len(self._hidden)
+        return len(self.retained) + self._lingering + len(self._unshown)
 
     def events(self) -> Iterator[UserEvent]:
         """Yield every event that is still here, hidden ones too. The newest come first."""
         lingering = reversed(list(islice(self._visible, self._lingering)))
         retained = (entry for _, entry in reversed(self.retained))
-        for entry in chain(retained, lingering, reversed(self._hidden)):
+        for entry in chain(retained, lingering, reversed(self._unshown)):
             if type(entry) is UserEvent:
                 yield entry
 

@@ -263,3 +263,56 @@ def test_an_agent_without_a_log_and_an_empty_cursor_are_explained(
     fake.answer(FEED, Answer(404, b""))
     assert "has no event log" in gossip("events", "-after=now").err
     assert "needs a cursor" in gossip("events", "-after=").err
+
+
+def receipts(complete: bool, **members: Any) -> dict[str, Any]:
+    pairs = {name: (one, None) if isinstance(one, str) else one for name, one in members.items()}
+    shown = {name: {"State": state, "Exit": status} for name, (state, status) in pairs.items()}
+    return {"Complete": complete, "Members": shown}
+
+
+def result(error: str = "", ident: str = event(1)["ID"], found: Any = None) -> dict[str, Any]:
+    return {"Error": error, "ID": ident, "Receipts": found}
+
+
+@pytest.mark.parametrize(
+    ("flags", "added", "code", "out"),
+    [
+        (["-wait=1s"], {"Receipts": receipts(True, a="received", b="unsupported")}, 0, "1 received, 1 unsupported\n"),
+        (
+            ["-wait=1s", "-handled"],
+            {"Receipts": receipts(False, a="handled", **{"db": "down", "w\x1b": ("failed", 3)})},
+            2,
+            "1 handled, 1 failed, 1 down\n  w\\x1b  failed, exit 3\n  db  down\n",
+        ),
+        (["-handled"], {"Receipts": receipts(True, a="received")}, 2, "1 received\nNo member has a handler for this event.\n"),
+        (["-wait=1s"], {"Receipts": receipts(False, a="received")}, 2, "1 received\n  incomplete at members that the token may not read\n"),
+        (["-wait=1s"], {}, 2, "fired, but without receipts, as by an older agent\n"),
+        (
+            ["-wait=1s", "-dc=*"],
+            {"Datacenters": {"a": result(found=receipts(True, a="received")), "b": result("No path")}},
+            2,
+            "a: 1 received\nb: error: No path\n",
+        ),
+    ],
+)  # fmt: skip
+def test_receipts_are_counted_and_decide_the_exit_status(fake, gossip, *, flags, added, code, out):
+    status = 502 if "Datacenters" in added else 200
+    fake.answer("/v1/event/fire/x", Answer(status, json.dumps(event(1) | added).encode()))
+
+    assert gossip("event", *flags, "x")[:2] == (code, out)
+
+
+def test_a_large_payload_comes_from_a_file(fake, gossip, tmp_path):
+    (tmp_path / "file").write_bytes(b"\xff\r\n" * 1000)
+    flags = "-large", f"-payload-file={tmp_path}/file", f"-id={event(1)['ID'].upper()}"
+
+    assert gossip("event", *flags, "x") == (0, f"Event ID: {event(1)['ID']}\n", "")
+    assert fake.requests[0].body == b"\xff\r\n" * 1000
+    assert fake.requests[0].query == {"large": "true", "id": event(1)["ID"]}
+
+
+@pytest.mark.parametrize("flags", [["-wait=10"], ["-wait=0s"], ["-payload-file=x", "x"]])
+def test_wrong_flags_fire_nothing(fake, gossip, flags):
+    assert gossip("event", *flags, "x").code == 1
+    assert fake.requests == []

@@ -47,7 +47,7 @@ async def test_a_listed_id_is_omitted_and_each_event_is_decoded_once(monkeypatch
             await agent.agent.cluster.fire(EVENT_PREFIX + "a", body)
         await agent.agent.user_events.sender.fire("b")
         await eventually(lambda: agent.agent.events.recent("b"))
-        assert (ltimes(agent), decode.call_count) == ([1, 3], 3)
+        assert (ltimes(agent), decode.call_count) == ([1, 3], 2)
 
 
 async def test_events_that_leave_the_log_before_they_are_listed_are_counted():

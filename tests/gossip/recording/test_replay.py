@@ -74,8 +74,12 @@ async def turmoil(pool, own):
         await pool["node1"].fire("hidden-large", PAYLOAD * 150 + bytes([number]))
         await own.fire("hidden-large", PAYLOAD * 151 + bytes([number]))
         await asyncio.sleep(0.5)
+    for cluster in (own, pool["node1"]):
+        assert (await cluster.deliver("consul:event:hidden", PAYLOAD * 2000, large=True)).complete
     await pool.loss(0.2)
     await pool.kill("node3")
+    with suppress(TimeoutError):
+        await asyncio.wait_for(own.deliver("hidden-event"), 0.7)
     for number, cluster in enumerate([own, pool["node1"]] * 4):
         await cluster.fire("hidden-event", PAYLOAD * 9 + bytes([number]))
         await cluster.fire("hidden-event", bytes([number]))

@@ -163,8 +163,8 @@ async def test_an_event_beyond_the_limit_is_500_and_leaves_the_clock_alone(
     for answer in sizes.values():
         assert answer.status == 500
         assert "configured limit of 512 bytes" in answer.text
-    assert sizes[512].text.endswith("before encoding")
-    assert sizes[430].text.endswith("after encoding")
+    assert "before encoding; add ?large" in sizes[512].text
+    assert "after encoding; add ?large" in sizes[430].text
     assert one.agent.cluster.stats()["event_time"] == "1"
     assert (await one.put("/v1/event/fire/x", b"a" * 400)).status == 200
 
@@ -179,7 +179,7 @@ async def test_cve_2025_11375_a_body_beyond_the_limit_is_413(chunked: bool) -> N
         answer = await agent.put("/v1/event/fire/x", body, **headers)
         assert (answer.status, answer.text) == (
             413,
-            "The body of the request exceeds the limit of 512 bytes",
+            "The body of the request exceeds the limit of 512 bytes; add ?large for a payload of up to 1 MiB",
         )
         assert agent.agent.cluster.stats()["event_time"] == "1"
 

@@ -1,0 +1,309 @@
+"""Receipts, IDs, all datacenters and large payloads at /v1/event/fire."""
+
+import asyncio
+import base64
+import json
+import random
+from contextlib import asynccontextmanager
+
+import pytest
+
+from agent.events import merged_events, sending
+from agent.overload import BusyError
+from agent.watches import outcomes
+from gossip.serf.event_log import receipts
+from tests.agent.watches.test_event_handlers import handling
+from tests.agent.watches.test_watches import shell
+from tests.support.agents import eventually, parse_answer, raw_exchange, running
+from tests.support.forwarding import KEY, server, two_datacenters
+
+ID = "0c9a0f11-5fae-4f56-8edf-3ef68c7cd0d4"
+BIG = random.Random(1).randbytes(1 << 20)
+PATIENT = {"suspicion_mult": 100}
+
+
+@asynccontextmanager
+async def trio(**settings):
+    async with (
+        running("a", pool=PATIENT, **settings) as a,
+        running("b", pool=PATIENT, **settings) as b,
+        running("c", pool=PATIENT, **settings) as c,
+    ):
+        await b.agent.join(a.gossip)
+        await c.agent.join(a.gossip)
+        await eventually(lambda: all(len(x.agent.cluster.members()) == 3 for x in (a, b, c)))
+        yield a, b, c
+
+
+async def fire(agent, target, body=b"", status=200):
+    answer = await agent.put(f"/v1/event/fire/{target}", body)
+    assert answer.status == status, answer.text
+    return answer.json
+
+
+def states(answer):
+    members = answer["Receipts"]["Members"]
+    return {name: (one["State"], one["Exit"]) for name, one in members.items()}
+
+
+async def state(agent, target, body=b""):
+    """Return the receipt of an agent that is alone."""
+    return states(await fire(agent, target, body))["one"]
+
+
+async def logged(agent):
+    return (await agent.get("/v1/event/feed")).json["Entries"]
+
+
+def waiting(agent):
+    return len(agent.agent.cluster.node.receipts.tallies)
+
+
+# Receipts
+
+
+async def test_receipts_name_what_each_member_did():
+    async with (
+        trio() as (a, b, c),
+        handling(b, "user=true", shell("true")),
+        handling(c, "user:bad=exit 3", shell("true", name="bad")),
+    ):
+        plain = await fire(a, "bad?receipts")
+        good = await fire(a, "good?receipts=handled&node=^[ab]$")
+        bad = await fire(a, "bad?receipts=handled&serf&coalesce=false")
+
+    assert plain["Receipts"]["Complete"]
+    assert set(states(plain).values()) == {("received", None)}
+    assert good["Receipts"]["Complete"]
+    assert states(good) == {"a": ("received", None), "b": ("handled", 0), "c": ("filtered", None)}
+    assert not bad["Receipts"]["Complete"]
+    assert states(bad) == {"a": ("received", None), "b": ("handled", 0), "c": ("failed", 3)}
+
+
+async def test_a_coalesced_event_has_the_outcome_of_the_run_that_covered_it(one, monkeypatch):
+    monkeypatch.setattr(merged_events, "QUIET", 0.5)
+    async with handling(one, "user=exit $(cat)"):
+        first = asyncio.create_task(state(one, "x?serf&receipts=handled", b"0"))
+        await eventually(lambda: waiting(one))
+        second = await state(one, "x?serf&receipts=handled", b"4")
+
+        assert await first == second == ("failed", 4)
+        assert await state(one, "x?serf&receipts=handled", b"0") == ("handled", 0)
+
+
+async def test_a_retry_tells_how_a_slow_handler_ended(one, tmp_path):
+    async with handling(
+        one, shell(f"grep -q x || exit 0; until [ -e {tmp_path}/go ]; do sleep .02; done")
+    ):
+        assert await state(one, f"x?id={ID}&receipts=handled&wait=200ms") == ("running", None)
+        (tmp_path / "go").touch()
+
+        assert await state(one, f"x?id={ID}&receipts=handled") == ("handled", 0)
+
+
+async def test_an_outcome_that_is_lost_counts_as_failed(tmp_path, monkeypatch):
+    monkeypatch.setattr(outcomes, "MAX_RUNS", 1)
+    retry, other = f"x?id={ID}&receipts=handled", f"x?id={ID[:-1]}5&receipts=handled"
+    async with running(data_dir=str(tmp_path)) as one, handling(one, "user=true"):
+        assert await state(one, retry) == await state(one, other) == ("handled", 0)
+        assert await state(one, retry) == ("failed", None)
+
+    async with running(data_dir=str(tmp_path)) as one, handling(one, "user=true"):
+        assert await state(one, other) == ("failed", None)
+        assert await state(one, f"x?id={ID}&receipts") == ("received", None)
+        assert len(await logged(one)) == 2
+
+
+async def test_a_handler_that_a_reload_removes_has_failed(one):
+    async with handling(one, "user=sleep 100") as watches:
+        asking = asyncio.create_task(state(one, "x?receipts=handled"))
+        await eventually(lambda: watches.stats()["handling"])
+        watches.follow([])
+
+        assert await asking == ("failed", None)
+        assert await state(one, "x?receipts=handled") == ("received", None)
+
+
+async def test_receipts_work_without_retention():
+    async with trio(event_retention=0.0) as (a, _, _):
+        answer = await fire(a, "x?receipts&node=^b$")
+
+    assert [one for one, _ in states(answer).values()] == ["filtered", "received", "filtered"]
+
+
+async def test_progress_comes_before_the_answer(one):
+    async with handling(one, "user=sleep 100"):
+        target = "/v1/event/fire/x?receipts=handled&wait=1s&progress"
+        data = await raw_exchange(one.port, f"PUT {target} HTTP/1.0\r\n\r\n".encode())
+
+    first, *_, last = map(json.loads, data.partition(b"\r\n\r\n")[2].splitlines())
+    assert first == {"Progress": {"running": 1}}
+    assert states(last) == {"one": ("running", None)}
+
+
+@pytest.mark.parametrize("progress", ["", "&progress"])
+async def test_waiting_requests_are_bounded_and_a_hang_up_frees_its_place(
+    one, monkeypatch, progress
+):
+    monkeypatch.setattr(receipts, "MAX_TALLIES", 1)
+    async with handling(one, "user=sleep 100"):
+        asking = asyncio.create_task(fire(one, f"x?receipts=handled&wait=5m{progress}"))
+        await eventually(lambda: waiting(one))
+
+        assert (await one.put("/v1/event/fire/refused?receipts")).status == 429
+        asking.cancel()
+        await eventually(lambda: not waiting(one))
+        await fire(one, "later?receipts")
+
+    assert [entry["Name"] for entry in await logged(one)] == ["x", "later"]
+
+
+async def test_members_that_a_token_may_not_read_are_omitted_but_count():
+    acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
+    async with server("lead", "dc1", KEY, dev=True, **acls) as lead, handling(lead, "user=false"):
+        await eventually(lambda: lead.store.catalog.instances("consul"))
+        body = json.dumps({"ID": "t", "Rules": 'event "x" { policy = "write" }'}).encode()
+        await lead.put("/v1/acl/update?token=master", body)
+
+        here = await fire(lead, "x?receipts=handled&token=t")
+        everywhere = await fire(lead, "x?receipts=handled&dc=*&token=t")
+        refused = await lead.put("/v1/event/fire/y?dc=*&token=t")
+
+    assert here["Receipts"] == {"Complete": False, "Members": {}}
+    assert everywhere["Datacenters"]["dc1"]["Receipts"] == here["Receipts"]
+    assert refused.status == 403
+
+
+# IDs
+
+
+async def test_retries_at_once_and_at_other_agents_deliver_one_event(tmp_path):
+    async with trio() as agents, handling(agents[2], f"user:x=cat >>{tmp_path}/got; exit 5"):
+        target = f"x?id={ID.upper()}&receipts=handled"
+        answers = await asyncio.gather(*(fire(one, target, b"v") for one in agents * 3))
+        await fire(agents[0], f"other?id={ID}&receipts")
+
+        for one in agents:
+            assert [(e["Name"], e["ID"]) for e in await logged(one)] == [("x", ID), ("other", ID)]
+            assert one.agent.cluster.feed.size <= len(agents) + 1  # no agent fired x twice
+    assert {(answer["ID"], states(answer)["c"]) for answer in answers} == {(ID, ("failed", 5))}
+    assert (tmp_path / "got").read_text() == "v\n"
+
+
+async def test_an_id_that_the_agent_chose_is_known_after_thousands_of_events(one):
+    ident = (await fire(one, "x", b"first"))["ID"]
+    for _ in range(3000):
+        await one.agent.user_events.sender.fire("x")
+
+    assert base64.b64decode((await fire(one, f"x?id={ident}", b"again"))["Payload"]) == b"first"
+    assert one.agent.cluster.feed.size == 3001
+
+
+# All datacenters
+
+
+async def refuse(*_, **__):
+    raise BusyError("busy")
+
+
+async def test_one_event_reaches_all_datacenters_and_a_retry_mends_a_partial_result():
+    async with two_datacenters() as agents:
+        client, _, far, _ = agents
+        answer = await fire(client, "x?dc=*&receipts&large", BIG)
+
+        assert [len(states(one)) for one in answer["Datacenters"].values()] == [2, 2]
+        assert {one["ID"] for one in answer["Datacenters"].values()} == {answer["ID"]}
+
+        far.agent.user_events.sender.fire = refuse
+        partial = await fire(client, f"y?dc=*&id={ID}", status=502)
+        assert [bool(one["Error"]) for one in partial["Datacenters"].values()] == [False, True]
+
+        del far.agent.user_events.sender.fire
+        await fire(client, f"y?dc=*&id={ID}&receipts")
+        for one in agents:
+            assert [entry["ID"] for entry in await logged(one)] == [answer["ID"], ID]
+
+
+async def test_without_a_server_nothing_is_fired_for_all_datacenters(one):
+    answer = await one.put("/v1/event/fire/x?dc=*")
+
+    assert (answer.status, "needs a server" in answer.text) == (500, True)
+    assert await logged(one) == []
+
+
+# Large events
+
+
+@pytest.mark.parametrize("form", ["serf=false", "serf"])
+async def test_a_large_event_arrives_in_order_and_stays_out_of_the_list(form):
+    async with trio() as (a, _, c):
+        await fire(a, f"before?{form}&large", b"small")
+        await fire(a, f"big?{form}&large", BIG)
+        assert (await fire(a, f"after?{form}&receipts&wait=30s"))["Receipts"]["Complete"]
+
+        entries = await logged(c)
+        assert [entry["Name"] for entry in entries] == ["before", "big", "after"]
+        assert base64.b64decode(entries[1]["Payload"]) == BIG
+        await eventually(lambda: [e.name for e in c.agent.events.recent()] == ["before", "after"])
+
+
+async def test_a_payload_beyond_a_mebibyte_is_refused_before_it_is_read(one):
+    head = f"PUT /v1/event/fire/x?large HTTP/1.0\r\nContent-Length: {len(BIG) + 1}\r\n\r\n"
+
+    assert parse_answer(await raw_exchange(one.port, head.encode())).status == 413
+
+
+@pytest.mark.parametrize(("size", "status"), [(450, 500), (513, 413)])
+async def test_the_refusal_of_a_payload_for_gossip_names_the_parameter(one, size, status):
+    answer = await one.put("/v1/event/fire/x", bytes(size))
+
+    assert (answer.status, "?large" in answer.text) == (status, True)
+
+
+async def test_large_requests_are_bounded(one, monkeypatch):
+    monkeypatch.setattr(sending, "MAX_LARGE", 0)
+
+    assert (await one.put("/v1/event/fire/x?large", bytes(600))).status == 429
+
+
+@pytest.mark.parametrize("setting", [{"event_retention": 0.0}, {"event_log_size": 2048}])
+async def test_a_large_event_that_the_log_cannot_keep_is_refused(setting):
+    async with running(**setting) as one:
+        answer = await one.put("/v1/event/fire/x?large", bytes(4000))
+        await fire(one, "x?large", b"small")
+
+    assert (answer.status, next(iter(setting)) in answer.text) == (400, True)
+
+
+# Parameters
+
+
+@pytest.mark.parametrize(
+    ("query", "cause"),
+    [
+        ("id=", "Invalid id"),
+        (f"id={ID}%0A", "Invalid id"),
+        ("receipts&wait=soon", "Invalid wait"),
+        ("receipts&wait=-1s", "Invalid wait"),
+        ("dc=*&wait=10", "Invalid wait"),
+        ("receipts=all", "Invalid receipts"),
+        ("large=very", "Invalid large"),
+        (f"id={ID}&serf", "?id cannot be combined"),
+        ("dc=*&serf", "?dc=* cannot be combined"),
+        ("progress", "needs ?receipts"),
+        ("progress&receipts&dc=west", "only in this agent's datacenter"),
+    ],
+)
+async def test_what_cannot_work_is_refused_with_its_cause(one, query, cause):
+    answer = await one.put(f"/v1/event/fire/x?{query}")
+
+    assert (answer.status, cause in answer.text) == (400, True), answer.text
+    assert await logged(one) == []
+
+
+async def test_wait_alone_changes_nothing_and_an_id_selects_a_consul_event():
+    async with running(serf_events=True) as one:
+        plain, named = await fire(one, "x?wait=soon"), await fire(one, f"x?id={ID}")
+
+    assert (plain["Version"], named["Version"]) == (0, 1)
+    assert plain.keys() == named.keys() == set(plain) - {"Receipts"}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import re
 from collections import Counter
 
@@ -82,6 +83,18 @@ class MixedPool:
         await self.ours_have_all()
         await self.others_have(names)
 
+    async def confirm(self, sender, payload=b""):
+        """Fire an event with receipts, which only ours can give. Return its name."""
+        name = f"{sender.name}-{len(self.fired):04}"
+        self.fired.append(name)
+        path = f"/v1/event/fire/{name}?receipts&wait={WITHIN}s{'&large' if payload else ''}"
+        receipts = (await sender.call("PUT", path, payload, within=2 * WITHIN)).json()["Receipts"]
+        assert {member: one["State"] for member, one in receipts["Members"].items()} == {
+            agent.name: "received" if agent in self.ours else "unsupported" for agent in self.all
+        }
+        assert receipts["Complete"]
+        return name
+
     def cut(self, *side):
         """Cut these agents off. Dials come from HOST whoever makes them, so all of them fail."""
         inside = Among(frozenset(agent.gossip[0] for agent in side))
@@ -123,6 +136,11 @@ async def test_ours_get_everything_and_the_others_what_they_always_got(pool):
     await pool.whole()
     await pool.all_fire()
 
+    # Only ours get a large event. The others get the next one, and no push/pull brings it to them.
+    large = await pool.confirm(one, os.urandom(1 << 20))
+    await pool.others_have([await pool.confirm(one)])
+    await one.join([agent.gossip for agent in pool.others])
+
     # One side fires more than the ring of 512 that a push/pull carries.
     pool.cut(one, consul)
     many = await pool.fire(one, 600)
@@ -148,6 +166,7 @@ async def test_ours_get_everything_and_the_others_what_they_always_got(pool):
     await pool.others_have(names)
     for agent in pool.others:
         assert set(logged(agent).values()) == {1}, f"{agent.name} got no event twice"
+        assert large not in logged(agent)
 
     for agent in pool.others:
         await agent.process.kill()

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 import re
 import subprocess
+import uuid
 
 import pytest
 
@@ -93,3 +95,63 @@ async def test_an_upgrade_repeats_no_handled_event(end, old_release, ports, tmp_
         await all_handled()
         assert seen() == (fired, fired)
         assert [entry["Name"] for entry in (await new.feed())[0]] == fired[13:]
+
+
+async def test_all_datacenters_with_a_server_and_a_client_of_the_old_release(
+    old_release, ports, tmp_path
+):
+    def agent(name, command, datacenter, *, server):
+        role = ["-server", "-bootstrap", f"-server-port={ports.take()}"] if server else []
+        return LocalAgent(
+            name, command, http_port=ports.take(), gossip_port=ports.take(), folder=tmp_path / name,
+            wan_port=ports.take() if server else None,
+            arguments=[f"-datacenter={datacenter}", *role],
+        )  # fmt: skip
+
+    agents = east, client, west = (
+        agent("east", DEFAULT_COMMAND, "east", server=True),
+        agent("client", old_release, "east", server=False),
+        agent("west", old_release, "west", server=True),
+    )
+    ident = str(uuid.uuid4())
+
+    async def fire_everywhere():
+        path = f"/v1/event/fire/deploy?dc=*&id={ident}&receipts&wait=30s"
+        return (await east.call("PUT", path, within=60)).json()["Datacenters"]
+
+    async def lists(agent, ids):
+        async def listed():
+            return [event["ID"] for event in (await agent.events())[0]] == ids
+
+        await eventually(listed, within=30, what=f"{agent.name} lists {ids}")
+
+    async with contextlib.AsyncExitStack() as stack:
+        for one in agents:
+            stack.push_async_callback(one.process.close)
+        await asyncio.gather(*(one.restart(30) for one in agents))
+        await client.join([east.gossip])
+        await east.join([west.wan], wan=True)
+        await eventually(lambda: client.call("GET", "/v1/catalog/nodes?dc=west"), within=30)
+        await eventually(lambda: west.call("GET", "/v1/catalog/nodes?dc=east"), within=30)
+
+        # The old server ignores the ID, so the retry doubles there and only there.
+        first, retry = await fire_everywhere(), await fire_everywhere()
+        members = {
+            "client": {"State": "unsupported", "Exit": None},
+            "east": {"State": "received", "Exit": None},
+        }
+        for results in (first, retry):
+            receipts = {"Complete": True, "Members": members}
+            assert results["east"] == {"Error": "", "ID": ident, "Receipts": receipts}
+            assert (results["west"]["Error"], results["west"]["Receipts"]) == ("", None)
+        in_west = [first["west"]["ID"], retry["west"]["ID"]]
+        assert len({ident, *in_west}) == 3
+        await lists(west, in_west)
+        await lists(client, [ident])
+
+        # The new server forwards for the old client, and fires for the old server.
+        await lists(west, [*in_west, await client.fire("deploy", dc="west")])
+        in_east = [ident, await west.fire("deploy", dc="east")]
+        await lists(east, in_east)
+        await lists(client, in_east)
+        await lists(east, [*in_east, await client.fire("deploy")])

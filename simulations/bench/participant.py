@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from abc import ABC, abstractmethod
 from http import HTTPStatus
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from simulations.local.ports import Ports
+    from simulations.peers.rpc import Record
 
 __all__ = ["OBSERVED", "RELEASE", "SYSTEMS", "Participant"]
 
@@ -90,6 +92,23 @@ class SerfParticipant(Participant):
 
     async def fire(self, name: str, payload: bytes) -> None:
         await self._agent.rpc.fire(name, payload)
+
+    async def confirm(self, name: str, payload: bytes, members: int, within: float) -> bool:
+        """Send a query. Return whether this many members acknowledged it in time."""
+        acked: set[str] = set()
+        complete = asyncio.Event()
+
+        def note(record: Record) -> None:
+            if record["Type"] == "ack":
+                acked.add(record["From"])
+                if len(acked) == members:
+                    complete.set()
+
+        query = {"Name": name, "Payload": payload, "RequestAck": True, "Timeout": int(within * 1e9)}
+        await self._agent.rpc.subscribe("query", query, note)
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(complete.wait(), within)
+        return complete.is_set()
 
     async def queued(self, queue: str) -> int:
         """How many broadcasts wait in its ``event``, ``intent`` or ``query`` queue."""
@@ -162,6 +181,13 @@ class AgentParticipant(HttpParticipant):
         await super().start()
         # Unlike Serf and Consul, our agent does not log its own join.
         self.news.add(News(time.monotonic(), Kind.JOINED, self.name))
+
+    async def confirm(self, name: str, payload: bytes, members: int, within: float) -> bool:
+        """Fire an event of any size. Return whether this many members sent a receipt in time."""
+        path = f"/v1/event/fire/{name}?large&receipts&wait={within}s"
+        answer = await self._agent.call("PUT", path, payload, within=2 * within)
+        states = [one["State"] for one in answer.json()["Receipts"]["Members"].values()]
+        return states.count("received") == members
 
 
 class ConsulParticipant(HttpParticipant):

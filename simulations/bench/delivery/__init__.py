@@ -3,7 +3,7 @@
 A figure must not know how its samples are reported.
 """
 
-from simulations.bench.delivery import cost, speed
+from simulations.bench.delivery import confirmed, cost, speed
 from simulations.bench.figure import Figure
 
 __all__ = ["LOG_SIZE", "MISSED", "figures"]
@@ -22,6 +22,8 @@ def figures(missed: int = MISSED, log_size: int = LOG_SIZE) -> dict[str, Figure]
         speed.SPREAD,
         speed.LOSS,
         speed.return_after(missed),
+        confirmed.RECEIPTS,
+        confirmed.LARGE,
         cost.IDLE,
         cost.FIRE,
         cost.WATCH,

@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import os
 import socket
 import time
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from gossip.wire.keyring import NONCE_SIZE, Keyring
 from gossip.wire.messages import Ping
+from gossip.wire.packet import PacketCodec
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.figures.event import WITHIN
 from simulations.bench.figures.rate import delays_of
@@ -93,7 +96,7 @@ async def _return(missed: int, lab: Lab, system: str) -> Samples:
         await asyncio.sleep(SETTLE)
         acks: list[tuple[float, float]] = []
         async with asyncio.TaskGroup() as group:
-            pinging = group.create_task(_ping(victim, acks))
+            pinging = group.create_task(ping(victim, acks))
             await victim.start()
             await pool.until(lambda: bool(acks), WITHIN)
             await pool.until(lambda: names <= victim.news.first(Kind.EVENT).keys(), WITHIN)
@@ -108,15 +111,17 @@ async def _return(missed: int, lab: Lab, system: str) -> Samples:
     }
 
 
-async def _ping(agent: Participant, acks: list[tuple[float, float]]) -> None:
+async def ping(agent: Participant, acks: list[tuple[float, float]], key: bytes = b"") -> None:
     """Ping until cancelled. From the first ack on, append the end and the duration of each ping."""
     loop = asyncio.get_running_loop()
+    keyring = Keyring([key] if key else [])
+    codec = PacketCodec(keyring=keyring, new_nonce=partial(os.urandom, NONCE_SIZE))
     while True:
         sent, answered = time.monotonic(), False
         with socket.socket(type=socket.SOCK_DGRAM) as udp:
             udp.settimeout(0)
             udp.connect(agent.gossip)
-            udp.send(Ping(1, agent.name).encode())
+            udp.send(codec.encode([Ping(1, agent.name).encode()])[0])
             with contextlib.suppress(OSError):
                 async with asyncio.timeout(2 * PROBE_TIMEOUT):
                     answered = bool(await loop.sock_recv(udp, 65536))

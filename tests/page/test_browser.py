@@ -3,18 +3,21 @@
 import asyncio
 import json
 import math
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 import pytest_asyncio
 from playwright.async_api import expect
 
+from agent.watches.watcher import Watches
+from gossip.wire.receipt import ReceiptState
 from simulations.local.ports import Ports
 from tests import ROOT
 from tests.support.agents import WAN, eventually, running
 from tests.support.browser import chromium
 from tests.support.clients import ours
 from tests.support.event_logs import miss
+from tests.support.forwarding import SERVER
 from tests.support.invented import invented
 from tests.support.peers import missing
 from tests.support.staged_pool import staged
@@ -43,7 +46,7 @@ async def page(browser):
         page.on("pageerror", lambda error: messages.append(error.stack))
         page.on("request", lambda request: urls.append(request.url))
         yield page
-    expected = ("net::ERR_", "of 403", "of 404")  # stopped agents, bad tokens, forgotten members
+    expected = ("net::ERR_", "of 403", "of 404", "of 500")  # stopped agents, and refusals
     assert [text for text in messages if not any(part in text for part in expected)] == []
     assert len({url.split("/")[2] for url in urls}) <= 1
     assert [url for url in urls if "secret" in url] == []
@@ -68,6 +71,44 @@ async def counts(page, selector, count):
 async def enter(page, selector, text):
     await page.fill(selector, text)
     await page.keyboard.press("Enter")
+
+
+@asynccontextmanager
+async def handling(name, command):
+    """An agent that runs a command for each user event."""
+    async with running(name, pool=PATIENT, event_handlers=(f"user={command}",)) as one:
+        watches = Watches(one.http.ask, one.agent.user_events)
+        try:
+            await watches.open()
+            watches.follow(one.agent.config.all_watches)
+            yield one
+        finally:
+            await watches.close()
+
+
+async def fire(page, name, payload="", wait="5m"):
+    await page.select_option("#event-wait", wait)
+    await page.fill("#event-name", name)
+    await enter(page, "#event-payload", payload)
+    await enter(page, "#confirm-name", name)
+
+
+async def open_events(page, url):
+    await page.goto(url)
+    await page.click("#events summary")
+
+
+async def join(agent, *others):
+    for other in others:
+        await agent.put(f"/v1/agent/join/{other.gossip}")
+
+
+def card(number):
+    return f"#receipts > li:nth-child({number})"
+
+
+def until_exists(path):
+    return f"until [ -e {path} ]; do sleep 0.05; done"
 
 
 async def test_a_pause_a_kill_and_a_restart_of_processes_are_shown(page, tmp_path):
@@ -124,6 +165,97 @@ async def test_an_event_is_fired_once_and_listed_after_earlier_ones(page):
             ["◆a/b?c <b>ü</b> from one", "◆earlier (2 bytes) from one"]
         )
         await shows(page, "#feed", "a/b?c")
+
+
+async def test_receipts_are_counted_and_then_listed_with_the_failure_first(page, tmp_path):
+    hostile, name = "<img src=x onerror=alert(1)>", "<i>deploy</i>"
+    slow = f"{until_exists(tmp_path / 'go')}; exit 3"
+    async with (
+        handling("one", "true") as agent,
+        handling(hostile, slow) as failing,
+        running("__proto__", pool=PATIENT) as idle,
+    ):
+        await join(agent, failing, idle)
+        await open_events(page, url_of(agent))
+        await fire(page, name, "<b>v2</b>\u202e")
+        await shows(page, card(1), "Waiting:?1 running●1 received●1 handled")
+        await fire(page, "second", wait="")
+        await shows(page, card(1), "Fired without receipts.")
+        (tmp_path / "go").touch()
+        await shows(page, card(2), f"{name} <b>v2</b>U+202E✕Incomplete.")
+        await shows(page, f"{card(2)} .group p", ["1 failed", "1 received", "1 handled"])
+        await expect(page.locator(f"{card(2)} li")).to_have_text(
+            [f"{hostile} exit 3", "__proto__", "one"]
+        )
+
+
+async def test_a_fourth_event_ends_the_oldest_wait_and_a_stopped_agent_the_others(page, tmp_path):
+    async with handling("one", until_exists(tmp_path / "never")) as agent:
+        await open_events(page, url_of(agent))
+        for name in "abcd":
+            await fire(page, name)
+            await shows(page, card(1), f"{name} Waiting:?1 running")
+        await shows(page, card(4), "at most 3 events at a time.Last counts:?1 running")
+        await agent.http.close()
+        await shows(page, card(3), "the result is unknown. The agent stopped answering.")
+
+
+async def test_an_event_that_is_too_large_for_gossip_is_offered_as_a_large_one(page, tmp_path):
+    async with handling("one", f"wc -c >> {tmp_path / 'sizes'}") as agent:
+        await open_events(page, url_of(agent))
+        await fire(page, "encoded", "x" * 500)  # too large only with its name and ID
+        await shows(page, "#confirm-text", "too large for gossip, and has not been fired")
+        await enter(page, "#confirm-name", "encoded")
+        await shows(page, card(1), "1 handled")
+        await fire(page, "big", "ü" * 5000)
+        await shows(page, card(2), "encoded")
+        await shows(page, card(1), "1 handled")
+        await shows(page, card(1), "it is not in the list of events")
+        assert (tmp_path / "sizes").read_text().split() == ["501", "10001"]  # with a newline
+        await page.fill("#event-name", "huge")
+        await page.evaluate("document.getElementById('event-payload').value = 'x'.repeat(2**20+1)")
+        await page.click("#fire-form button")
+        await shows(page, "#fire-error", "1,048,577 bytes. The limit is 1,048,576")
+
+
+async def test_a_failure_at_a_member_that_the_token_may_not_read_is_reported(page):
+    acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "root"}
+    rules = 'agent "" { policy = "read" } node "one" { policy = "read" }'
+    token = {"ID": "secret", "Rules": rules + ' event "" { policy = "write" }'}
+    async with (
+        running(bootstrap=True, pool=PATIENT, **SERVER, **acl) as agent,
+        handling("concealed", "false") as other,
+    ):
+        await join(other, agent)
+        await agent.put("/v1/acl/create?token=root", json.dumps(token).encode())
+        await page.goto(url_of(agent))
+        await enter(page, "#token", "secret")
+        await page.click("#events summary")
+        await fire(page, "deploy")
+        await shows(page, card(1), "Incomplete. The cause is at members that this token may not")
+        assert "concealed" not in await page.content()
+        await page.click("#open-token")
+        await enter(page, "#token", "root")
+        await counts(page, "#receipts li", 0)
+
+
+async def test_thousands_of_receipts_are_capped_per_state_with_the_bad_ones_first(page):
+    order = "failed missed down silent pending running unsupported filtered received handled"
+    members = {f"web-{number}": {"State": "handled"} for number in range(5000)}
+    members |= {state.value * 20: {"State": state.value, "Exit": -9} for state in ReceiptState}
+    answer = json.dumps({"Receipts": {"Complete": False, "Members": members}}) + "\n"
+    async with staged(1) as pool:
+        await page.route("**/event/fire/*", lambda route: route.fulfill(body=answer))
+        await page.set_viewport_size({"width": 390, "height": 800})
+        await open_events(page, pool.url)
+        await fire(page, "W" * 100)
+        await shows(page, "#receipts .group p", order.split())
+        await shows(page, "#receipts .bar", "5,001 handled")
+        await shows(page, "#receipts .group:first-of-type", "signal 9")
+        await counts(page, "#receipts .group li", 9 + 50)
+        assert not await page.evaluate(OVERFLOWS)
+        await page.click("#receipts .group > button")
+        await counts(page, "#receipts .group li", len(members))
 
 
 async def test_missed_events_are_shown_from_before_and_while_watching(page):
@@ -310,6 +442,11 @@ async def test_axe_finds_no_violation(page, theme, width):
         await page.goto(pool.url)
         for selector in ("#events summary", "#agent summary", "#open-token"):
             await page.click(selector)
+        members = {"web-1": {"State": "failed", "Exit": 3}, "web-2": {"State": "silent"}}
+        answer = json.dumps({"Receipts": {"Complete": False, "Members": members}}) + "\n"
+        await page.route("**/event/fire/*", lambda route: route.fulfill(body=answer))
+        await fire(page, "deploy")
+        await shows(page, "#receipts", "exit 3")
         await page.evaluate(AXE.read_text())
         assert await page.evaluate(violations) == []
         assert not await page.evaluate(OVERFLOWS)

@@ -1,10 +1,15 @@
 // The page's only two writes. Each is confirmed by typing the name.
 
-import { request } from "./api.js";
+import { openLines, request } from "./api.js";
 import { $, bdi, fill } from "./dom.js";
-import { visible } from "./format.js";
+import { number, visible } from "./format.js";
+import { showReceipts } from "./receipts.js";
 import { setView, state, view } from "./state.js";
 
+const GOSSIP_MAX = 512; // bytes of a payload
+const LARGE_MAX = 1024 * 1024;
+
+/** Ask, then call `write`. If that returns a function, call it after the dialog has closed. */
 function confirmThen(verb, name, consequence, write) {
   const [input, button] = [$("confirm-name"), $("confirm-button")];
   fill($("confirm-title"), `${verb} `, bdi(name), "?");
@@ -17,8 +22,9 @@ function confirmThen(verb, name, consequence, write) {
   $("confirm-form").onsubmit = async () => {
     button.disabled = true;
     try {
-      await write(encodeURIComponent(name));
+      const next = await write();
       $("confirm").close();
+      next?.();
     } catch (error) {
       const unknown = "The agent did not answer. Check the result before you try again.";
       fill($("confirm-error"), error.status ? error.message : unknown);
@@ -29,18 +35,49 @@ function confirmThen(verb, name, consequence, write) {
   $("confirm").showModal();
 }
 
-export function fireEvent() {
-  const text = `Every member of ${state.overview.Datacenter} receives it and runs its handlers.`;
-  confirmThen("Fire", $("event-name").value, text, async (name) => {
-    await request(`event/fire/${name}`, { method: "PUT", body: $("event-payload").value });
-    $("fire-form").reset();
+async function fire(event, wait) {
+  const query = new URLSearchParams(wait && { receipts: "handled", progress: "", wait });
+  if (event.isLarge) query.set("large", "");
+  const path = `event/fire/${encodeURIComponent(event.name)}?${query}`;
+  const options = { method: "PUT", body: event.payload };
+  const controller = new AbortController();
+  const lines = wait
+    ? await openLines(path, options, controller)
+    : [JSON.stringify(await (await request(path, options)).json())];
+  showReceipts(event, lines, controller);
+  $("event-name").value = $("event-payload").value = "";
+}
+
+function confirmEvent(event) {
+  const members = `Every member of ${state.overview.Datacenter}`;
+  const text = event.isLarge
+    ? `This event is too large for gossip, and has not been fired. ${members} that supports large ` +
+      "events can fetch it and run its handlers. Serf, Consul and older agents will not get it, " +
+      "and it will not be in the list of events."
+    : `${members} receives it and runs its handlers.`;
+  confirmThen(event.isLarge ? "Fire large event" : "Fire", event.name, text, async () => {
+    try {
+      await fire(event, $("event-wait").value);
+    } catch (error) { // only the agent knows the size with the name and the encoding
+      if (event.isLarge || !error.message.includes("add ?large")) throw error;
+      return () => confirmEvent({ ...event, isLarge: true });
+    }
   });
+}
+
+export function fireEvent() {
+  const [name, payload] = [$("event-name").value, $("event-payload").value];
+  const { size } = new Blob([payload]);
+  const refusal = `The payload has ${number(size)} bytes. The limit is ${number(LARGE_MAX)} (1 MiB).`;
+  fill($("fire-error"), size > LARGE_MAX && refusal);
+  if (size <= LARGE_MAX) confirmEvent({ name, payload, isLarge: size > GOSSIP_MAX });
 }
 
 export function forgetMember() {
   const text = "All members remove it from their lists and stop reconnecting. It can join again.";
-  confirmThen("Forget", view.member, text, async (name) => {
-    await request(`agent/force-leave/${name}?prune`, { method: "PUT" });
+  const name = view.member;
+  confirmThen("Forget", name, text, async () => {
+    await request(`agent/force-leave/${encodeURIComponent(name)}?prune`, { method: "PUT" });
     setView({ member: "" });
   });
 }

@@ -26,22 +26,33 @@ export async function request(path, options) {
 
 export const get = async (path) => (await request(path)).json();
 
-/** Yield server-sent events as [kind, data]. EventSource is no option: it cannot send a header. */
-export async function* stream(path, controller) {
+/** Send a request with a long answer. Return its parts, which arrive between separators. */
+async function open(path, options, controller, separator) {
   const abortAfter = (delay) => setTimeout(() => controller.abort(), delay);
   let watchdog = abortAfter(TIMEOUT);
-  const response = await request(path, { signal: controller.signal });
-  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  let partial = "";
-  for (let piece; !(piece = await reader.read()).done; ) {
-    clearTimeout(watchdog);
-    watchdog = abortAfter(STREAM_SILENCE);
-    const messages = (partial + piece.value).split("\n\n");
-    partial = messages.pop();
-    for (const message of messages) {
-      const lines = message.split("\n");
-      const field = (name) => lines.find((line) => line.startsWith(name))?.slice(name.length);
-      yield [field("event: "), JSON.parse(field("data: ") || "null")];
+  const response = await request(path, { ...options, signal: controller.signal });
+  async function* parts() {
+    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+    let partial = "";
+    for (let piece; !(piece = await reader.read()).done; ) {
+      clearTimeout(watchdog);
+      watchdog = abortAfter(STREAM_SILENCE);
+      const complete = (partial + piece.value).split(separator);
+      partial = complete.pop();
+      yield* complete;
     }
   }
+  return parts();
 }
+
+/** Yield server-sent events as [kind, data]. EventSource is no option: it cannot send a header. */
+export async function* stream(path, controller) {
+  for await (const message of await open(path, {}, controller, "\n\n")) {
+    const lines = message.split("\n");
+    const field = (name) => lines.find((line) => line.startsWith(name))?.slice(name.length);
+    yield [field("event: "), JSON.parse(field("data: ") || "null")];
+  }
+}
+
+/** Return the lines of an answer, as soon as the agent has accepted the request. */
+export const openLines = (path, options, controller) => open(path, options, controller, "\n");

@@ -1,6 +1,7 @@
 // Keeps `state` current through one stream, and reconnects when the stream ends.
 
 import { get, stream } from "./api.js";
+import { clearReceipts } from "./receipts.js";
 import { changed, state } from "./state.js";
 
 const KEPT = 256; // changes, and events
@@ -55,6 +56,7 @@ export function clear() {
   Object.assign(state, { overview: null, members: null, outage: null });
   Object.assign(state, { changes: [], events: [], notices: [] });
   state.coordinates.clear();
+  clearReceipts();
   changed();
 }
 

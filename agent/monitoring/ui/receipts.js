@@ -1,0 +1,116 @@
+// The receipts of the events that this tab fired, newest first.
+
+import { $, bdi, fill, html, memberButton, muted, status } from "./dom.js";
+import { clock, compare, number, plural, short } from "./format.js";
+import { view } from "./state.js";
+
+const KEPT = 10;
+const MAX_WAITING = 3; // browsers allow six connections per host, and the page needs the others
+const FIRST_SHOWN = 50; // members per state, until the reader asks for all
+
+const STATES = { // the worst first: [tone, explanation]
+  failed: ["failed", "A handler failed or was interrupted."],
+  missed: ["failed", "Never got the event, and can no longer fetch it."],
+  down: ["failed", "Listed as failed, so it could not be asked."],
+  silent: ["suspect", "Has not answered. It may have the event."],
+  pending: ["suspect", "Answered, but does not have the event yet."],
+  running: ["suspect", "A handler is still running or queued."],
+  unsupported: ["left", "Cannot confirm events, like Serf, Consul and older agents."],
+  filtered: ["left", "The event's filters exclude it."],
+  received: ["alive", "Got the event, and has no handler for it."],
+  handled: ["alive", "Got the event, and all its handlers succeeded."],
+};
+const isBad = (name) => ["failed", "suspect"].includes(STATES[name][0]);
+const counted = (name, count) => status(STATES[name][0], `${number(count)} ${name}`);
+
+const LARGE = "Large event: it is not in the list of events, and unsupported members do not get it.";
+const waiting = new Set(); // the AbortControllers of open requests, oldest first
+
+function member([name, { State, Exit }]) {
+  const ending = Exit > 0 ? `exit ${Exit}` : Exit < 0 ? `signal ${-Exit}` : "no exit status";
+  const label = view.wan ? bdi(short(name)) : memberButton(name); // receipts are from the LAN
+  return html("li", {}, label, State === "failed" && muted(` ${ending}`));
+}
+
+function group(name, members) {
+  members.sort(([a], [b]) => compare(a, b));
+  const names = html("ul", {}, members.slice(0, FIRST_SHOWN).map(member));
+  const more = html("button", {}, `Show all ${number(members.length)}`);
+  more.onclick = () => {
+    for (const one of members.slice(FIRST_SHOWN)) names.append(member(one));
+    names.children[FIRST_SHOWN].querySelector("button")?.focus();
+    more.remove();
+  };
+  const title = html("p", {}, counted(name, members.length), " ", muted(STATES[name][1]));
+  return html("div", { class: "group" }, title, names, members.length > FIRST_SHOWN && more);
+}
+
+/** `Complete` covers all members, including those that the token may not read. */
+function verdict(isComplete, states) {
+  if (!isComplete) {
+    const hidden = !states.some(isBad) && " The cause is at members that this token may not read.";
+    return [status("failed", "Incomplete."), hidden];
+  }
+  return [
+    status("alive", "Complete."),
+    !states.length && " This token may not read any member.",
+    states.length > 0 && !states.includes("handled") && " No member below reported a handler.",
+  ];
+}
+
+function result({ Complete, Members }) {
+  const groups = Map.groupBy(Object.entries(Members), ([, { State }]) => State);
+  const states = Object.keys(STATES).filter((name) => groups.has(name));
+  const title = html("p", {}, verdict(Complete, states));
+  const counts = Object.fromEntries(states.map((name) => [name, groups.get(name).length]));
+  const isLong = Object.keys(Members).length > FIRST_SHOWN;
+  return [title, isLong && tally("In all:", counts), ...states.map((name) => group(name, groups.get(name)))];
+}
+
+function tally(label, counts) {
+  const states = Object.keys(STATES).filter((name) => counts[name]);
+  return html("p", { class: "bar" }, muted(label), states.map((name) => counted(name, counts[name])));
+}
+
+function addCard({ name, payload, isLarge }) {
+  const time = html("time", {}, clock(Date.now()));
+  const start = muted(bdi(short(payload.slice(0, 100))));
+  const body = html("div", {});
+  const title = html("p", {}, time, " ", html("b", {}, bdi(name)), " ", start);
+  $("receipts").prepend(html("li", {}, title, isLarge && html("p", {}, muted(LARGE)), body));
+  $("receipts").children[KEPT]?.remove();
+  $("receipts").scrollTop = 0;
+  return body;
+}
+
+/** Show a fired event and the `lines` of its answer, which `controller` aborts. */
+export async function showReceipts(event, lines, controller) {
+  const body = addCard(event);
+  let counts = {};
+  waiting.add(controller);
+  if (waiting.size > MAX_WAITING) [...waiting][0].abort("replaced");
+  fill(body, tally("Waiting:", counts));
+  try {
+    for await (const line of lines) {
+      const { Progress, Receipts } = JSON.parse(line);
+      if (!Progress) return fill(body, Receipts ? result(Receipts) : "Fired without receipts.");
+      counts = Progress;
+      fill(body, tally("Waiting:", counts));
+    }
+  } catch {
+    // A broken connection is reported like an answer that ends early.
+  } finally {
+    waiting.delete(controller);
+  }
+  const cause = controller.signal.reason === "replaced"
+    ? `The page waits for at most ${plural(MAX_WAITING, "event")} at a time.`
+    : "The agent stopped answering.";
+  const title = html("p", {}, status("suspect", "Fired, but the result is unknown."), " ", cause);
+  fill(body, title, Object.keys(counts).length > 0 && tally("Last counts:", counts));
+}
+
+/** Drop all receipts, because they belong to another token. */
+export function clearReceipts() {
+  for (const controller of waiting) controller.abort();
+  $("receipts").replaceChildren();
+}

@@ -42,11 +42,12 @@ async def page(browser):
     messages, urls = [], []
     async with await browser.new_context() as context:
         page = await context.new_page()
-        page.on("console", lambda message: messages.append(message.text))
+        page.on("console", lambda message: messages.append(f"{message.text} {message.location}"))
         page.on("pageerror", lambda error: messages.append(error.stack))
         page.on("request", lambda request: urls.append(request.url))
         yield page
-    expected = ("net::ERR_", "of 403", "of 404", "of 500")  # stopped agents, and refusals
+    expected = ("net::ERR_", "of 403", "of 404")  # stopped agents, and refusals
+    messages = [text for text in messages if not ("of 500" in text and "/event/fire/" in text)]
     assert [text for text in messages if not any(part in text for part in expected)] == []
     assert len({url.split("/")[2] for url in urls}) <= 1
     assert [url for url in urls if "secret" in url] == []
@@ -279,7 +280,7 @@ async def test_with_acls_the_page_asks_for_a_token_and_shows_what_it_may_read(pa
     acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "root"}
     rules = 'agent "" { policy = "read" } node "one" { policy = "read" }'
     async with (
-        running(bootstrap=True, pool=PATIENT, **WAN, **acl) as agent,
+        running(bootstrap=True, pool=PATIENT, **SERVER, **acl) as agent,
         running("concealed", pool=PATIENT) as other,
     ):
         await other.put(f"/v1/agent/join/{agent.gossip}")

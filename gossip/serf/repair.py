@@ -8,6 +8,7 @@ event.
 
 from __future__ import annotations
 
+from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -27,6 +28,8 @@ PATIENCE_TICKS = 5
 usually still in transit, and each request transfers both rings."""
 REQUESTS_PER_MINUTE = 12
 """Limit on requests, since a faulty clock can create any number of gaps."""
+MAX_LARGE = 512
+"""Large events whose Lamport times are remembered."""
 MAX_REQUESTS = 3
 """Most requests for one gap."""
 MAX_MISSING = 256
@@ -79,12 +82,18 @@ class EventRepair:
         self._newest = clock.time - 1
         self._settled = self._newest  # gaps up to here are filled or abandoned
         self._watching = False
+        self._large: deque[int] = deque(maxlen=MAX_LARGE)
 
     def received(self, ltime: int, now: float) -> None:
         """Note that an event with this time was stored."""
         if ltime > self._newest + 1 and not self._watching:
             self._watch(now, asked=0, upto=ltime)
         self._newest = max(self._newest, ltime)
+
+    def received_large(self, ltime: int, now: float) -> None:
+        """Note the time of a large event. It leaves a gap in the ring that no push/pull fills."""
+        self._large.append(ltime)
+        self.received(ltime, now)
 
     def forget_before(self, ltime: int) -> None:
         """Ignore events before this time."""
@@ -97,7 +106,7 @@ class EventRepair:
 
     def _look(self, asked: int, upto: int, now: float) -> None:
         self._watching = False
-        hole = self._ring.first_hole(self._settled + 1, upto, self._clock.time)
+        hole = self._first_hole(self._settled + 1, upto)
         if (
             hole is not None
             and asked < MAX_REQUESTS
@@ -108,9 +117,15 @@ class EventRepair:
             self._watch(now, asked=asked + 1, upto=upto)
             return
         self._settled = upto
-        later = self._ring.first_hole(upto + 1, self._newest, self._clock.time)
+        later = self._first_hole(upto + 1, self._newest)
         if later is not None:
             self._watch(now, asked=0, upto=self._newest)
+
+    def _first_hole(self, first: int, last: int) -> int | None:
+        hole = self._ring.first_hole(first, last, self._clock.time)
+        while hole is not None and hole in self._large:
+            hole = self._ring.first_hole(hole + 1, last, self._clock.time)
+        return hole
 
 
 class MemberRepair:

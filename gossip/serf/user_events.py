@@ -261,6 +261,7 @@ class UserEvents:
 
     def _store(self, event: UserEvent, now: float) -> Verdict:
         if event.large:
+            self._repair.received_large(event.ltime, now)
             return Verdict.OVER_LIMIT
         verdict = self._node.ring.offer(event, self._node.event_clock.time)
         if verdict is Verdict.NEW:

@@ -278,7 +278,7 @@ class UserEvents:
             node.notify(event, now)
         is_small = len(event.name) + len(event.payload) <= SURELY_FITS
         if event.large or (not is_small and event.run and not self._fits(event.encode())):
-            self.pulls.announce(now)
+            self.pulls.announce(now, repeat=event.large)
 
     def _fits(self, encoded: bytes) -> bool:
         return self._node.membership.broadcast_fits(UserMessage(encoded).encode())

@@ -55,6 +55,9 @@ SETTLE_TIMEOUT = 60.0
 MAX_SOURCES = 16
 """Members that wait to be asked because of their digest."""
 ANNOUNCE_TO = 3
+REPEATS = 3
+"""Further announcements of a large event, `PATIENCE` apart. One round misses a twentieth of the
+pool, and more at once would exceed the answers that a member sends at a time."""
 
 
 class Pulls:
@@ -76,6 +79,7 @@ class Pulls:
         self._started_at = self.event_at = -inf
         self._settling_since: float | None = None
         self._announcing = False
+        self._repeats = 0
 
     # Causes
 
@@ -110,11 +114,21 @@ class Pulls:
             self._settling_since = now
             self._look_at(now)
 
-    def announce(self, now: float) -> None:
+    def announce(self, now: float, *, repeat: bool) -> None:
         """Have a few members pull from us, because gossip cannot carry our last event."""
         if not self._announcing:
             self._announcing = True
             self._node.membership.timers.call_at(now, self._announce)
+        if repeat:
+            if not self._repeats:
+                self._node.membership.timers.call_at(now + PATIENCE, self._repeat)
+            self._repeats = REPEATS
+
+    def _repeat(self, now: float) -> None:
+        self._repeats -= 1
+        self.announce(now, repeat=False)
+        if self._repeats:
+            self._node.membership.timers.call_at(now + PATIENCE, self._repeat)
 
     def _announce(self, _now: float) -> None:
         self._announcing = False

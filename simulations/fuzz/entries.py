@@ -41,6 +41,7 @@ from gossip.wire.messages import (
 )
 from gossip.wire.packet import LayerSettings, PacketCodec
 from gossip.wire.pull import Announce, PullAnswer, PullRequest, RunState
+from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptQuestion, ReceiptState
 from gossip.wire.serf import (
     JoinIntent,
     KeyRequest,
@@ -106,6 +107,7 @@ class FuzzedNode:
         for name, addr in (("ann", FIRST), ("bob", SECOND)):
             alive = Alive(1, name, addr, PORT, META, VSN)
             self.node.membership.handle_alive(alive, None, self.now)
+        self.node.ask_receipts((RUN, 1, True), LIFE, self.now, on_done=lambda _now: None)
 
     def packet(self, data: bytes) -> bool:
         """Feed a packet. Return whether any part was rejected."""
@@ -257,7 +259,8 @@ def _load(data: bytes) -> bool:
 
 
 def _stamped(seq: int) -> UserEvent:
-    return stamped(2 + seq, "deploy", b"v%d" % seq, True, (RUN, seq, 1.5, "ann"))  # noqa: FBT003 - as on the wire
+    stamp = RUN, seq, 1.5, "ann"
+    return stamped(2 + seq, "deploy", b"v%d" % seq, True, stamp, large=seq % 3 == 0)  # noqa: FBT003 - as on the wire
 
 
 def _answers() -> list[PullAnswer]:
@@ -291,6 +294,9 @@ def _messages() -> list[Ack | Alive | Dead | IndirectPing | Nack | Ping | Suspec
         _stamped(1),
         _stamped(3),
         Announce("ann", 5),
+        ReceiptQuestion("ann", (RUN, 1, True)),
+        ReceiptAnswer("ann", (RUN, 1, True), Receipt(ReceiptState.RUNNING)),
+        ReceiptAnswer("bob", (RUN, 1, True), Receipt(ReceiptState.FAILED, 3)),
         JoinIntent(4, "bob"),
         LeaveIntent(5, "ann", prune=True),
         Query(6, 7, *ann, filters, 1, 2, 10**10, "uptime", b"x"),

@@ -20,6 +20,7 @@ from gossip.wire.messages import (
     UserMessage,
 )
 from gossip.wire.pull import Announce, PullAnswer, PullRequest, RunState
+from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptQuestion, ReceiptState
 from gossip.wire.serf import (
     ConflictResponse,
     JoinIntent,
@@ -107,6 +108,7 @@ stamps = st.tuples(
     runs, st.integers(1, SEQ_MAX), st.integers(0, 2**42).map(lambda n: n / 1000), names
 )
 stamped_events = st.builds(stamped, u64, texts, payloads, st.booleans(), stamps)
+pulled_events = st.builds(stamped, u64, texts, payloads, st.booleans(), stamps, large=st.booleans())
 stamped_states = st.builds(
     lambda ltime, event, stamp, sender, digest: StateSync(
         1, {}, [], 2, [(ltime, [("plain", b""), event])], 3, {(ltime, 1): stamp}, sender, digest
@@ -118,13 +120,21 @@ run_states = st.integers(0, SEQ_MAX).flatmap(
         RunState, runs, names, st.just(known), st.integers(0, known), st.integers(0, known), u32
     )
 )
+subjects = st.tuples(runs, st.integers(0, SEQ_MAX), st.booleans())
+receipts = st.builds(
+    Receipt,
+    st.sampled_from([s for s in ReceiptState if s not in {"unsupported", "down", "silent"}]),
+    st.none() | st.integers(-(2**63), 2**63 - 1),
+)
 pull_messages = st.one_of(
     st.builds(PullRequest, names, st.dictionaries(runs, u64, max_size=3), u64),
     st.builds(
-        PullAnswer, st.lists(run_states, max_size=3), st.lists(stamped_events, max_size=3), u64,
+        PullAnswer, st.lists(run_states, max_size=3), st.lists(pulled_events, max_size=3), u64,
         st.booleans(), st.booleans(), st.booleans(),
     ),
     st.builds(Announce, names, u64),
+    st.builds(ReceiptQuestion, names, subjects),
+    st.builds(ReceiptAnswer, names, subjects, receipts),
 )  # fmt: skip
 
 serf_messages: st.SearchStrategy[SerfMessage] = st.one_of(

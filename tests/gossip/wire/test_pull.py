@@ -11,6 +11,7 @@ from gossip.wire.describe import describe_packet, describe_stream
 from gossip.wire.limits import PULL_EVENTS_MAX, PULL_RUNS_MAX
 from gossip.wire.messages import UserMessage
 from gossip.wire.pull import Announce, PullAnswer, PullRequest, RunState
+from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptQuestion, ReceiptState
 from gossip.wire.serf import decode_serf
 from gossip.wire.user_event import stamped
 from tests.support import strategies
@@ -49,13 +50,44 @@ def test_a_message_beyond_the_limits_is_refused(message):
         decode_serf(message.encode())
 
 
-def test_the_messages_are_described():
-    def described(message):
-        data = UserMessage(message.encode())
-        found = describe_stream(data.encode_stream())["messages"][0]
-        assert describe_packet(data.encode())["messages"][0]["body"] == found["body"]
-        return json.loads(json.dumps((found["serf_name"], found["body"])))
+@given(strategies.pulled_events)
+def test_a_pull_says_whether_an_event_is_large(event):
+    assert decode_serf(PullAnswer(events=[event]).encode()).events[0].large is event.large
 
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        ReceiptQuestion("a", (b"short", 1, False)),
+        ReceiptQuestion("a", (RUN, 2**63, False)),
+        ReceiptAnswer("a", (RUN, 1, False), Receipt(ReceiptState.UNSUPPORTED)),
+        ReceiptAnswer("a", (RUN, 1, False), Receipt(ReceiptState.FAILED, "3")),
+    ],
+    ids=["run", "number", "a state that only the sender concludes", "exit status"],
+)
+def test_a_malformed_message_about_a_receipt_is_refused(message):
+    with pytest.raises(WireError, match="receipt"):
+        decode_serf(message.encode())
+
+
+def described(message):
+    data = UserMessage(message.encode())
+    found = describe_stream(data.encode_stream())["messages"][0]
+    assert describe_packet(data.encode())["messages"][0]["body"] == found["body"]
+    return json.loads(json.dumps((found["serf_name"], found["body"])))
+
+
+def test_receipts_and_large_events_are_described():
+    subject, body = (RUN, 3, True), {"From": "a", "Run": RUN.hex(), "Seq": 3, "Handled": True}
+    answer = ReceiptAnswer("a", subject, Receipt(ReceiptState.FAILED, -9))
+    large = stamped(7, "deploy", b"v2", True, EVENT.stamp, large=True)
+
+    assert described(ReceiptQuestion("a", subject)) == ["receiptQuestion", body]
+    assert described(answer) == ["receiptAnswer", body | {"State": "failed", "Exit": -9}]
+    assert described(PullAnswer(events=[large]))[1]["Events"][0]["Large"] is True
+
+
+def test_the_messages_are_described():
     answer = described(PullAnswer([RunState(RUN, "web-1", 3, 1, 0, 20)], [EVENT], more=True))
 
     assert described(EVENT)[1]["G"] == STAMP

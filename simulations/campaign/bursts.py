@@ -1,4 +1,4 @@
-"""Bursts of user events during a plan's faults, small event logs, and members without a log."""
+"""Adds bursts, receipts and large events to a plan, and small logs and members without a log."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from simulations.campaign.plan import Step
+from simulations.world.handlers import HANDLED_EVENT
 
 if TYPE_CHECKING:
     from simulations.campaign.plan import Plan
@@ -17,6 +18,10 @@ ABSENCES = frozenset({"cut", "partition", "kill", "leave", "pause", "loss"})
 """The faults that make a member miss gossip."""
 DELIVERIES = 2500
 """Events times members that the bursts of one plan may cost."""
+WITH_RECEIPTS = 8
+"""Steps per plan that collect receipts."""
+SIZES = (0, 0, 0, 600, 600, 3000, 70_000)
+"""Payloads of those steps. All but 0 are large, and the last makes a pull's answer large too."""
 LOGS: tuple[dict[str, float], ...] = (
     {}, {}, {}, {"event_log_size": 8192}, {"event_retention": 10.0}, {"event_retention": 0.0},
 )  # fmt: skip
@@ -37,5 +42,19 @@ def with_bursts(plan: Plan, seed: int) -> Plan:
             left -= senders * count
             who = f"random:{senders}"
             steps.append(Step(at=at, do="fire", nodes=who, payload=f"{number}", count=count))
+    steps += _with_receipts(Random(f"receipts {seed}"), steps, plan.seconds)
     steps.sort(key=lambda step: step.at)
     return replace(plan, settings=settings, plain=plain, steps=tuple(steps))
+
+
+def _with_receipts(rng: Random, steps: list[Step], seconds: float) -> list[Step]:
+    """Draw events with receipts, shortly before or after other steps."""
+    return [
+        Step(
+            at=min(max(step.at + rng.uniform(-1, 3), 0), seconds), do="deliver",
+            nodes=rng.choice(("first:1", "random:1")), name=HANDLED_EVENT, payload=f"{number}",
+            count=rng.choice((1, 1, 3)), size=rng.choice(SIZES), handled=rng.random() < 0.5,
+            within=rng.choice((1.0, 10.0, 30.0)),
+        )
+        for number, step in enumerate(rng.sample(steps, min(len(steps), WITH_RECEIPTS)))
+    ]  # fmt: skip

@@ -75,6 +75,14 @@ COVERAGE = {
     "events_duplicate": "an event reached a node again",
     "events_pulled": "a node pulled an event that it lacked",
     "events_missed": "a node was told of events that it missed",
+    "large_events_pulled": "a node pulled a large event",
+    "receipts_complete": "all receipts of an event were good",
+    "receipts_handled": "a receipt said that a handler succeeded",
+    "receipts_running": "a receipt said that a handler still ran",
+    "receipts_failed": "a receipt said that a handler failed",
+    "receipts_pending": "a receipt said that the event had not arrived",
+    "receipts_down": "a failed member gave no receipt",
+    "receipts_unsupported": "a member without the mark gave no receipt",
 }
 """The situations that a complete campaign must exercise, by counter name."""
 COMPLETE_MINUTES = 300.0

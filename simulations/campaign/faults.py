@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from gossip.errors import ConfigError, LimitError
+from gossip.errors import ConfigError, GossipError, LimitError
 from gossip.wire.keyring import Keyring
 from gossip.wire.messages import Dead, Ping
 from simulations.campaign.plan import PlanError, select
@@ -51,6 +51,7 @@ class Faults:
         self.seed_name = SeedName(world, pool)
         self._rng = rng
         self._plain = set(plan.names[plan.nodes - plan.plain :])
+        self._with_handlers = set(plan.names[::2])
         self._key = FIRST_KEY
         self._keys = 0
         self._cuts = 0
@@ -65,10 +66,16 @@ class Faults:
 
     def start_node(self, name: str) -> Host:
         """Start a node of the plan's pool."""
-        return self.world.add(
+        host = self.world.add(
             name, pool=self.pool, keyring=self._keyring(), disk=Disk(),
             plain=name in self._plain, **self.plan.settings,
         )  # fmt: skip
+        self._start_handlers(host)
+        return host
+
+    def _start_handlers(self, host: Host) -> None:
+        if host.name in self._with_handlers:
+            self.world.run_handlers(host)
 
     def begin(self) -> None:
         """Start and join the plan's nodes, and schedule its steps."""
@@ -172,6 +179,7 @@ class Faults:
                 host, ip=ip, with_memory=step.with_memory, keyring=self._keyring(),
                 plain=host.plain, **self.plan.settings,
             )  # fmt: skip
+            self._start_handlers(new)
             remembered = step.with_memory and any(new.resumed or ())
             self.world.covered["restarts_with_memory" if remembered else "restarts_without"] += 1
             self.stay_joined(new)
@@ -219,6 +227,17 @@ class Faults:
                     self.world.fire(host, step.name, step.payload.encode())
                 except LimitError:
                     self.world.covered["events_refused"] += 1
+
+    def _do_deliver(self, step: Step) -> None:
+        payload, world = step.payload.encode().ljust(step.size, b"."), self.world
+        for host in self._chosen_running(step.nodes):
+            for _ in range(step.count):
+                try:
+                    world.deliver(
+                        host, step.name, payload, step.within, handled=step.handled, large=True
+                    )
+                except GossipError:
+                    world.covered["events_refused"] += 1
 
     def _do_tags(self, step: Step) -> None:
         for host in self._chosen_running(step.nodes):

@@ -8,6 +8,7 @@ from math import isfinite
 from typing import TYPE_CHECKING, Any, Final
 
 from gossip.errors import GossipError
+from gossip.wire.user_event import LARGE_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -48,6 +49,10 @@ class Step:
     """The event or query payload."""
     count: int = 1
     """The number of events or packets to send at once, or of dead addresses in the seed name."""
+    size: int = 0
+    """The payload is padded to this many bytes. Beyond the limit of gossip, the event is large."""
+    handled: bool = False
+    """Receipts wait for handlers. Every other node has one for events named ``deploy``."""
     tags: dict[str, str] = field(default_factory=dict)
     """New tags."""
     with_memory: bool = False
@@ -65,7 +70,7 @@ class Step:
     command: tuple[str, ...] = ()
     """An expectation is met when this exits with 0."""
     within: float = 0.0
-    """Seconds in which an expectation must be met once."""
+    """Seconds in which an expectation must be met once, or for which receipts are collected."""
     throughout: float = 0.0
     """Seconds for which an expectation must hold."""
     alive: str = ""
@@ -104,6 +109,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     "slow": (("nodes", "delay"), ("seconds",)),
     "jump": (("nodes", "seconds"), ()),
     "fire": (("nodes",), ("name", "payload", "count")),
+    "deliver": (("nodes", "within"), ("name", "payload", "count", "size", "handled")),
     "tags": (("nodes", "tags"), ()),
     "ask": (("nodes",), ("name", "payload")),
     "disk_full": (("nodes",), ("seconds",)),
@@ -127,6 +133,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
 """The actions, implemented in `simulations.campaign.faults` and `simulations.cluster.faults`.
 
 ``join`` starts a new or stopped node without a snapshot. A running node joins the peers in ``to``.
+``deliver`` fires an event and collects its receipts.
 ``seed_name`` makes the seed name give each node itself, ``nodes`` and ``count`` dead addresses.
 ``reuse_address`` kills a node and gives its address to a node of another pool, until it restarts.
 """
@@ -140,7 +147,7 @@ _TYPES: Final[dict[str, type | tuple[type, ...]]] = {
     "payload": str, "count": int, "tags": dict, "with_memory": bool, "new_address": bool,
     "machine": bool, "prune": bool, "udp_only": bool, "within": (int, float),
     "throughout": (int, float), "alive": str, "failed": str, "left": str, "event": str,
-    "program": str, "command": list,
+    "program": str, "command": list, "size": int, "handled": bool,
 }  # fmt: skip
 _DEFAULTS: Final = {f.name: f.default for f in fields(Step)}
 
@@ -252,7 +259,7 @@ def check_step(step: Step, where: str, seconds: float) -> None:
     for key, least, most in (
         ("at", 0, seconds), ("seconds", 0, MAX_SECONDS), ("rate", 0, 1.0), ("delay", 0, 3600.0),
         ("jitter", 0, 3600.0), ("count", 1, 100_000), ("within", 0, MAX_SECONDS),
-        ("throughout", 0, MAX_SECONDS),
+        ("throughout", 0, MAX_SECONDS), ("size", 0, LARGE_MAX),
     ):  # fmt: skip
         value = getattr(step, key)
         if not isfinite(value) or not least <= value <= most:

@@ -42,6 +42,7 @@ MAX_PROCESSES = 500
 _IMPOSSIBLE: Final = {
     "seed_name": "real agents are given the addresses of their seeds, not a name",
     "slow": "a process cannot be made to take longer over each input",
+    "deliver": "only the simulator can check receipts against what happened",
     "jump": "the clock of a running machine cannot be moved",
     "reuse_address": "it needs a second pool",
     "poison": "a real agent cannot be made to send false messages",

@@ -11,6 +11,7 @@ from simulations.scenarios import (
     lifeguard,
     load,
     partition,
+    receipts,
     rolling,
     spread,
     storm,
@@ -23,7 +24,7 @@ SCENARIOS = {
     module.SCENARIO.name: module.SCENARIO
     for module in (
         spread, joins, detection, crashes, adversaries, lifeguard, load, partition, storm, rolling,
-        wan,
+        wan, receipts,
     )
 }  # fmt: skip
 """By name, in the order of reports."""

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from simulations.world.chains import Depths
     from simulations.world.connections import Connection
     from simulations.world.disk import Disk
+    from simulations.world.handlers import Handlers
 
 __all__ = ["Host"]
 
@@ -37,6 +38,7 @@ class Host:
         disk: stores the snapshot, if any.
         resumed: the member, event and query times loaded from the snapshot.
         answers: the application's query handler.
+        handlers: the application's event handlers, if any.
     """
 
     def __init__(self, node: Node, address: Address, life: int = 1, pool: str = "") -> None:
@@ -66,6 +68,7 @@ class Host:
         self.backlog: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
         self.serving = False
         self.answers: Callable[[QueryReceived], bytes | None] | None = None
+        self.handlers: Handlers | None = None
         self.connections: dict[Connection, None] = {}
         self.disk: Disk | None = None
         self.resumed: tuple[int, int, int] | None = None

@@ -14,7 +14,7 @@ from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Any
 
 from gossip.config import Config
-from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply
+from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply, UserEvent
 from gossip.serf.event_log.log import EventLog
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
@@ -24,6 +24,7 @@ from gossip.wire.address import parse_ip
 from simulations.world.chains import NOTHING
 from simulations.world.connections import dial
 from simulations.world.disk import EPOCH
+from simulations.world.handlers import Handlers
 from simulations.world.host import Host
 from simulations.world.network import Network, Weather
 from simulations.world.plain import PlainNode
@@ -31,6 +32,7 @@ from simulations.world.plain import PlainNode
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
+    from gossip.serf.event_log.receipts import Tally
     from gossip.serf.outgoing_queries import OpenQuery
     from gossip.serf.snapshot import Snapshot
     from gossip.swim.exchange import Exchange
@@ -281,6 +283,30 @@ class World:
         self.drain(host)
         return ltime
 
+    def deliver(
+        self,
+        host: Host,
+        name: str,
+        payload: bytes,
+        seconds: float,
+        *,
+        handled: bool = False,
+        large: bool = False,
+    ) -> Tally:
+        """Have a node fire a user event, and collect its receipts for at most `seconds`."""
+        node = host.node
+        node.receipts.check()
+        self.fire(host, name, payload, large=large)
+        subject = (*node.user_events.ordering.last_fired, handled)
+        tally = node.ask_receipts(subject, seconds, self.time_of(host), on_done=lambda _now: None)
+        self.drain(host)
+        return tally
+
+    def run_handlers(self, host: Host) -> None:
+        """Give a process event handlers, whose outcomes its receipts report."""
+        host.handlers = Handlers(self, f"{self.seed} {host.name} {host.life}")
+        host.node.event_log.judges = host.handlers.judge
+
     def ask(self, host: Host, name: str, payload: bytes = b"", **question: Any) -> Asked:
         """Send a query from a node. The returned object collects the replies."""
         asked = Asked()
@@ -445,6 +471,8 @@ class World:
         for event in events:
             if self.watch is not None:
                 self.watch.told(host, event)
+            if host.handlers is not None and isinstance(event, UserEvent):
+                host.handlers.start(event)
             if isinstance(event, QueryReceived) and host.answers is not None:
                 answer = host.answers(event)
                 if answer is not None:

@@ -30,6 +30,7 @@ from simulations.campaign.checkers.membership import (
 )
 from simulations.campaign.checkers.moves import LiveHolderStays
 from simulations.campaign.checkers.pools import NoForeignMessage
+from simulations.campaign.checkers.receipts import LargeEventsArePulled, ReceiptLimits, TrueReceipts
 from simulations.campaign.checkers.telling import (
     Events,
     EventsMatchTable,
@@ -49,6 +50,7 @@ CHECKERS: tuple[type[Checker], ...] = (
     OneMetaPerIncarnation, SelfAlive, UniqueName, LTimes, Events, NoForeignMember, BoundedState,
     NoForeignMessage,
     BoundedAmplification, NoPlaintextLeak, IndexMonotonic, EventsMatchTable, LeaveIsFinal,
-    NoVerdictOnTheLiving, Deliveries, Cursors, EventLimits,
+    NoVerdictOnTheLiving, Deliveries, Cursors, EventLimits, TrueReceipts, ReceiptLimits,
+    LargeEventsArePulled,
 )  # fmt: skip
 """Every safety checker; S20 is the world's own."""

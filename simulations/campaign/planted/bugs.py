@@ -8,16 +8,19 @@ from dataclasses import replace
 from gossip.api.seeking import Seeker
 from gossip.serf.delegate import SerfDelegate
 from gossip.serf.event_log import pulls as pulls_module
+from gossip.serf.event_log import receipts as receipts_module
 from gossip.serf.event_log.entries import Entries
 from gossip.serf.event_log.holes import Hole
 from gossip.serf.event_log.log import EventLog
 from gossip.serf.event_log.ordering import Ordering
+from gossip.serf.event_log.receipts import ReceiptDesk
 from gossip.serf.event_log.twins import Twins
 from gossip.serf.lamport import LamportClock
 from gossip.serf.leave import Departure
 from gossip.serf.members import MemberRegistry
 from gossip.serf.ring import EventRing
 from gossip.serf.snapshot import Snapshot
+from gossip.serf.user_events import UserEvents
 from gossip.swim import claims as claims_module
 from gossip.swim import membership as membership_module
 from gossip.swim.broadcast import TransmitQueue
@@ -30,8 +33,10 @@ from gossip.swim.recipients import Recipients
 from gossip.swim.responder import Responder
 from gossip.swim.suspicion import Suspicions
 from gossip.wire.packet import LayerSettings
+from gossip.wire.receipt import Receipt, ReceiptState
 from simulations.campaign.planted.experiments import (
     CALM,
+    CONFIRMED,
     CRASHES,
     EVENTS,
     EXPIRED,
@@ -67,11 +72,13 @@ from simulations.campaign.planted.mistakes import (
     any_cursor,
     believes_any,
     believing,
+    confirms_a_known_run,
     crashes,
     dead_is_left,
     dies_when_told,
     for_anybody,
     forgets_only_failed,
+    forgets_the_silent,
     from_the_beginning,
     gives_up_at_once,
     gives_up_in_silence,
@@ -97,8 +104,10 @@ from simulations.campaign.planted.mistakes import (
     sets_back,
     silent_gone,
     stands_still,
+    stores_any_event,
     suspect_raises,
 )  # fmt: skip
+from simulations.world.handlers import Handlers
 
 __all__ = ["PLANTED"]
 
@@ -297,6 +306,26 @@ PLANTED: tuple[Planted, ...] = (
     Planted(
         "a cursor of a lost log is accepted", "E4",
         replacing(Entries, position=any_cursor), FORGETFUL,
+    ),
+    Planted(
+        "any event of a known run is confirmed", "E5",
+        replacing(EventLog, receipt=confirms_a_known_run), CONFIRMED,
+    ),
+    Planted(
+        "an event counts as handled when it arrives", "E5",
+        replacing(Handlers, judge=lambda *_event: Receipt(ReceiptState.HANDLED, 0)), CONFIRMED,
+    ),
+    Planted(
+        "silent members are left out of the receipts", "E5",
+        replacing(ReceiptDesk, close=forgets_the_silent), CONFIRMED,
+    ),
+    Planted(
+        "questions for receipts are not paced", "E6",
+        replacing(receipts_module, QUESTIONS=10_000), CONFIRMED,
+    ),
+    Planted(
+        "a large event enters the ring", "E6",
+        replacing(UserEvents, _store=stores_any_event), CONFIRMED,
     ),
     Planted(
         "members without the mark are pulled from", "E6",

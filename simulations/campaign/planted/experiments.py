@@ -15,6 +15,7 @@ from simulations.world.world import World
 
 __all__ = [
     "CALM",
+    "CONFIRMED",
     "CRASHES",
     "EVENTS",
     "EXPIRED",
@@ -129,6 +130,15 @@ OVERTAKEN = Plan(
 )  # fmt: skip
 """All events of one sender leave the ring while a member is down."""
 EXPIRED = replace(OVERTAKEN, settings={"event_buffer": 8, "event_retention": 5.0})
+CONFIRMED = Plan(
+    nodes=5, seconds=20,
+    steps=(
+        Step(at=8, do="deliver", nodes="first:1", name="deploy", count=40, handled=True, within=5),
+        Step(at=14, do="kill", nodes="last:1"),
+        Step(at=14, do="deliver", nodes="first:1", size=600, within=1),
+    ),
+)  # fmt: skip
+"""Receipts with handlers, then those of a large event after a member's death."""
 LATE = Plan(
     nodes=3, seconds=20,
     steps=(Step(at=8, do="fire", nodes="first:1", count=3), Step(at=15, do="join", nodes="late")),

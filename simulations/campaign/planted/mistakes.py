@@ -10,6 +10,7 @@ from gossip.events import MemberFailed, MemberLeft, MemberStatus
 from gossip.serf.event_log.entries import check_cursor
 from gossip.serf.event_log.log import EventLog
 from gossip.serf.event_log.ordering import Outcome
+from gossip.serf.event_log.receipts import ReceiptDesk
 from gossip.serf.event_log.runs import Runs
 from gossip.serf.intents import Intents
 from gossip.serf.lamport import LamportClock
@@ -23,6 +24,7 @@ from gossip.swim.membership import Membership
 from gossip.swim.responder import Responder
 from gossip.wire.messages import Ping
 from gossip.wire.packet import LayerSettings
+from gossip.wire.receipt import Receipt, ReceiptState
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -33,10 +35,12 @@ if TYPE_CHECKING:
     from gossip.serf.event_log.holes import Hole
     from gossip.serf.event_log.ordering import Ordering
     from gossip.serf.members import SerfMember
+    from gossip.serf.user_events import UserEvents
     from gossip.swim.members import Record
     from gossip.swim.probe import Prober
     from gossip.swim.suspicion import Suspicions
     from gossip.wire.messages import Alive, Dead, Suspect
+    from gossip.wire.receipt import Subject
     from gossip.wire.user_event import Stamp, UserEvent
 
 
@@ -71,6 +75,7 @@ _handle_suspect = Membership.handle_suspect
 _handle_dead = Membership.handle_dead
 _handle_alive = Membership.handle_alive
 _handle_ping = Responder.handle_ping
+_close_tally = ReceiptDesk.close
 _witness = LamportClock.witness
 _set = MemberRegistry._set  # noqa: SLF001 - the pieces to be replaced are mostly private
 _offer = EventRing.offer
@@ -267,6 +272,22 @@ def gives_up_in_silence(self: Ordering, run: bytes, until: int, now: float) -> N
 
 def any_cursor(self: Entries, cursor: str) -> int:
     return min(check_cursor(cursor)[1], self.end)
+
+
+def confirms_a_known_run(self: EventLog, subject: Subject) -> Receipt:
+    return Receipt(ReceiptState.RECEIVED if self.runs.head(subject[0]) else ReceiptState.PENDING)
+
+
+def forgets_the_silent(self: ReceiptDesk, number: int, now: float) -> None:
+    if tally := self.tallies.get(number):
+        for name in tally.open:
+            del tally.members[name]
+        tally.open.clear()
+    _close_tally(self, number, now)
+
+
+def stores_any_event(self: UserEvents, event: UserEvent, now: float) -> Verdict:
+    return self._node.ring.offer(event, self._node.event_clock.time)
 
 
 def plain_is_fine(stack: ExitStack) -> None:

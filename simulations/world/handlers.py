@@ -1,0 +1,49 @@
+"""Simulated event handlers, which run for a while and then succeed or fail."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import TYPE_CHECKING
+
+from gossip.wire.receipt import Receipt, ReceiptState
+
+if TYPE_CHECKING:
+    from gossip.events import UserEvent
+    from simulations.world.world import World
+
+__all__ = ["HANDLED_EVENT", "Handlers"]
+
+HANDLED_EVENT = "deploy"
+"""The name of the events that have a handler."""
+DURATIONS = (0.0, 0.3, 3.0)
+EXITS = (0, 0, 0, 0, 0, 3)
+
+
+class Handlers:
+    """The handlers of one process. Their outcomes end with it."""
+
+    def __init__(self, world: World, seed: str) -> None:
+        self._world = world
+        self._rng = Random(f"handlers {seed}")
+        self._runs: dict[tuple[int, bytes], tuple[float, int]] = {}
+
+    def start(self, event: UserEvent) -> None:
+        """Run the handler of a delivered event, if it has one."""
+        if event.name == HANDLED_EVENT:
+            ends_at = self._world.now + self._rng.choice(DURATIONS)
+            self._runs.setdefault((event.ltime, event.payload), (ends_at, self._rng.choice(EXITS)))
+
+    def exit_of(self, event: UserEvent) -> int | None:
+        """Return the exit status of an event's handler, or None unless it has ended."""
+        run = self._runs.get((event.ltime, event.payload))
+        return run[1] if run and run[0] <= self._world.now else None
+
+    def judge(self, event: UserEvent, handled: bool) -> Receipt:  # noqa: FBT001 - see below
+        """Serve as `EventLog.judges`."""
+        if not handled or event.name != HANDLED_EVENT:
+            return Receipt(ReceiptState.RECEIVED)
+        if (event.ltime, event.payload) not in self._runs:  # an earlier process got the event
+            return Receipt(ReceiptState.FAILED)
+        if (status := self.exit_of(event)) is None:
+            return Receipt(ReceiptState.RUNNING)
+        return Receipt(ReceiptState.FAILED if status else ReceiptState.HANDLED, status)

@@ -294,7 +294,7 @@ def _messages() -> list[Ack | Alive | Dead | IndirectPing | Nack | Ping | Suspec
         _stamped(1),
         _stamped(3),
         Announce("ann", 5),
-        ReceiptQuestion("ann", (RUN, 1, True)),
+        ReceiptQuestion("bob", (RUN, 1, True)),
         ReceiptAnswer("ann", (RUN, 1, True), Receipt(ReceiptState.RUNNING)),
         ReceiptAnswer("bob", (RUN, 1, True), Receipt(ReceiptState.FAILED, 3)),
         JoinIntent(4, "bob"),

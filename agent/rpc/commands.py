@@ -125,10 +125,10 @@ async def force_leave(session: Session, request: Request) -> Body:
 
 
 async def event(session: Session, request: Request) -> Body:
-    """Fire a plain Serf event."""
+    """Fire a plain Serf event. The session answers once it is written."""
     name, payload = text(request.body, b"Name"), raw(request.body, b"Payload")
     coalesce = boolean(request.body, b"Coalesce")
-    await session.agent.cluster.fire(name, payload, coalesce=coalesce)
+    await session.agent.cluster.firing.begin(name, payload, coalesce=coalesce, large=False)
     return None
 
 

@@ -233,17 +233,22 @@ class _Connection:
         async with asyncio.timeout_at(deadline) as timer:
             while data := await self._reader.read(READ_SIZE):
                 self._requests.feed(data)
-                while (request := self._requests.next()) is not None:
-                    if self.session.admitted:
-                        timer.reschedule(deadline := None)
-                    self.idle.clear()
-                    try:
+                self.idle.clear()
+                try:
+                    while (request := self._requests.next()) is not None:
+                        if self.session.admitted:
+                            timer.reschedule(deadline := None)
                         if not await self.session.handle(request):
                             return
-                    finally:
-                        self.idle.set()
                         if self.session.admitted:
                             self._admitted(self)
+                except WireError:
+                    await self.session.answer_events()
+                    raise
+                else:
+                    await self.session.answer_events()
+                finally:
+                    self.idle.set()
                 if self.session.admitted and not self._requests.pending:
                     timer.reschedule(deadline := None)
                 elif deadline is None:

@@ -26,7 +26,7 @@ from gossip.wire.rpc import ANSWERS_WITH_BODY, AUTH_REQUIRED, VERSION, encode_an
 if TYPE_CHECKING:
     import asyncio
     from collections import Counter
-    from collections.abc import Awaitable, Callable, Coroutine, Mapping
+    from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 
     from agent.agent import Agent
     from agent.events.merged_events import MergedEvents
@@ -38,6 +38,8 @@ log = logging.getLogger(__name__)
 
 MAX_STREAMS = 64
 """Streams that one client may have open; each has a queue of its own."""
+MAX_UNANSWERED = 64
+"""Events that a client may send in a row before they are answered, with one wait for the disk."""
 HANDSHAKE_REQUIRED = "Handshake required"
 HANDSHAKE_DUPLICATE = "Handshake already performed"
 VERSION_UNSUPPORTED = "Unsupported IPC version"
@@ -96,6 +98,7 @@ class Session:
         self._peer = peer
         self._check_watcher = check_watcher
         self._stage = _Stage.CONNECTED
+        self._unanswered: list[int] = []
         self._tasks = Tasks(log)
 
     @property
@@ -114,6 +117,8 @@ class Session:
             WireError: a field has an invalid value.
             OSError: the client disconnected.
         """
+        if request.command != "event" or len(self._unanswered) >= MAX_UNANSWERED:
+            await self.answer_events()
         try:
             if request.command == "handshake":
                 return await self._handshake(request)
@@ -136,6 +141,17 @@ class Session:
     ) -> None:
         """Send a response or record, with backpressure. Raise `OSError` if the client is gone."""
         await self._write(encode_answer(seq, body, error=error))
+
+    async def send_all(self, seq: int, records: Iterable[Mapping[str, Any]]) -> None:
+        """Send several records of a stream in one write."""
+        await self._write(b"".join([encode_answer(seq, record) for record in records]))
+
+    async def answer_events(self) -> None:
+        """Answer the events that were fired, once they are written. Call it when no request waits."""
+        if self._unanswered:
+            numbers, self._unanswered = self._unanswered, []
+            await self.agent.cluster.firing.stored()
+            await self._write(b"".join([encode_answer(seq, None) for seq in numbers]))
 
     def counter(self, name: str) -> Callable[[], None]:
         """Return a function that increments a counter in `stats`."""
@@ -240,6 +256,10 @@ class Session:
         except Exception:
             log.exception("command failed command=%s", request.command)
             error = "Internal error"
+        if request.command == "event" and not error:
+            self._unanswered.append(request.seq)
+            return True
+        await self.answer_events()
         if request.command in ANSWERS_WITH_BODY:
             await self.send(request.seq, body or {}, error=error)
         else:

@@ -33,6 +33,8 @@ log = logging.getLogger(__name__)
 
 QUEUE = 512
 """Limit on queued events per stream, as in Serf."""
+BATCH = 64
+"""Records that are sent in one write."""
 MONITOR_EXISTS = "Monitor already exists"
 FILTER_INVALID = "Invalid event filter"
 
@@ -57,13 +59,17 @@ async def stream(session: Session, request: Request) -> None:
 async def _send_events(
     session: Session, seq: int, subscription: Subscription[Shown], filters: Sequence[Filter]
 ) -> None:
-    async for event in subscription:
-        if isinstance(event, Gap):
-            log.warning("a client is too slow for its events dropped=%d", event.missed)
-            continue
-        kind, name = _kind_of(event)
-        if any(f.takes(kind, name) for f in filters):
-            await session.send(seq, _record(event, kind, session))
+    async for first in subscription:
+        records = []
+        for event in (first, *subscription.take_queued(BATCH - 1)):
+            if isinstance(event, Gap):
+                log.warning("a client is too slow for its events dropped=%d", event.missed)
+                continue
+            kind, name = _kind_of(event)
+            if any(f.takes(kind, name) for f in filters):
+                records.append(_record(event, kind, session))
+        if records:
+            await session.send_all(seq, records)
 
 
 def _kind_of(event: Shown) -> tuple[str, str]:

@@ -91,13 +91,19 @@ class Firing:
         self._machine = machine
         self._wake = wake
         self._reserve = reserve
-        self._stored = stored
+        self.stored = stored
         self._turn = asyncio.Lock()
         self._large_at = -inf
         self._places = 0
 
     async def send(self, name: str, payload: bytes, *, coalesce: bool, large: bool) -> Sent:
         """Fire an event; see `Cluster.fire`."""
+        sent = await self.begin(name, payload, coalesce=coalesce, large=large)
+        await self.stored()
+        return sent
+
+    async def begin(self, name: str, payload: bytes, *, coalesce: bool, large: bool) -> Sent:
+        """`send` without the wait for the disk. One `stored` then serves a series of events."""
         node, clock = self._usable(), self._machine().clock
         checked_text("event name", name)
         payload = checked_payload("event payload", payload)
@@ -117,7 +123,6 @@ class Firing:
             )
             sent = Sent(ltime, *node.user_events.ordering.last_fired)
         self._wake()
-        await self._stored()
         return sent
 
     @contextmanager

@@ -100,6 +100,10 @@ class Subscription(Generic[_Item]):
         """Whether the next event would be dropped."""
         return len(self._items) >= self._limit
 
+    def take_queued(self, most: int) -> list[_Item | Gap]:
+        """Return up to `most` events that are queued now, without waiting."""
+        return [self._items.popleft() for _ in range(min(most, len(self._items)))]
+
     def close(self) -> None:
         """End the iteration after the queued events."""
         if not self._closed:

@@ -1,12 +1,14 @@
 """A UDP socket on asyncio-dgram that survives send errors and bad addresses.
 
-This module works around four properties of asyncio-dgram:
+This module works around five properties of asyncio-dgram:
 
 * A send error is raised by the next send, which is then skipped. We count it and send again.
 * A bad address can close the transport. We check addresses first, and reopen the socket on the same
   port if it closes anyway.
 * Its queues are unbounded. We drain them into `Inbox`, which puts probe traffic first and drops the
   oldest packets when full.
+* On asyncio's own loop, it gets one datagram per turn of the loop. We read the others that wait
+  from the socket, so that a busy member handles them as a batch.
 * A sender paused by back-pressure hangs once the transport is gone. We send without waiting, and
   leave any backlog to a task with a deadline.
 """
@@ -23,6 +25,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import asyncio_dgram
 
 from gossip.system.zones import Zones
+from gossip.wire.limits import PACKET_MAX
 from gossip.wire.packet import is_probe_traffic
 
 if TYPE_CHECKING:
@@ -39,6 +42,8 @@ RECEIVE_BUFFER = 2 * 1024 * 1024
 """Socket receive buffer asked for, bytes; the system may grant less."""
 SEND_TIMEOUT = 1.0
 """Seconds to wait for a congested transport before dropping the backlog."""
+READ_AHEAD = 64
+"""Datagrams that are read from the socket itself, after those that the transport has read."""
 UNSENT_LIMIT = 1024
 """Packets waiting for a congested transport; beyond, the oldest are dropped."""
 SEND_ATTEMPTS = 64
@@ -85,6 +90,7 @@ class Datagrams:
         self._zones = zones or Zones()
         self._machine: Machine | None = None
         self._stream: Any = None  # asyncio-dgram's stubs do not know the server's send
+        self._socket: socket.socket | None = None  # unless it is simulated
         self._ip = ""
         self._port = 0
         self._family = socket.AF_INET
@@ -112,6 +118,7 @@ class Datagrams:
             if sock.family == socket.AF_INET6:
                 self._zones.own = sock.getsockname()[3]
             self._stream = await asyncio_dgram.from_socket(sock)
+            self._socket = sock if isinstance(sock, socket.socket) else None
         except BaseException:
             sock.close()
             raise
@@ -137,6 +144,11 @@ class Datagrams:
                 received.append(await self._stream.recv())
                 while (more := _at_once(self._stream.recv())) is not None:
                     received.append(more)
+                if self._socket is not None:
+                    for _ in range(READ_AHEAD):
+                        received.append(self._socket.recvfrom(PACKET_MAX, socket.MSG_DONTWAIT))
+            except BlockingIOError:
+                pass
             except asyncio_dgram.TransportClosed:
                 if not self._closed:
                     await self._reopen()

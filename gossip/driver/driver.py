@@ -137,6 +137,7 @@ class Driver:
 
     def _turn(self, node: Node) -> None:
         """Feed packets to the node, run its timers and send its output."""
+        is_woken = self._next_turn is not None
         if self._next_turn is not None:
             self._next_turn.cancel()
             self._next_turn = None
@@ -144,7 +145,7 @@ class Driver:
         counters = node.membership.meter.counters
         gossiped = counters.get("gossip_packets")
         try:
-            self._feed(node, now)
+            has_news = self._feed(node, now)
             if packets := node.take_packets():
                 self._datagrams.send(packets)
                 for data, _ in packets:
@@ -153,7 +154,8 @@ class Driver:
                     self.meter.observe("gossip", self._clock() - now)
             for exchange in node.take_dials():
                 self._streams.dial(exchange)
-            self._publish(node)
+            if has_news or is_woken:
+                self._publish(node)
         except Exception:  # a bug must not stop the receive task or the timers
             logger.critical("a turn of the gossip driver failed", exc_info=True)
         if self._inbox:
@@ -161,13 +163,17 @@ class Driver:
         elif not self._closed:
             self._set_timer(node)
 
-    def _feed(self, node: Node, now: float) -> None:
-        received = self._inbox.take(BATCH)
+    def _feed(self, node: Node, now: float) -> bool:
+        """Return False if the input was only copies of known broadcasts, as most gossip is."""
+        received, stats, membership = self._inbox.take(BATCH), node.stats, node.membership
+        read, repeated = membership.messages_read, stats.get("messages_heard_again")
         for data, address in received:
             node.receive_packet(data, address, now)
         # Most packets make no timer due, and every input takes room in the flight recorder.
         if not received or (node.next_timeout() or 0.0) <= self._clock():
             node.handle_timeout(self._clock())
+            return True
+        return membership.messages_read != read or stats.get("messages_heard_again") == repeated
 
     def _set_timer(self, node: Node) -> None:
         due = node.next_timeout()

@@ -152,7 +152,10 @@ class UserEvents:
             node.stats["events_before_join"] += 1
             return
         if stamp := event.stamp:
-            if self._offer(event, stamp, now, now) is not Outcome.ACCEPTED:
+            outcome = self._offer(event, stamp, now, now)
+            if outcome is Outcome.DUPLICATE:  # a pull was first
+                self._queue.remember(UserMessage(data).encode(), now)
+            if outcome is not Outcome.ACCEPTED:
                 return
         elif self._is_new(event, now) or self.twins.end_wait(event):
             self._deliver(event, now)
@@ -184,14 +187,14 @@ class UserEvents:
             # After an upgrade, the snapshot tells which events were handled already.
             replay_from = max(state.event_ltime - node.config.event_buffer, 0)
             self._set_floor(node.ring.min_time if node.ring.min_time > 1 else replay_from)
-        stripped = []
+        stripped, head = [], self._log.runs.head
         for ltime, events in sorted(state.events, key=itemgetter(0)):
             for index, (name, payload) in enumerate(events):
                 if found := state.stamps.get((ltime, index)):
                     stamp, age, coalesce = found
-                    self._offer(
-                        stamped(ltime, name, payload, coalesce, stamp), stamp, now - age, now
-                    )
+                    if stamp[1] > head(stamp[0]):  # nearly all are delivered already
+                        event = stamped(ltime, name, payload, coalesce, stamp)
+                        self._offer(event, stamp, now - age, now)
                 elif self._is_new(event := UserEvent(ltime, name, payload, coalesce=False), now):
                     stripped.append(event)
         self._take_stripped(stripped, now)

@@ -118,6 +118,13 @@ class TransmitQueue:
         if source is not None:
             self.heard(broadcast, source, now)
 
+    def remember(self, message: bytes, now: float) -> None:
+        """Recognize further copies of a message that is not rebroadcast, without decoding them."""
+        if message not in self._index:
+            self._index[message] = broadcast = Broadcast(self, message, None, None)
+            self.length += 1
+            self._finish(broadcast, now)
+
     def take(self, out: list[bytes], room: int, target: Address | None, now: float) -> int:
         """Append the next messages for a packet to `target` and count them as sent.
 

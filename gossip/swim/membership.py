@@ -112,6 +112,8 @@ class Membership(Outbox):
         self.meter = Meter(enabled=journal_size > 0)
         self.journal = Journal(self, journal_size)
         self.leaving = False
+        self.messages_read = 0
+        """Counts the messages in packets that were no known broadcast."""
         self._room = config.udp_buffer_size - 2 - packet_codec.overhead
         self.dissemination = Dissemination(
             config, self.timers, rng, send=self._send_gossip, room=self._room
@@ -165,6 +167,7 @@ class Membership(Outbox):
             if self.dissemination.heard(part, source, now):
                 self.stats["messages_heard_again"] += 1
                 continue
+            self.messages_read += 1
             try:
                 message = decode_message(part)
             except WireError as error:
@@ -302,10 +305,8 @@ class Membership(Outbox):
 
     def _measure(self, sample: str, parts: Sequence[bytes]) -> None:
         """Sample the sizes of the user messages among `parts`."""
-        if self.meter.enabled:
-            for part in parts:
-                if part.startswith(_USER):
-                    self.meter.observe(sample, len(part) - 1)
+        if self.meter.enabled and (sizes := [len(one) - 1 for one in parts if one[:1] == _USER]):
+            self.meter.observe_all(sample, sizes)
 
     def suspect_deadline(self, name: str) -> float:
         """Return when a suspect will be declared dead, in the driver's time."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass, field
+from operator import mul
 
 __all__ = ["Meter", "Sample"]
 
@@ -56,3 +57,15 @@ class Meter:
         sample.recent.append(value)
         if sample.count > RECENT_VALUES:
             del sample.recent[0]
+
+    def observe_all(self, name: str, values: list[int]) -> None:
+        """Add several values, which costs much less than adding each."""
+        if len(values) == 1:
+            self.observe(name, values[0])
+        elif values and self.enabled:
+            sample = self.samples.get(name) or self.samples.setdefault(name, Sample())
+            sample.count += len(values)
+            sample.total += sum(values)
+            sample.squares += sum(map(mul, values, values))
+            sample.recent += values
+            del sample.recent[:-RECENT_VALUES]

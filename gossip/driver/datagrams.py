@@ -118,7 +118,7 @@ class Datagrams:
             if sock.family == socket.AF_INET6:
                 self._zones.own = sock.getsockname()[3]
             self._stream = await asyncio_dgram.from_socket(sock)
-            self._socket = sock if isinstance(sock, socket.socket) else None
+            self._socket = sock if hasattr(sock, "recvfrom") else None
         except BaseException:
             sock.close()
             raise
@@ -146,7 +146,8 @@ class Datagrams:
                     received.append(more)
                 if self._socket is not None:
                     for _ in range(READ_AHEAD):
-                        received.append(self._socket.recvfrom(PACKET_MAX, socket.MSG_DONTWAIT))
+                        one = self._socket.recvfrom(PACKET_MAX, socket.MSG_DONTWAIT)
+                        received.append(one)
             except BlockingIOError:
                 pass
             except asyncio_dgram.TransportClosed:

@@ -55,9 +55,9 @@ FORMATS: dict[str, Callable[[Report], str]] = {
 
 
 def run_comparison(
-    compare: Callable[[Namespace], Coroutine[Any, Any, Report]], options: Namespace
+    compare: Callable[[Namespace], Coroutine[Any, Any, Report | int]], options: Namespace
 ) -> int:
-    """Print the report or the error, and return the exit status."""
+    """Print the report or the error, and return the exit status, which `compare` may give instead."""
     try:
         if "consul" in options.systems:
             find_peer("consul")
@@ -69,6 +69,8 @@ def run_comparison(
     except (OSError, RuntimeError) as error:
         print(f"\nerror: {error}", *getattr(error, "__notes__", ()), sep="\n", file=sys.stderr)
         return 1
+    if isinstance(report, int):
+        return report
     print(file=sys.stderr)
     print(FORMATS[options.format](report))
     return 0

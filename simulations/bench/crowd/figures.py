@@ -1,0 +1,227 @@
+"""What is measured in a crowd. The goals are set for 5,000 members."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from typing import TYPE_CHECKING
+
+from simulations.bench.crowd.subject import WITHIN
+from simulations.bench.figure import Goal, Group, Quantity, Samples
+from simulations.bench.load import connected, encode
+from simulations.local.agent import LocalAgent
+from simulations.local.usage import memory
+from simulations.local.wait import eventually
+from simulations.peers.serf import SerfAgent
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+
+    from simulations.bench.crowd.subject import Stage, Subject
+
+__all__ = ["FIGURES", "measure"]
+
+TRAFFIC_WINDOW = 3.0
+NEWS_WITHIN = 10.0
+REPEATS = 3
+"""Repetitions per round of a push/pull or a member list."""
+WATCHERS, CHANGES, JOINERS = 20, 5, 30
+MEMBERS = "/v1/agent/members"
+
+_PAUSE = (
+    Quantity("pause", "longest pause", "ms"),
+    Quantity("share", "... over the CPU of Consul's push/pull", "", Goal(0.3, against=None)),
+    Quantity("accused", "accusations for a late ack", "", Goal(0, against=None)),
+)
+
+
+def _cpu(goal: float | None = None) -> Quantity:
+    return Quantity("cpu", "CPU", "ms", Goal(goal, against="consul") if goal else None)
+
+
+FIGURES = {
+    group.name: group
+    for group in (
+        Group(
+            "join",
+            "a client joins the crowd",
+            (
+                _cpu(2),
+                Quantity("bytes", "UDP bytes sent after it", "kB/s", Goal(2, against="consul")),
+                Quantity("rss", "resident memory after it", "MiB", Goal(0.75, against="consul")),
+                *_PAUSE,
+            ),
+        ),
+        Group(
+            "news",
+            f"its own news right after the join; never is over {NEWS_WITHIN:g} s",
+            (
+                Quantity("event", "first event leaves", "s", Goal(1, against=None)),
+                Quantity("refutation", "first refutation leaves", "s", Goal(1, against=None)),
+            ),
+        ),
+        Group("pushpull", "a member exchanges its whole state with it", (_cpu(1.5), *_PAUSE)),
+        Group("list", "its member list, read after a change", (_cpu(0.5), *_PAUSE)),
+        Group("watch", f"{WATCHERS} clients watch that list through {CHANGES} changes", _PAUSE),
+        Group("seed", f"{JOINERS} members join through it at once", _PAUSE),
+        Group("failure", "a tenth of the members fails", _PAUSE),
+        Group(
+            "server",
+            "a server joins and fills its catalog; the CPU includes the pings",
+            (_cpu(), Quantity("rss", "resident memory after it", "MiB"), *_PAUSE),
+        ),
+    )
+}
+
+
+async def _paused(subject: Subject, work: Awaitable[object]) -> Samples:
+    before = subject.crowd.accusations
+    pause = await subject.pause(work)
+    return {"pause": [pause], "accused": [subject.crowd.accusations - before]}
+
+
+def _rss(subject: Subject) -> Samples:
+    return {"rss": [memory(subject.agent.process.pid).rss / 2**20]}
+
+
+async def _join_cost(subject: Subject) -> Samples:
+    cpu = await subject.cost(subject.join())
+    before, started = subject.crowd.received, time.monotonic()
+    await asyncio.sleep(TRAFFIC_WINDOW)
+    rate = (subject.crowd.received - before) / (time.monotonic() - started)
+    return {"cpu": [cpu], "bytes": [rate / 1000], **_rss(subject)}
+
+
+async def _join_pause(subject: Subject) -> Samples:
+    return await _paused(subject, subject.join())
+
+
+async def _news(subject: Subject) -> Samples:
+    crowd, agent = subject.crowd, subject.agent
+    await subject.join()
+    started = time.monotonic()
+    crowd.accuse()
+    fires = subject.system != "consul"  # its client needs a server for that
+    if fires:
+        await (agent.rpc if isinstance(agent, SerfAgent) else agent).fire("first")
+
+    def delays() -> Samples:
+        event = {"event": [crowd.event_at - started]} if fires else {}
+        return {"refutation": [crowd.refuted_at - started], **event}
+
+    with contextlib.suppress(TimeoutError):
+        await eventually(lambda: max(delays().values())[0] < WITHIN, within=NEWS_WITHIN)
+    return delays()
+
+
+async def _server(subject: Subject) -> Samples:
+    agent, before = subject.agent, subject.cpu()
+    if not isinstance(agent, LocalAgent):
+        return {}
+
+    async def filled() -> bool:
+        await subject.calm()
+        nodes = await agent.call("GET", "/v1/catalog/nodes?stale", within=WITHIN)
+        return nodes.body.count(b'"Node"') > subject.crowd.size
+
+    async def fill() -> None:
+        await subject.join()
+        await eventually(filled, within=3 * WITHIN, what="the catalog is full", every=1.0)
+
+    samples = await _paused(subject, fill())
+    return {"cpu": [1000 * (subject.cpu() - before)], **_rss(subject), **samples}
+
+
+async def _push_pull(subject: Subject) -> Samples:
+    state = await subject.crowd.periodic_state()
+    cpu = await subject.cost(subject.crowd.exchange(state))
+    return {"cpu": [cpu], **await _paused(subject, subject.crowd.exchange(state))}
+
+
+async def _change(subject: Subject) -> None:
+    subject.crowd.add()
+    await eventually(subject.crowd.all_sent, within=WITHIN)
+    await subject.calm()
+
+
+async def _list(subject: Subject) -> Samples:
+    agent = subject.agent
+
+    async def read() -> None:
+        await (agent.rpc.members() if isinstance(agent, SerfAgent) else agent.call("GET", MEMBERS))
+
+    await _change(subject)
+    await subject.drain()
+    cpu = await subject.cost(read())
+    await _change(subject)
+    return {"cpu": [cpu], **await _paused(subject, read())}
+
+
+async def _watch(subject: Subject) -> Samples:
+    agent = subject.agent
+    if not isinstance(agent, LocalAgent) or subject.system == "consul":
+        return {}  # their lists do not block
+
+    async def watch() -> None:
+        index = (await agent.call("GET", MEMBERS)).index
+        async with connected(agent.http, WATCHERS) as clients:
+            for _ in range(CHANGES):
+                request = encode(agent.http, "GET", f"{MEMBERS}?index={index}")
+                calls = (client.call(request, within=WITHIN) for client in clients)
+                answers, _ = await asyncio.gather(asyncio.gather(*calls), _change(subject))
+                index = max(answer.index for answer in answers)
+
+    return await _paused(subject, watch())
+
+
+async def _seed(subject: Subject) -> Samples:
+    states = [subject.crowd.newcomer() for _ in range(JOINERS)]
+    return await _paused(subject, asyncio.gather(*map(subject.crowd.exchange, states)))
+
+
+async def _failure(subject: Subject) -> Samples:
+    crowd, alive = subject.crowd, len(await subject.agent.alive()) - 1
+    victims = range(9, crowd.size, 10)
+    crowd.fail(victims)
+    samples = await _paused(subject, eventually(crowd.all_sent, within=WITHIN))
+    await subject.expect_alive(alive - len(victims))
+    return samples
+
+
+_Step = tuple[str, "Callable[[Subject], Awaitable[Samples]]"]
+_ON_NEW_AGENTS: list[_Step] = [
+    ("join", _join_cost),
+    ("join", _join_pause),
+    ("news", _news),
+    ("server", _server),
+]
+_ON_ONE_AGENT: list[_Step] = [
+    *[("pushpull", _push_pull)] * REPEATS,
+    *[("list", _list)] * REPEATS,
+    ("watch", _watch),
+    ("seed", _seed),
+    ("failure", _failure),
+]
+
+
+async def measure(
+    stage: Stage, system: str, names: Collection[str], say: Callable[[str], None]
+) -> AsyncIterator[tuple[str, Samples]]:
+    """Measure the named figures once, and yield each name with its samples."""
+    for name, step in _ON_NEW_AGENTS:
+        if name in names:
+            say(name)
+            async with stage.subject(system, server=name == "server") as subject:
+                await subject.calm()
+                samples = await step(subject)
+            yield name, samples
+    if steps := [(name, step) for name, step in _ON_ONE_AGENT if name in names]:
+        say("joining")
+        async with stage.subject(system) as subject:
+            await subject.join()
+            await subject.expect_alive(stage.size)
+            for name, step in steps:
+                say(name)
+                await subject.drain()
+                yield name, await step(subject)

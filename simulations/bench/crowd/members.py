@@ -1,0 +1,250 @@
+"""The crowd: members at 127.1.x.y that share one UDP socket and one TCP listener.
+
+Both are bound to every address, so the crowd needs a network namespace of its own. Its members have
+the tags of Consul clients. They register no services and answer no queries.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import os
+import socket
+import struct
+import time
+import uuid
+from collections import deque
+from itertools import count
+from typing import TYPE_CHECKING
+
+from gossip.errors import WireError
+from gossip.wire.coordinate import Coordinate
+from gossip.wire.messages import (
+    Ack,
+    Alive,
+    Dead,
+    NodeState,
+    Ping,
+    PushPull,
+    PushPullNode,
+    Suspect,
+    UserMessage,
+    decode_message,
+)
+from gossip.wire.packet import PacketCodec
+from gossip.wire.serf import StateSync, UserEvent, decode_serf
+from gossip.wire.stream import StreamCodec, StreamReader
+from gossip.wire.values import encode_coordinate, encode_tags
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Iterable
+
+__all__ = ["AGENT", "MEMBERS_MAX", "PROBE_TIMEOUT", "SEED", "Crowd", "push_pull"]
+
+AGENT = "subject-1"
+"""The name of the real agent."""
+PORT = 7946
+SEED = ("127.1.0.1", PORT)
+MEMBERS_MAX = 50_000
+PROBE_TIMEOUT = 0.5
+"""Seconds after which an ack is late, and the agent is accused."""
+GOSSIP_INTERVAL = 1 / 15
+"""A member receives three packets per 200 ms on average while there is news."""
+PACKET_SIZE = 1350
+
+_IP_PKTINFO, _IP_UDP_HEADERS = 8, 28
+_VERSIONS = bytes((1, 5, 2, 2, 5, 4))
+_TAGS = {
+    "role": "node",
+    "dc": "dc1",
+    "segment": "",
+    "vsn": "2",
+    "vsn_min": "2",
+    "vsn_max": "3",
+    "build": "1.8.7:",
+    "acls": "0",
+}
+_COORDINATE = encode_coordinate(Coordinate((1e-5,) * 8, 0.5, 1e-6, 1e-5))
+_PACKETS = PacketCodec(new_nonce=lambda: os.urandom(12))
+_STREAMS = StreamCodec(compress=True, new_nonce=lambda: os.urandom(12))
+
+
+def _name(number: int) -> str:
+    return f"member-{number:05}"
+
+
+def _address(number: int) -> bytes:
+    high, low = divmod(number, 250)
+    return bytes((127, 1 + high // 256, high % 256, 1 + low))
+
+
+def _meta(number: int) -> bytes:
+    return encode_tags(_TAGS | {"id": str(uuid.uuid5(uuid.NAMESPACE_DNS, _name(number)))})
+
+
+def push_pull(numbers: Iterable[int], *others: PushPullNode, join: bool = False) -> bytes:
+    """Encode the state of these members, compressed as Serf and Consul send it."""
+    nodes = [
+        PushPullNode(_name(n), _address(n), PORT, _meta(n), 1, NodeState.ALIVE, _VERSIONS)
+        for n in numbers
+    ]
+    serf = StateSync(2, {node.name: 1 for node in nodes}, [], 1, [], 1).encode(slots=512)
+    return _STREAMS.encode(PushPull(join, [*nodes, *others], serf).encode(), dialer=True)
+
+
+class Crowd:
+    """The members around one agent. They ack its pings, probe it, and accuse it if it is late."""
+
+    def __init__(self, size: int, state: bytes, agent: tuple[str, int]) -> None:
+        """`state` is the `push_pull` of the first `size` members. `agent` is a gossip address."""
+        self.size = size
+        self.agent = agent
+        self.received = 0
+        """UDP bytes from the agent, including IP headers."""
+        self.accusations = 0
+        self.refuted_at = math.inf
+        """When the latest accusation was refuted."""
+        self.event_at = math.inf
+        """When the agent's first user event arrived."""
+        self._state = state
+        self._periodic = b""
+        self._newcomers = count(size)
+        self._failed: set[bytes] = set()
+        self._news: deque[bytes] = deque()
+        self._incarnation = 0
+        """The agent's incarnation; 0 until it has joined."""
+        self._accused = 0
+        self._acked = 0
+
+    @contextlib.asynccontextmanager
+    async def playing(self) -> AsyncIterator[None]:
+        """Play the members during the block."""
+        loop = asyncio.get_running_loop()
+        async with contextlib.AsyncExitStack() as stack:
+            self._socket = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+            self._socket.settimeout(0)
+            self._socket.setsockopt(socket.IPPROTO_IP, _IP_PKTINFO, 1)
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4 << 20)
+            self._socket.bind(("", PORT))
+            loop.add_reader(self._socket, self._receive)
+            stack.callback(loop.remove_reader, self._socket)
+            stack.callback((await asyncio.start_server(self._accept, "0.0.0.0", PORT)).close)  # noqa: S104 - in our own namespace
+            for work in (self._probe(), self._gossip()):
+                stack.callback(asyncio.create_task(work).cancel)
+            yield
+
+    def accuse(self) -> None:
+        """Send the agent a suspicion of itself, unless it has yet to refute the last one."""
+        if self._incarnation > self._accused:
+            self._accused, self.refuted_at = self._incarnation, math.inf
+            self.accusations += 1
+            self._send([Suspect(self._incarnation, AGENT, _name(0)).encode()])
+
+    def add(self) -> int:
+        """Gossip that a new member has joined, and return its number."""
+        n = next(self._newcomers)
+        self._news.append(Alive(1, _name(n), _address(n), PORT, _meta(n), _VERSIONS).encode())
+        return n
+
+    def fail(self, numbers: Iterable[int]) -> None:
+        """Silence these members and gossip that they are dead."""
+        for number in numbers:
+            self._failed.add(_address(number))
+            self._news.append(Dead(1, _name(number), _name(0)).encode())
+
+    def all_sent(self) -> bool:
+        """Whether all news has been sent."""
+        return not self._news
+
+    def newcomer(self) -> bytes:
+        """Return the state with which a new member joins; see `exchange`."""
+        return push_pull([next(self._newcomers)], join=True)
+
+    async def periodic_state(self) -> bytes:
+        """Return the state of a member that knows the agent, by a record too old to refute."""
+        if not self._periodic:
+            host, port = socket.inet_aton(self.agent[0]), self.agent[1]
+            agent = PushPullNode(AGENT, host, port, b"", 0, NodeState.ALIVE, _VERSIONS)
+            self._periodic = await asyncio.to_thread(push_pull, range(self.size), agent)
+        return self._periodic
+
+    async def exchange(self, state: bytes) -> None:
+        """Push a state to the agent, and discard its answer."""
+        reader, writer = await asyncio.open_connection(*self.agent)
+        with contextlib.closing(writer):
+            writer.write(state)
+            answer = 0
+            async with asyncio.timeout(60):
+                while data := await reader.read(1 << 20):
+                    answer += len(data)
+        if answer < self.size:
+            raise RuntimeError(f"the agent answered a push/pull with only {answer} bytes")
+
+    def _send(
+        self, parts: list[bytes], source: bytes = _address(0), to: tuple[str, int] | None = None
+    ) -> None:
+        sender = (socket.IPPROTO_IP, _IP_PKTINFO, struct.pack("I4s4x", 0, source))
+        for packet in _PACKETS.encode(parts):
+            self._socket.sendmsg([packet], [sender], 0, to or self.agent)
+
+    def _receive(self) -> None:
+        data, ancillary, _, sender = self._socket.recvmsg(65536, 64)
+        member = ancillary[0][2][8:12]
+        self.received += len(data) + _IP_UDP_HEADERS
+        if member in self._failed:
+            return
+        for part in _PACKETS.decode(data):
+            match decode_message(part):
+                case Ping(seq_no=seq_no):
+                    self._send([Ack(seq_no, _COORDINATE).encode()], member, sender)
+                case Ack(seq_no=seq_no):
+                    self._acked = seq_no
+                case Alive(node=node, incarnation=incarnation) if node == AGENT:
+                    self._note_incarnation(incarnation)
+                case UserMessage(payload=payload) if isinstance(decode_serf(payload), UserEvent):
+                    self.event_at = min(self.event_at, time.monotonic())
+
+    def _note_incarnation(self, incarnation: int) -> None:
+        self._incarnation = max(self._incarnation, incarnation)
+        if incarnation > self._accused > 0:
+            self.refuted_at = min(self.refuted_at, time.monotonic())
+
+    async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(OSError, WireError):
+            if socket.inet_aton(writer.get_extra_info("sockname")[0]) in self._failed:
+                return
+            stream = StreamReader(_STREAMS, dialer=False)
+            while (message := stream.read()) is None:
+                if stream.busy:
+                    await asyncio.sleep(0)
+                elif data := await reader.read(1 << 16):
+                    stream.feed(data)
+                else:
+                    return
+            match message:
+                case Ping(seq_no=seq_no):
+                    writer.write(Ack(seq_no).encode())
+                case PushPull(nodes=nodes):
+                    self._note_incarnation(next(n.incarnation for n in nodes if n.name == AGENT))
+                    writer.write(self._state)
+
+    async def _probe(self) -> None:
+        """Ping once a second, which is what a member receives in a pool of any size."""
+        for seq_no in count(1):
+            await asyncio.sleep(1 - PROBE_TIMEOUT)
+            if self._incarnation:
+                self._send([Ping(seq_no, AGENT, _address(0), PORT, _name(0)).encode()])
+                await asyncio.sleep(PROBE_TIMEOUT)
+                if self._acked < seq_no:
+                    self.accuse()
+
+    async def _gossip(self) -> None:
+        """Send each item of news once, since loopback loses nothing."""
+        while True:
+            await asyncio.sleep(GOSSIP_INTERVAL)
+            parts, room = [], PACKET_SIZE
+            while self._news and (room := room - len(self._news[0]) - 2) >= 0:
+                parts.append(self._news.popleft())
+            if parts:
+                self._send(parts)

@@ -1,0 +1,55 @@
+"""Equal conditions for our agent and an earlier release: compiled bytecode and one event loop."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING
+from unittest import mock
+
+from simulations.bench.participant import RELEASE
+from simulations.local.usage import python_compiled
+from simulations.peers.release import release_command
+
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Iterator, Sequence
+
+__all__ = ["add_installation_options", "installed"]
+
+
+def add_installation_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options that `installed` reads. The parser's own defaults take precedence."""
+    parser.add_argument(
+        "-release",
+        "--release",
+        default=parser.get_default("release") or "37a7845",
+        metavar="COMMIT|PATH",
+        help="the system release: a commit, or the path of an installed gossip (default %(default)s)",
+    )
+    parser.add_argument(
+        "-loop",
+        "--loop",
+        choices=("auto", "asyncio"),
+        default=parser.get_default("loop") or "auto",
+        help="auto is uvloop if installed; asyncio hides it, as after a plain pip install"
+        " (default %(default)s)",
+    )
+
+
+@contextlib.contextmanager
+def installed(options: argparse.Namespace) -> Iterator[Sequence[str]]:
+    """Prepare the environment of agents. Yield the release's command, if that system is selected."""
+    with (
+        python_compiled(),
+        mock.patch.dict(os.environ),
+        tempfile.TemporaryDirectory(prefix="gossip-release-") as release,
+        tempfile.TemporaryDirectory(prefix="gossip-hidden-") as hidden,
+    ):
+        if options.loop == "asyncio":
+            Path(hidden, "uvloop.py").write_text("raise ImportError('hidden by -loop asyncio')\n")
+            paths = (hidden, os.environ.get("PYTHONPATH"))
+            os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
+        yield release_command(options.release, Path(release)) if RELEASE in options.systems else ()

@@ -19,8 +19,10 @@ from simulations.bench.participant import (
     SYSTEMS,
     AgentParticipant,
     Participant,
+    RpcParticipant,
     SerfParticipant,
 )
+from simulations.cluster.cluster import DEFAULT_COMMAND
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 
@@ -58,6 +60,8 @@ class Lab:
     """Further arguments of our agent and of that release."""
     snapshots: bool = False
     """Whether Serf agents keep a snapshot, from which they rejoin after a restart."""
+    by_rpc: bool = False
+    """Whether our agent and that release run as `RpcParticipant`, without `arguments`."""
 
     def read_traffic(self, receivers: Iterable[Participant] | None = None) -> Traffic | None:
         """Return the traffic so far, or None without a counter. `receivers` filters UDP."""
@@ -96,10 +100,11 @@ class Lab:
                 await asyncio.gather(*(participant.close() for participant in participants))
 
     def _participant(self, kind: str, name: str, ports: Ports, folder: Path) -> Participant:
-        if kind == RELEASE:
-            return AgentParticipant(name, ports, folder, self.release, self.arguments)
-        if kind == "agent":
-            return AgentParticipant(name, ports, folder, arguments=self.arguments)
+        if kind in {"agent", RELEASE}:
+            command = self.release if kind == RELEASE else DEFAULT_COMMAND
+            if self.by_rpc:
+                return RpcParticipant(name, ports, folder, command)
+            return AgentParticipant(name, ports, folder, command, self.arguments)
         if kind == "serf" and self.snapshots:
             return SerfParticipant(name, ports, folder, snapshot=True)
         return SYSTEMS[kind](name, ports, folder)

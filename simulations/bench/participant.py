@@ -17,6 +17,7 @@ from simulations.local.process import Process
 from simulations.local.python import python_module
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
+from simulations.peers.rpc import SerfRpc
 from simulations.peers.serf import SerfAgent
 
 if TYPE_CHECKING:
@@ -32,7 +33,7 @@ RELEASE = "release"
 """The system that stands for another release of our agent."""
 OBSERVED = ("-log-level=debug",)
 """The arguments with which our agent logs each user event."""
-START_WITHIN = 20.0
+START_WITHIN = 60.0
 CONNECTIONS = 64
 """Concurrent requests per agent. Consul allows 200 connections per client."""
 RETRY_AFTER = 0.02
@@ -188,6 +189,36 @@ class AgentParticipant(HttpParticipant):
         answer = await self._agent.call("PUT", path, payload, within=2 * within)
         states = [one["State"] for one in answer.json()["Receipts"]["Members"].values()]
         return states.count("received") == members
+
+
+class RpcParticipant(AgentParticipant):
+    """Our agent at its default log level. Serf's RPC fires and reports its user events."""
+
+    def __init__(
+        self, name: str, ports: Ports, folder: Path, command: Sequence[str] = DEFAULT_COMMAND
+    ) -> None:
+        port = ports.take()
+        super().__init__(name, ports, folder, command, [f"-rpc-addr={HOST}:{port}"])
+        self._rpc = SerfRpc((HOST, port), within=60)
+
+    async def start(self) -> None:
+        def note(event: Record) -> None:
+            self.news.add(News(time.monotonic(), Kind.EVENT, event["Name"]))
+
+        async def connected() -> bool:
+            await self._rpc.connect()
+            return True
+
+        await super().start()
+        await eventually(connected, within=START_WITHIN, what=f"{self.name}'s RPC answers")
+        await self._rpc.subscribe("stream", {"Type": "user"}, note)
+
+    async def fire(self, name: str, payload: bytes) -> None:
+        await self._rpc.fire(name, payload)
+
+    async def close(self) -> None:
+        await super().close()
+        await self._rpc.close()
 
 
 class ConsulParticipant(HttpParticipant):

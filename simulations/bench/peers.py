@@ -14,21 +14,18 @@ import json
 import os
 import platform
 import sys
-import tempfile
 import time
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from simulations.bench.figures import FIGURES
+from simulations.bench.installation import add_installation_options, installed
 from simulations.bench.lab import Lab, to_stderr
 from simulations.bench.options import chosen
 from simulations.bench.participant import RELEASE, SYSTEMS
 from simulations.bench.report import Report
 from simulations.bench.traffic import TrafficCounter
 from simulations.local.namespace import isolate
-from simulations.local.usage import python_compiled
 from simulations.peers import PeerMissingError, find_peer
-from simulations.peers.release import release_command
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -40,11 +37,17 @@ EXAMPLES = """examples:
   python -m simulations.bench.peers -n 30 -figures event,burst       two figures
   python -m simulations.bench.peers -figures start,idle -systems serf,consul,agent
   python -m simulations.bench.peers -figures event -systems release,agent -release 6367c54
+  python -m simulations.bench.peers -small                           30 agents as users run them
+  python -m simulations.bench.peers -small -systems release,agent -rounds 1
   python -m simulations.bench.peers -n 10 -format json > result.json
 
 The binaries are found through SERF_BIN and CONSUL_BIN or the search path. Above about 60 agents on
 two cores the machine is measured, not the protocol.
 """
+SMALL = (
+    "-figures small -n 30 -systems serf,release,agent -release 6367c54 -loop asyncio -seconds 10"
+    " -rounds 2"
+)
 
 
 def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
@@ -55,7 +58,12 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    return parse_with(parser, FIGURES, arguments)
+    parser.add_argument(
+        "-small", "--small", action="store_true", help=f"{SMALL}; other options override these"
+    )
+    given = sys.argv[1:] if arguments is None else arguments
+    preset = SMALL.split() if {"-small", "--small"} & set(given) else []
+    return parse_with(parser, FIGURES, [*preset, *given])
 
 
 def parse_with(
@@ -73,9 +81,9 @@ def parse_with(
     parser.add_argument(
         "-figures",
         "--figures",
-        default=",".join(figures),
+        default=",".join(name for name in figures if name != "small"),
         metavar="A,B",
-        help=f"any of {', '.join(figures)} (default all)",
+        help=f"any of {', '.join(figures)} (default %(default)s)",
     )
     parser.add_argument(
         "-systems",
@@ -84,13 +92,7 @@ def parse_with(
         metavar="A,B",
         help=f"any of {', '.join(systems)} (default %(default)s); node is our library alone",
     )
-    parser.add_argument(
-        "-release",
-        "--release",
-        default="37a7845",
-        metavar="COMMIT|PATH",
-        help="the system release: a commit, or the path of an installed gossip (default %(default)s)",
-    )
+    add_installation_options(parser)
     parser.add_argument(
         "-seconds",
         "--seconds",
@@ -137,6 +139,7 @@ async def compare(
             "rounds": options.rounds,
             "cores": os.cpu_count(),
             "python": platform.python_version(),
+            "loop": options.loop,
             "own_network": isolated,
             "release": options.release if release else None,
         },
@@ -175,9 +178,7 @@ def run(options: argparse.Namespace, figures: Mapping[str, Figure]) -> int:
         if not isolated:
             to_stderr("no private network namespace: packets are not counted\n")
         started = time.monotonic()
-        with python_compiled(), tempfile.TemporaryDirectory(prefix="gossip-release-") as folder:
-            wanted = RELEASE in options.systems
-            release = release_command(options.release, Path(folder)) if wanted else ()
+        with installed(options) as release:
             report = asyncio.run(compare(options, figures, release, isolated=isolated))
     except KeyboardInterrupt:
         print("\ninterrupted; all agents ended", file=sys.stderr)

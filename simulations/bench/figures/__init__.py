@@ -15,6 +15,7 @@ from simulations.bench.figures import (
     pause,
     rate,
     restart,
+    small,
     start,
     watch,
 )
@@ -24,6 +25,6 @@ __all__ = ["FIGURES"]
 FIGURES: dict[str, Figure] = {
     module.FIGURE.name: module.FIGURE
     for module in (
-        start, restart, idle, join, event, rate, watch, burst, leave, detect, pause, mixed,
+        start, restart, idle, join, event, rate, watch, burst, leave, detect, pause, mixed, small,
     )
 }  # fmt: skip

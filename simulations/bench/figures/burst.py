@@ -10,7 +10,7 @@ from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.news import Kind
 
 if TYPE_CHECKING:
-    from simulations.bench.lab import Lab
+    from simulations.bench.lab import Lab, Pool
 
 EVENTS = 1000
 WITHIN = 45.0
@@ -24,28 +24,37 @@ async def measure(lab: Lab, system: str) -> Samples:
     for trial in range(lab.trials):
         lab.say(f"{system}: burst of {EVENTS}, trial {trial + 1} of {lab.trials}")
         async with lab.pool(system) as pool:
-            names = [f"bu{number:07}" for number in range(EVENTS)]
             before = lab.read_traffic()
-            started = time.monotonic()
-            await asyncio.gather(*(pool.agents[0].fire(name, lab.payload) for name in names))
-            samples["taken"].append(time.monotonic() - started)
-            arrived, latest = 0, started
-            while arrived < EVENTS * lab.size and time.monotonic() < started + WITHIN:
-                events = [agent.news.first(Kind.EVENT) for agent in pool.agents]
-                count = sum(map(len, events))
-                if count == arrived and time.monotonic() > latest + SILENCE:
-                    break
-                if count > arrived:
-                    arrived = count
-                    latest = max(max(times.values()) for times in events if times)
-                await asyncio.sleep(0.05)
-            samples["delivered"].append(100 * arrived / EVENTS / lab.size)
-            samples["last"].append(latest - started)
+            for key, values in (await burst(pool, EVENTS)).items():
+                samples[key] += values
             after = lab.read_traffic()
             if before and after:
                 packets = (after - before).udp_packets
                 samples["packets"].append(packets / lab.size)
     return samples
+
+
+async def burst(pool: Pool, count: int) -> Samples:
+    """Fire `count` events at once at the first agent, and wait until they stop arriving."""
+
+    def arrivals() -> int:
+        return sum(len(agent.news.first(Kind.EVENT)) for agent in pool.agents)
+
+    names = [f"bu{number:07}" for number in range(count)]
+    earlier, expected = arrivals(), count * len(pool.agents)
+    started = time.monotonic()
+    await asyncio.gather(*(pool.agents[0].fire(name, pool.lab.payload) for name in names))
+    taken = time.monotonic() - started
+    arrived, changed = 0, started
+    while arrived < expected and time.monotonic() < started + WITHIN:
+        if (now := arrivals() - earlier) > arrived:
+            arrived, changed = now, time.monotonic()
+        elif time.monotonic() > changed + SILENCE:
+            break
+        await asyncio.sleep(0.05)
+    times = (at for agent in pool.agents for at in agent.news.first(Kind.EVENT).values())
+    last = max((started, *times)) - started
+    return {"delivered": [100 * arrived / expected], "last": [last], "taken": [taken]}
 
 
 FIGURE = Figure(

@@ -9,7 +9,7 @@ from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.local.usage import cpu_seconds, memory
 
 if TYPE_CHECKING:
-    from simulations.bench.lab import Lab
+    from simulations.bench.lab import Lab, Pool
 
 MIB = 1 << 20
 
@@ -21,13 +21,19 @@ async def measure(lab: Lab, system: str) -> Samples:
     """
     async with lab.pool(system) as pool:
         await pool.quiet(lab.seconds, "warming up")
-        pids = [agent.process.pid for agent in pool.agents]
-        traffic, started = lab.read_traffic(), time.monotonic()
-        before = {pid: cpu_seconds(pid) for pid in pids}
-        await pool.quiet(lab.seconds, "idle")
-        spent = [cpu_seconds(pid) - before[pid] for pid in pids]
-        after, seconds = lab.read_traffic(), time.monotonic() - started
-        held = [memory(pid) for pid in pids]
+        return await window(pool)
+
+
+async def window(pool: Pool) -> Samples:
+    """Observe a pool for one window."""
+    lab = pool.lab
+    pids = [agent.process.pid for agent in pool.agents]
+    traffic, started = lab.read_traffic(), time.monotonic()
+    before = {pid: cpu_seconds(pid) for pid in pids}
+    await pool.quiet(lab.seconds, "idle")
+    spent = [cpu_seconds(pid) - before[pid] for pid in pids]
+    after, seconds = lab.read_traffic(), time.monotonic() - started
+    held = [memory(pid) for pid in pids]
     samples: Samples = {
         "cpu": [60 * sum(spent) / len(pids) / seconds],
         "rss": [sum(m.rss for m in held) / len(held) / MIB],

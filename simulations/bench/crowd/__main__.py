@@ -68,6 +68,9 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("-systems", metavar="A,B", help=f"any of {', '.join(SYSTEMS)} (default consul,agent)")
     add_installation_options(parser)
     add("-arguments", type=shlex.split, default="", metavar="FLAGS", help="for our agent")
+    add(
+        "-consul-server", action="store_true", help="let Consul fill its catalog too, which is slow"
+    )
     add("-rounds", type=int, default=1, help="repetitions of the whole run (default 1)")
     add("-format", choices=("text", "json"), default="text")
     add = parser.add_argument_group("instead of measuring").add_argument
@@ -105,7 +108,10 @@ async def compare(options: argparse.Namespace) -> Report:
             stage = Stage(size, release, options.arguments)
             for system in options.systems * options.rounds:
                 say = partial(_say, f"{size} members: {system}")
-                async for name, samples in measure(stage, system, options.figures, say):
+                names = set(options.figures)
+                if system == "consul" and not options.consul_server:
+                    names.discard("server")
+                async for name, samples in measure(stage, system, names, say):
                     report.add(f"{name} at {size}", system, samples)
             _add_shares(report, size)
     return report

@@ -135,11 +135,11 @@ class Crowd:
             yield
 
     def accuse(self) -> None:
-        """Send the agent a suspicion of itself, unless it has yet to refute the last one."""
+        """Relay a suspicion to the agent, unless it has yet to refute the last one."""
         if self._incarnation > self._accused:
             self._accused, self.refuted_at = self._incarnation, math.inf
             self.accusations += 1
-            self._send([Suspect(self._incarnation, AGENT, _name(0)).encode()])
+            self._send([Suspect(self._incarnation, AGENT, _name(1)).encode()])
 
     def add(self) -> int:
         """Gossip that a new member has joined, and return its number."""
@@ -169,17 +169,19 @@ class Crowd:
             self._periodic = await asyncio.to_thread(push_pull, range(self.size), agent)
         return self._periodic
 
-    async def exchange(self, state: bytes) -> None:
-        """Push a state to the agent, and discard its answer."""
-        reader, writer = await asyncio.open_connection(*self.agent)
-        with contextlib.closing(writer):
-            writer.write(state)
-            answer = 0
+    async def exchange(self, *states: bytes) -> None:
+        """Push these states to the agent at the same moment, and discard its answers."""
+        with contextlib.ExitStack() as stack:
+            streams = []
+            for _ in states:
+                streams.append(await asyncio.open_connection(*self.agent))
+                stack.callback(streams[-1][1].close)
+            for (_reader, writer), state in zip(streams, states, strict=True):
+                writer.write(state)
             async with asyncio.timeout(60):
-                while data := await reader.read(1 << 20):
-                    answer += len(data)
-        if answer < self.size:
-            raise RuntimeError(f"the agent answered a push/pull with only {answer} bytes")
+                answers = await asyncio.gather(*(reader.read() for reader, _ in streams))
+        if (shortest := min(map(len, answers))) < self.size:
+            raise RuntimeError(f"the agent answered a push/pull with only {shortest} bytes")
 
     def _send(
         self, parts: list[bytes], source: bytes = _address(0), to: tuple[str, int] | None = None

@@ -1,4 +1,4 @@
-"""The benchmarks of starts and watchers measure every quantity that they declare."""
+"""The benchmarks of starts, watchers and small pools measure every quantity that they declare."""
 
 import json
 import subprocess
@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from simulations.bench.figures import FIGURES, restart, watch
+from simulations.bench.figures import FIGURES, restart, small, watch
 from simulations.bench.lab import Lab
 from simulations.bench.launch import LAUNCH
 
@@ -19,6 +19,15 @@ async def test_figure(name, monkeypatch):
     samples = await FIGURES[name].measure(Lab(1, 0.2, 1, print, None), "agent")
 
     assert all(samples[quantity.key] for quantity in FIGURES[name].quantities)
+
+
+async def test_small_pool(monkeypatch):
+    for name, value in {"BURST": 5, "EVENTS_EACH": 1, "REST": 0}.items():
+        monkeypatch.setattr(small, name, value)
+
+    samples = await small.measure(Lab(3, 0.2, 1, print, None), "agent")
+
+    assert all(samples[quantity.key] for quantity in small.FIGURE.quantities)
 
 
 def test_launch():

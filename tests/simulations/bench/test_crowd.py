@@ -1,0 +1,39 @@
+"""The crowd's benchmark runs around a real agent; times are never judged."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+
+import pytest
+
+from simulations.bench.crowd.__main__ import parse
+from simulations.bench.crowd.figures import FIGURES
+from simulations.local.python import python_module
+
+
+def crowd(*arguments):
+    command = [*python_module("simulations.bench.crowd"), "-n", "100", *arguments]
+    return subprocess.run(command, capture_output=True, text=True, timeout=200, check=False)
+
+
+@pytest.mark.timeout(240)
+def test_every_quantity_is_measured_of_our_agent():
+    result = crowd("-systems", "agent", "-format", "json")
+
+    assert result.returncode == 0, result.stderr
+    rows = json.loads(result.stdout)["figures"]
+    assert {(r["figure"], r["quantity"]) for r in rows if r["samples"]["agent"]} == {
+        (f"{name} at 100", quantity.key)
+        for name, figure in FIGURES.items()
+        for quantity in figure.quantities
+        if quantity.key != "share"  # needs Consul
+    }
+
+
+@pytest.mark.parametrize(
+    "arguments", ["-n 5", "-n 100,x", "-figures other", "-churn", "-keep -n 100,200", "-rounds 0"]
+)
+def test_bad_usage_is_refused(arguments):
+    with pytest.raises(SystemExit, match="2"):
+        parse(arguments.split())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -14,7 +15,7 @@ if TYPE_CHECKING:
 
     from agent.http.endpoint import Paced, Reply, Route
 
-__all__ = ["Renderer", "json_text", "to_json"]
+__all__ = ["Renderer", "json_text", "row_json", "to_json"]
 
 RENDERED = 64
 """Maximum number of cached answers."""
@@ -23,6 +24,8 @@ RENDERED_BYTES = 16 * 1024 * 1024
 LONG = 256
 """Lists with at least this many items are rendered on a thread."""
 
+# Further threads would render no faster, and the loop would wait for the GIL behind each of them.
+_THREAD = ThreadPoolExecutor(1, "lists")
 # The data is built here or parsed from JSON, so it cannot be circular.
 _MINIMAL = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":"))
 _PRETTY = json.JSONEncoder(
@@ -37,7 +40,7 @@ class Renderer:
     """
 
     def __init__(self) -> None:
-        self._rendered: dict[Hashable, tuple[Hashable, bytes | asyncio.Task[bytes]]] = {}
+        self._rendered: dict[Hashable, tuple[Hashable, bytes | asyncio.Future[bytes]]] = {}
         self._bytes = 0
 
     @property
@@ -66,7 +69,7 @@ class Renderer:
         if isinstance(known, bytes):
             return known
         try:
-            body = await asyncio.shield(known)  # other clients share this task
+            body = await asyncio.shield(known)  # other clients share this future
         except BaseException:
             if known.done() and self._holds(query, known):
                 del self._rendered[query]
@@ -75,10 +78,12 @@ class Renderer:
             self._keep(query, reply.version, body)
         return body
 
-    def _holds(self, query: Hashable, body: asyncio.Task[bytes]) -> bool:
+    def _holds(self, query: Hashable, body: asyncio.Future[bytes]) -> bool:
         return self._rendered.get(query, (None, None))[1] is body
 
-    def _keep(self, query: Hashable, version: Hashable, body: bytes | asyncio.Task[bytes]) -> None:
+    def _keep(
+        self, query: Hashable, version: Hashable, body: bytes | asyncio.Future[bytes]
+    ) -> None:
         """Cache an answer, replacing the previous one for the same query."""
         if query in self._rendered:
             self._drop(query)
@@ -99,12 +104,12 @@ def _query(version: Hashable) -> Hashable:
     return (version[0], *version[2:]) if isinstance(version, tuple) else None
 
 
-def _size(body: bytes | asyncio.Task[bytes]) -> int:
+def _size(body: bytes | asyncio.Future[bytes]) -> int:
     return len(body) if isinstance(body, bytes) else 0
 
 
-def _make(reply: Reply, paced: Paced | None, *, pretty: bool) -> bytes | asyncio.Task[bytes]:
-    """Return the JSON of a reply or, for a long or filtered list, a task that renders it."""
+def _make(reply: Reply, paced: Paced | None, *, pretty: bool) -> bytes | asyncio.Future[bytes]:
+    """Return the JSON of a reply or, for a long or filtered list, a future of it."""
     data = reply.data() if callable(reply.data) else reply.data
     if isinstance(data, bytes):
         return data
@@ -115,28 +120,35 @@ def _make(reply: Reply, paced: Paced | None, *, pretty: bool) -> bytes | asyncio
         return asyncio.ensure_future(paced(partial(_rows_to_json, data, pretty=pretty), long=long))
     if not long:
         return _rows_to_json(data, pretty=pretty)
-    return asyncio.ensure_future(asyncio.to_thread(_rows_to_json, data, pretty=pretty))
+    return asyncio.get_running_loop().run_in_executor(
+        _THREAD, partial(_rows_to_json, data, pretty=pretty)
+    )
 
 
 def _rows_to_json(rows: Rows, *, pretty: bool) -> bytes:
     items = rows.select(rows.items)
     if rows.key is not None:
         items = sorted(items, key=rows.key)
-    left, right = "[]" if rows.key is None else "{}"
+    texts = map(rows.render, items)
+    if pretty and not rows.is_indented:
+        texts = map(_indented, texts)
+    if (key := rows.key) is not None:
+        colon = ": " if pretty else ":"
+        texts = map(colon.join, zip(map(json_text, map(key, items)), texts, strict=True))
+    left, right = "[]" if key is None else "{}"
     if not pretty or not items:
-        texts = (f"{_key_of(rows, item, ':')}{rows.render(item)}" for item in items)
         return (f"{left}{','.join(texts)}{right}" + ("\n" if pretty else "")).encode()
-    indented = (
-        _key_of(rows, item, ": ")
-        + json_text(json.loads(rows.render(item)), pretty=True).replace("\n", "\n    ")
-        for item in items
-    )
-    inner = ",\n    ".join(indented)
+    inner = ",\n    ".join(texts)
     return f"{left}\n    {inner}\n{right}\n".encode()
 
 
-def _key_of(rows: Rows, item: Any, colon: str) -> str:
-    return "" if rows.key is None else f"{json_text(rows.key(item))}{colon}"
+def _indented(text: str) -> str:
+    return row_json(json.loads(text), pretty=True)
+
+
+def row_json(data: Any, *, pretty: bool) -> str:
+    """Encode one item of `Rows` like `to_json`. Pretty output is indented for its place there."""
+    return to_json(data, pretty=pretty).decode().rstrip("\n").replace("\n", "\n    ")
 
 
 def json_text(data: Any, *, pretty: bool = False) -> str:

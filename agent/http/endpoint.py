@@ -205,6 +205,7 @@ class Rows:
         select: filters and sorts the items.
         key: returns an item's key. If given, the JSON is an object sorted by key, not an array.
         large: the items are so big that even a short list is rendered on a thread.
+        is_indented: `render` returns the pretty form of `agent.http.answers.row_json`.
     """
 
     items: Sequence[Any]
@@ -212,6 +213,7 @@ class Rows:
     select: Callable[[Sequence[Any]], Sequence[Any]] = tuple
     key: Callable[[Any], str] | None = None
     large: bool = False
+    is_indented: bool = False
 
 
 @dataclass(slots=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
@@ -79,6 +80,7 @@ class WholeAnswer:
             for start in range(0, len(view), PIECE):
                 await writer.write(view[start : start + PIECE])
                 await writer.drain()
+                await asyncio.sleep(0)  # `drain` does not yield while the client keeps up
             await writer.write_eof()
 
     async def write_eof(self) -> None:

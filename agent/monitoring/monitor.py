@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from agent.agent import Agent
+    from agent.monitoring.member_texts import MemberTexts
     from agent.watches.watcher import Watches
 
 __all__ = ["Monitor"]
@@ -26,6 +27,7 @@ class Monitor:
 
     Attributes:
         feeds: what the streams of a pool share, by the pool's name.
+        member_texts: the JSON of members, by the pool's name and whether it is indented.
         connections: the counters of each listener, by its name.
         http_port: updated by the HTTP server if the system chose the port.
         watches: the configured watches, if they run.
@@ -37,6 +39,7 @@ class Monitor:
         self.metrics = Measurements(self._tasks)
         self.survey = Survey(agent, self._tasks)
         self.feeds = {pool.name: Feed(agent, pool) for pool in agent.pools}
+        self.member_texts: dict[tuple[str, bool], MemberTexts] = {}
         self.connections: dict[str, Callable[[], Mapping[str, int]]] = {}
         self.http_port = agent.config.ports.http
         self.watches: Watches | None = None

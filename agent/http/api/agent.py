@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from operator import itemgetter
+from functools import partial
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from agent.http.access import lists, own_node, reads, writes
-from agent.http.answers import to_json
+from agent.http.answers import row_json
 from agent.http.api.coordinate import render_coordinate
 from agent.http.api.debug_config import debug_config
 from agent.http.endpoint import Call, Methods, Reply, Route, Rows
@@ -15,6 +16,7 @@ from agent.http.filters.fields import MEMBER
 from agent.http.query import blocking
 from agent.logs.lines import level_of
 from agent.logs.stream import LogEntry, lost
+from agent.monitoring.member_texts import MemberTexts
 from agent.process.runtime import runtime_stats
 from agent.version import API_LEVEL, REVISION, VERSION
 from gossip.events import Gap
@@ -46,7 +48,7 @@ def routes() -> tuple[Route, ...]:
             "/v1/agent/members",
             Methods.READ,
             members,
-            lists("node", itemgetter("Name")),
+            lists("node", attrgetter("name")),
             blocks=True,
             filters=MEMBER,
         ),
@@ -75,15 +77,20 @@ async def members(call: Call) -> Reply:
     if pool is None:
         return Reply([])
     index = await pool.members_changed(index=query.index, wait=query.wait)
-    cluster = pool.cluster
+    cluster, pretty = pool.cluster, call.pretty
+    texts = call.monitor.member_texts.setdefault(
+        (pool.name, pretty), MemberTexts(partial(_member_json, pretty=pretty))
+    )
 
-    def make() -> Sequence[dict[str, Any]] | Rows:
-        found = [render_member(member) for member in cluster.members()]
+    def select(found: Sequence[Member]) -> Sequence[Member]:
         if segment not in {"", ALL_SEGMENTS}:
-            found = [one for one in found if one["Tags"].get("segment") == segment]
-        if call.matches is None:
-            return call.visible(found)
-        return Rows(found, _member_json, lambda rows: call.filtered(rows, dict))
+            found = [one for one in found if one.tags.get("segment") == segment]
+        return call.filtered(found, render_member)
+
+    def make() -> Rows:
+        found = cluster.members()
+        texts.prune(cluster, len(found))
+        return Rows(found, texts.text, select, is_indented=pretty)
 
     return Reply(
         make,
@@ -92,8 +99,8 @@ async def members(call: Call) -> Reply:
     )
 
 
-def _member_json(member: Mapping[str, Any]) -> str:
-    return to_json(member, pretty=False).decode()  # replaces invalid UTF-8
+def _member_json(member: Member, *, pretty: bool) -> str:
+    return row_json(render_member(member), pretty=pretty)
 
 
 async def describe(call: Call) -> Reply:

@@ -9,7 +9,8 @@ from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
 from agent.decode import Body, DecodeError
 from agent.http.access import OPEN, Access, in_path, lists, reads
-from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
+from agent.http.answers import row_json
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking
 from agent.model.consul_fields import WRITE, log_warnings
@@ -84,7 +85,7 @@ async def nodes(call: Call) -> Reply:
     found, headers = await _query(call)
     segment = call.parameters.get("segment")
     return Reply(
-        lambda: [_render(entry) for entry in call.visible(found)],
+        Rows(found, lambda entry: row_json(_render(entry), pretty=False), call.visible),
         headers,
         version=(segment, headers["X-Consul-Index"], call.agent.leads),
     )

@@ -17,7 +17,6 @@ from agent.process.runtime import runtime_stats
 from agent.rpc.command_error import RpcError
 from gossip.errors import JoinError
 from gossip.patterns import Budget, PatternError, compile_pattern, searches
-from gossip.wire.address import parse_ip
 from gossip.wire.codec import boolean, raw, text, text_map, texts
 
 if TYPE_CHECKING:
@@ -25,13 +24,12 @@ if TYPE_CHECKING:
     from typing import TypeAlias
 
     from agent.rpc.session import Session
-    from gossip.events import Member
     from gossip.patterns import Pattern
     from gossip.wire.rpc import Request
 
     Body: TypeAlias = Mapping[str, Any] | None
 
-__all__ = ["COMMANDS", "render_member"]
+__all__ = ["COMMANDS"]
 
 log = logging.getLogger(__name__)
 
@@ -39,26 +37,9 @@ SLICE = 0.005
 """Seconds of matching members before other work gets a turn."""
 
 
-def render_member(member: Member) -> dict[str, Any]:
-    """A member as Serf's clients read it."""
-    return {
-        "Addr": parse_ip(member.addr),
-        "DelegateCur": member.delegate_cur,
-        "DelegateMax": member.delegate_max,
-        "DelegateMin": member.delegate_min,
-        "Name": member.name,
-        "Port": member.port,
-        "ProtocolCur": member.protocol_cur,
-        "ProtocolMax": member.protocol_max,
-        "ProtocolMin": member.protocol_min,
-        "Status": member.status.name.lower(),
-        "Tags": dict(member.tags),
-    }
-
-
 async def members(session: Session, _request: Request) -> Body:
     """List all known members."""
-    return {"Members": [render_member(member) for member in session.agent.cluster.members()]}
+    return {"Members": session.agent.cluster.members()}
 
 
 async def members_filtered(session: Session, request: Request) -> Body:
@@ -81,7 +62,7 @@ async def members_filtered(session: Session, request: Request) -> Body:
         if time.monotonic() - began > SLICE:
             await asyncio.sleep(0)
             began = time.monotonic()
-    return {"Members": [render_member(member) for member in found]}
+    return {"Members": found}
 
 
 def _filter(what: str, expression: str, budget: Budget) -> Pattern | None:

@@ -17,11 +17,12 @@ from typing import TYPE_CHECKING, Any
 from agent.rpc import commands, keys
 from agent.rpc import query_commands as queries
 from agent.rpc import stream_commands as streams
+from agent.rpc.answers import encode
 from agent.rpc.command_error import RpcError
 from gossip.errors import GossipError, WireError
 from gossip.system.tasks import Tasks
 from gossip.wire.codec import FieldError, int64, text
-from gossip.wire.rpc import ANSWERS_WITH_BODY, AUTH_REQUIRED, VERSION, encode_answer
+from gossip.wire.rpc import ANSWERS_WITH_BODY, AUTH_REQUIRED, VERSION
 
 if TYPE_CHECKING:
     import asyncio
@@ -135,7 +136,7 @@ class Session:
         self, seq: int, body: Mapping[str, Any] | None = None, *, error: str = ""
     ) -> None:
         """Send a response or record, with backpressure. Raise `OSError` if the client is gone."""
-        await self._write(encode_answer(seq, body, error=error))
+        await self._write(await encode(seq, body, error))
 
     def counter(self, name: str) -> Callable[[], None]:
         """Return a function that increments a counter in `stats`."""

@@ -15,7 +15,6 @@ from agent.logs.stream import LogEntry, lost
 from agent.model.event_filters import Filter, FilterError
 from agent.model.event_filters import parse_filters as parse_event_filters
 from agent.rpc.command_error import RpcError
-from agent.rpc.commands import render_member
 from gossip.events import Gap, QueryReceived, UserEvent
 from gossip.wire.codec import text, u64
 
@@ -97,7 +96,7 @@ def _record(event: Shown, kind: str, session: Session) -> Mapping[str, Any]:
                 "Payload": event.payload or None,
             }
         case _:
-            return {"Event": kind, "Members": [render_member(member) for member in event.members]}
+            return {"Event": kind, "Members": event.members}
 
 
 async def monitor(session: Session, request: Request) -> None:

@@ -457,7 +457,7 @@ class Agent:
         self.had_server |= bool(self.servers.of(self.servers.datacenter))
         if not self.had_server or self.leader():
             return False
-        return not raft_may_lead(self.cluster.members())
+        return not raft_may_lead(self.servers.lan_members())
 
     def peers(self) -> list[str]:
         """``ip:port`` of the leader and of the other servers; empty without a leader."""

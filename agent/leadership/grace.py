@@ -15,13 +15,15 @@ from gossip.events import MemberStatus
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from gossip.aio import Cluster
     from gossip.events import Member
 
 __all__ = ["keeps_sessions"]
 
 
-def keeps_sessions(cluster: Cluster, name: str) -> bool:
+def keeps_sessions(cluster: Cluster, name: str, servers: Iterable[Member]) -> bool:
     """Whether a failed member was declared dead early, and its suspicion would still be running."""
     config, change = cluster.config, cluster.last_changes().get(name)
     if change is None:
@@ -32,7 +34,7 @@ def keeps_sessions(cluster: Cluster, name: str) -> bool:
         return False
     # A suspect only has to refute. A dead member has to rejoin first, and gets one more interval.
     is_running = cluster.gone_for(name) < cut_short + config.probe_interval
-    return is_running and not any(map(_would_keep_for_ever, cluster.members()))
+    return is_running and not any(map(_would_keep_for_ever, servers))
 
 
 def _would_keep_for_ever(member: Member) -> bool:

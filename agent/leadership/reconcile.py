@@ -5,9 +5,9 @@
     left, reaped   the node is removed with its services and checks
     unknown        serfHealth critical after `UNKNOWN_TIMEOUT`; removed by the second pass
 
-Member events are applied as they arrive, and a write that fails is repeated every `TICK`. A pass
-over all members repairs any differences at startup, after lost events, and every
-`RECONCILE_INTERVAL`.
+Member events are applied as they arrive; those that wait share commits. A write that fails is
+repeated every `TICK`. A pass over all members repairs any differences at startup, after lost
+events, and every `RECONCILE_INTERVAL`.
 
 The write that makes serfHealth critical ends the sessions that depend on it, except after an early
 verdict (`agent.leadership.grace`). Nothing about those is stored: every leader ends the sessions that
@@ -26,8 +26,10 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, TypeAlias
 
 from agent.events.user_events import NEW_LEADER
@@ -45,7 +47,7 @@ from agent.model.entries import (
     are_two_nodes,
     folded,
 )
-from agent.pools.servers import server_of
+from agent.pools.servers import ServerMembers, server_of
 from agent.store.writes import EndSessions
 from gossip.errors import GossipError
 from gossip.events import (
@@ -78,8 +80,8 @@ UNKNOWN_TIMEOUT = 11.0
 """Seconds until an unknown node is critical. A rejoin may first spend 10 on a dead machine."""
 ANNOUNCE_INTERVAL = 10.0
 """Least seconds between two calls to all agents to sync, should the disk fail again and again."""
-TOGETHER = 256
-"""Members per batch of a full pass. The writes of a batch share one disk sync."""
+TOGETHER = 64
+"""Members per turn of the event loop. Their writes share one disk sync."""
 
 MAX_REFUSED = 256
 """Limit on the errors that are remembered so as to log each only once."""
@@ -213,6 +215,18 @@ def _consul_service(member: Member) -> ServiceEntry | None:
 _FOLLOWED = (MemberJoined, MemberUpdated, MemberFailed, MemberLeft, MemberReaped)
 
 
+async def _waiting(events: AsyncIterator[object], until: float) -> list[object]:
+    """Wait for an event until a point in time, and return it with all that are queued behind it."""
+    found: list[object] = []
+    with suppress(TimeoutError):
+        async with asyncio.timeout_at(until) as timeout:
+            found.append(await anext(events))
+            timeout.reschedule(0)  # it expires as soon as the queue makes us wait
+            while event := await anext(events, None):
+                found.append(event)
+    return found
+
+
 class Reconciler:
     """Keeps the catalog in step with the LAN pool.
 
@@ -230,6 +244,7 @@ class Reconciler:
         interval: float = RECONCILE_INTERVAL,
     ) -> None:
         self._cluster = cluster
+        self._servers = ServerMembers(cluster)
         self._store = store
         self._datacenter = datacenter
         self._is_isolated = is_isolated
@@ -272,20 +287,19 @@ class Reconciler:
     async def _follow(self, events: AsyncIterator[object], until: float) -> None:
         """Handle events until a point in time."""
         while self._clock() < until:
-            try:
-                async with asyncio.timeout_at(until):
-                    event = await anext(events)
-            except TimeoutError:
-                return
-            match event:
-                case MemberJoined() | MemberUpdated() | MemberFailed() | MemberLeft():
-                    await self._settle(
-                        {event.member.name: partial(self._wanted, event.member.name)}
-                    )
-                case MemberReaped():
-                    await self._settle({event.member.name: partial(self._reaped, event.member)})
-                case _:  # events were lost, as when a thousand members join at once
-                    await self._compare_members()
+            decisions: dict[str, Decision] = {}
+            has_gap = False
+            for event in await _waiting(events, until):
+                match event:
+                    case MemberJoined() | MemberUpdated() | MemberFailed() | MemberLeft():
+                        decisions[event.member.name] = partial(self._wanted, event.member.name)
+                    case MemberReaped():
+                        decisions[event.member.name] = partial(self._reaped, event.member)
+                    case _:  # events were lost, as when a thousand members join at once
+                        has_gap = True
+            await self._settle(decisions)
+            if has_gap:
+                await self._compare_members()
 
     async def _catch_up(self) -> None:
         """Do the work that no event triggers."""
@@ -302,10 +316,9 @@ class Reconciler:
         for at in range(0, len(names), TOGETHER):
             writes = {name: decisions[name]() for name in names[at : at + TOGETHER]}
             await self._write(writes.values())
-            for name, write in writes.items():
-                if (write is not None and decisions[name]() is not None) or self._is_undecided(
-                    name
-                ):
+            has_written = any(writes.values())  # one write may concern another member's node
+            for name in writes:
+                if (has_written and decisions[name]() is not None) or self._is_undecided(name):
                     self._unfinished[name] = decisions[name]
                 else:
                     self._unfinished.pop(name, None)
@@ -335,16 +348,14 @@ class Reconciler:
         ending = self._ending(name) if member.status is MemberStatus.FAILED else None
         if ending is None or not self._owns_node(member):
             return write
-        if not keeps_sessions(self._cluster, name):
+        if not keeps_sessions(self._cluster, name, self._servers.get()):
             return write or ending
         return replace(write, keep_sessions=True) if isinstance(write, Registration) else None
 
     def _owns_node(self, member: Member) -> bool:
         """Whether the catalog's node of this name is this member."""
-        catalog = self._store.catalog
-        node = catalog.node_entry(member.name)
-        is_agent = _is_agent(member, catalog, self._datacenter)
-        return is_agent and node is not None and _is_of(node, member)
+        node = self._store.catalog.node_entry(member.name)
+        return node is not None and self._has_member(node, member.name)
 
     def _ending(self, name: str) -> EndSessions | None:
         """Return the write that ends a node's sessions that depend on serfHealth, if it has any."""
@@ -374,25 +385,38 @@ class Reconciler:
         """Write the member entries that are missing or outdated, and find the unknown nodes."""
         members = self._cluster.members()
         await self._settle({one.name: partial(self._wanted, one.name) for one in members})
-        self._find_unknown()
+        await self._find_unknown()
 
-    def _find_unknown(self) -> None:
+    async def _find_unknown(self) -> None:
         """List the nodes that have serfHealth but are not members."""
-        members: dict[str, list[Member]] = {}
-        for member in self._cluster.members():
-            if _is_agent(member, self._store.catalog, self._datacenter):
-                members.setdefault(folded(member.name), []).append(member)
-        catalog, now = self._store.catalog, self._clock()
+        catalog, strangers = self._store.catalog, []
+        for count, node in enumerate(catalog.nodes(), 1):
+            if catalog.check(node.node, SERF_CHECK) and not self._has_member(node, node.node):
+                strangers.append(node)
+            if count % TOGETHER == 0:
+                await asyncio.sleep(0)
+        spellings: dict[str, list[str]] = {}
+        for member in self._cluster.members() if strangers else ():
+            spellings.setdefault(folded(member.name), []).append(member.name)
+        now = self._clock()
         self._unknown = {
             (node.node, node.id): self._unknown.get((node.node, node.id), now)
-            for node in catalog.nodes()
-            if not any(_is_of(node, member) for member in members.get(folded(node.node), ()))
-            and catalog.check(node.node, SERF_CHECK)
+            for node in strangers
+            if not any(self._has_member(node, one) for one in spellings.get(folded(node.node), ()))
         }
+
+    def _has_member(self, node: NodeEntry, name: str) -> bool:
+        """Whether the member with this name is the catalog's `node`."""
+        member, catalog = self._cluster.member(name), self._store.catalog
+        return (
+            member is not None
+            and _is_agent(member, catalog, self._datacenter)
+            and _is_of(node, member)
+        )
 
     async def _judge_unknown(self) -> None:
         if any(map(self._verdict, self._unknown)):
-            self._find_unknown()  # some may have joined since the list was made
+            await self._find_unknown()  # some may have joined since the list was made
             await self._write(map(self._verdict, self._unknown))
 
     def _verdict(self, unknown: tuple[str, str]) -> NodeWrite | None:
@@ -409,7 +433,7 @@ class Reconciler:
 
     def _look_for_rivals(self) -> None:
         """Log other leaders. Each has its own catalog, so clients would get conflicting answers."""
-        for member in self._cluster.members():
+        for member in self._servers.get():
             server = server_of(member)
             is_rival = (
                 server is not None
@@ -423,9 +447,8 @@ class Reconciler:
                 )
 
     async def _write(self, writes: Iterable[NodeWrite | None]) -> None:
-        todo = [write for write in writes if write is not None]
-        for at in range(0, len(todo), TOGETHER):
-            batch = map(self._write_one, todo[at : at + TOGETHER])
+        todo = (write for write in writes if write is not None)
+        while batch := [self._write_one(write) for write in islice(todo, TOGETHER)]:
             for error in filter(None, await asyncio.gather(*batch, return_exceptions=True)):
                 if not isinstance(error, GossipError):
                     raise error

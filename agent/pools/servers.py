@@ -31,7 +31,15 @@ if TYPE_CHECKING:
     from gossip.events import Member
     from gossip.wire.address import Address
 
-__all__ = ["Server", "Servers", "leader_of", "raft_may_lead", "server_of", "tag_port"]
+__all__ = [
+    "Server",
+    "ServerMembers",
+    "Servers",
+    "leader_of",
+    "raft_may_lead",
+    "server_of",
+    "tag_port",
+]
 
 
 @dataclass(slots=True, frozen=True)
@@ -60,9 +68,11 @@ class Server:
 
 def server_of(member: Member) -> Server | None:
     """Describe a member as a server, or return None if it is not one."""
+    if member.tags.get("role") != "consul":
+        return None
     port = tag_port(member, "port")
     expect = _number(member.tags.get("expect", "0"))
-    if member.tags.get("role") != "consul" or not port or expect is None:
+    if not port or expect is None:
         return None
     return Server(
         member.name,
@@ -80,6 +90,22 @@ def leader_of(servers: Iterable[Server]) -> Server | None:
     """Return the leader according to the tags, preferring one that accepts forwarded requests."""
     leading = (server for server in servers if server.bootstrap and not server.follows)
     return min(leading, key=lambda server: (not server.ours, server.rank), default=None)
+
+
+class ServerMembers:
+    """The members of one pool that have a server's role, in any status."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._version = -1
+        self._members: list[Member] = []
+
+    def get(self) -> list[Member]:
+        """Return them. The pool is searched only if it has changed."""
+        if self._version != (version := self._cluster.members_version):
+            self._version, members = version, self._cluster.members()
+            self._members = [one for one in members if one.tags.get("role") == "consul"]
+        return self._members
 
 
 class Servers:
@@ -109,6 +135,10 @@ class Servers:
         else:
             server = leader_of(one for one in self.of(self.datacenter) if one.name != own.name)
         return "" if server is None else join_host_port(*server.address)
+
+    def lan_members(self) -> list[Member]:
+        """Return the servers of the LAN pool as members, including those that failed or left."""
+        return self._lan.members.get()
 
     def has_leader_of_ours(self) -> bool:
         """Whether our datacenter has a leader that accepts forwarded requests."""
@@ -149,38 +179,33 @@ class _Pool:
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self._version = -1
+        self.members = ServerMembers(cluster)
         self._servers: dict[str, list[Server]] = {}
         self._agents: dict[str, set[str]] = {}
+        self._servers_version = self._agents_version = -1
 
     def servers(self) -> Mapping[str, list[Server]]:
         """Alive servers by datacenter."""
-        self._read()
+        if self._servers_version != self.cluster.members_version:
+            self._servers_version, self._servers = self.cluster.members_version, {}
+            for member in self.members.get():
+                if member.status is MemberStatus.ALIVE and (server := server_of(member)):
+                    self._servers.setdefault(server.dc, []).append(server)
         return self._servers
 
     def agents(self, datacenter: str) -> set[str]:
         """Addresses of the alive agents of a datacenter, servers and clients."""
-        self._read()
+        if self._agents_version != self.cluster.members_version:
+            self._agents_version, self._agents = self.cluster.members_version, {}
+            present = (MemberStatus.ALIVE, MemberStatus.LEAVING)
+            for member in self.cluster.members():
+                if member.status in present and member.tags.get("role") in {"consul", "node"}:
+                    self._agents.setdefault(member.tags.get("dc", ""), set()).add(member.addr)
         return self._agents.get(datacenter, set())
 
     def hosts(self) -> set[str]:
         """Addresses of all alive servers."""
         return {server.address[0] for servers in self.servers().values() for server in servers}
-
-    def _read(self) -> None:
-        version = self.cluster.members_version
-        if version == self._version:
-            return
-        self._version = version
-        self._servers, self._agents = {}, {}
-        for member in self.cluster.members():
-            if member.status not in {MemberStatus.ALIVE, MemberStatus.LEAVING}:
-                continue
-            if member.tags.get("role") in {"consul", "node"}:
-                self._agents.setdefault(member.tags.get("dc", ""), set()).add(member.addr)
-            server = server_of(member)
-            if server is not None and member.status is MemberStatus.ALIVE:
-                self._servers.setdefault(server.dc, []).append(server)
 
 
 def tag_port(member: Member, tag: str) -> int:

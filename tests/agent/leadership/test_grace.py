@@ -38,9 +38,8 @@ def test_sessions_are_kept_for_the_rest_of_the_suspicion(before, lasted, gone_fo
         last_changes=lambda: {"web": change},
         suspicion_timeout=lambda: 4.0,
         gone_for=lambda _: gone_for,
-        members=lambda: [member("lead", tags=tags)],
     )
-    assert keeps_sessions(cluster, "web") is keeps
+    assert keeps_sessions(cluster, "web", [member("lead", tags=tags)]) is keeps
 
 
 @pytest.mark.parametrize("etcd_members", [0, 1], ids=["sqlite", "etcd"])

@@ -327,6 +327,10 @@ class FakePool:
     def leave_announced(self, name: str) -> bool:
         return name in self.announced_leaves
 
+    @property
+    def members_version(self) -> object:
+        return self.members()
+
     def members(self) -> list[Member]:
         return list(self.table.values())
 

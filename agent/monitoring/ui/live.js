@@ -2,7 +2,7 @@
 
 import { get, stream } from "./api.js";
 import { clearReceipts } from "./receipts.js";
-import { changed, state } from "./state.js";
+import { PATIENCE, changed, state } from "./state.js";
 
 const KEPT = 256; // changes, and events
 const POLL_INTERVAL = 10_000;
@@ -70,7 +70,18 @@ function retryLater({ status, message }) {
   changed();
 }
 
+/** Whether a message matters more to map and table than a round trip, a path or an age does. */
+function isNews(kind, data) {
+  const differs = (old, row, keys) =>
+    keys.some((key) => JSON.stringify(old?.[key]) !== JSON.stringify(row[key]));
+  if (kind === "overview") return differs(state.overview, data, ["State", "Parts", "Flapping"]);
+  if (kind !== "change") return kind === "members";
+  if (data.Change) return true;
+  return differs(state.members.get(data.Member.Name), data.Member, ["State", "Addr", "Tags"]);
+}
+
 function receive(kind, data, own) {
+  const patience = isNews(kind, data) ? PATIENCE.news : PATIENCE.detail;
   lastHeard = Date.now();
   if (kind === "overview") {
     Object.assign(state, { overview: data, outage: null });
@@ -90,7 +101,7 @@ function receive(kind, data, own) {
   } else if (kind === "gap" && data.Of === "events") { // this page fell behind, not the agent
     state.notices = merge("Cursor", state.notices, [timed({ Kind: "behind" })]);
   }
-  changed();
+  changed(patience);
 }
 
 const timed = (item) => ({ ...item, Time: new Date().toISOString() });
@@ -130,7 +141,7 @@ async function load(path, own, use) {
     if (own.signal.aborted) return;
     lastHeard = Date.now();
     use(data);
-    changed();
+    changed(PATIENCE.detail);
   } catch (error) {
     if (!error.status) own.abort(); // a refusal leaves the rest of the page working
   }

@@ -10,13 +10,15 @@ import { clear, connect } from "./live.js";
 import { renderMap } from "./map.js";
 import { renderMember } from "./member.js";
 import { renderOutages } from "./outages.js";
-import { hasData, readView, setView, state, view } from "./state.js";
+import { PATIENCE, hasData, readView, setView, state, view } from "./state.js";
 import { renderTable } from "./table.js";
 
 const RENDER_PAUSE = 100; // milliseconds; a burst of changes is rendered once
+const LONGEST_LAG = 30_000; // milliseconds
 
 let renderTimer = null;
 let renderedAt = -Infinity;
+const lists = { timer: null, drawnAt: -Infinity, cost: 0, patience: PATIENCE.reader };
 
 function render() {
   renderTimer = null;
@@ -27,19 +29,35 @@ function render() {
   renderMember();
   if (hasData()) {
     renderOutages();
-    renderMap();
     renderAgent();
     renderFeed();
-    renderTable();
+    renderLists();
   }
   renderedAt = performance.now();
 }
 
-function renderSoon() {
+/** Map and table take longer the more members there are, so they are drawn less often then. */
+function renderLists() {
+  const began = performance.now();
+  const wait = lists.drawnAt + Math.min(lists.patience * lists.cost, LONGEST_LAG) - began;
+  clearTimeout(lists.timer);
+  if (wait > 0) {
+    lists.timer = setTimeout(renderSoon, wait, PATIENCE.detail);
+    return;
+  }
+  renderMap();
+  renderTable();
+  lists.drawnAt = performance.now();
+  lists.cost = lists.drawnAt - began;
+  lists.patience = PATIENCE.detail;
+}
+
+function renderSoon(patience) {
+  lists.patience = Math.min(lists.patience, patience);
   renderTimer ??= setTimeout(render, Math.max(0, renderedAt + RENDER_PAUSE - performance.now()));
 }
 
-addEventListener("statechange", renderSoon);
+addEventListener("statechange", ({ detail }) => renderSoon(detail));
 addEventListener("popstate", readView);
 addEventListener("keydown", handleKey);
 addEventListener("visibilitychange", connect);
@@ -49,7 +67,7 @@ addEventListener("click", ({ target }) => {
   if (member) setView({ member });
   if (target.matches("[data-close]")) target.closest("dialog").close();
 });
-new ResizeObserver(renderSoon).observe($("map"));
+new ResizeObserver(() => renderSoon(PATIENCE.reader)).observe($("map"));
 setInterval(() => state.outage && renderHeadline(), 1000); // the countdown
 
 $("filter").oninput = () => setView({ find: $("filter").value });

@@ -41,7 +41,11 @@ export function roundTrip(row) {
   return answers ? (state.coordinates.get(row.Name)?.RTT ?? row.RTT) : null;
 }
 
-export const changed = () => dispatchEvent(new Event("statechange"));
+/** How long map and table may lag behind, in multiples of the time that it takes to draw them. */
+export const PATIENCE = { reader: 0, news: 5, detail: 100 };
+
+export const changed = (patience = PATIENCE.reader) =>
+  dispatchEvent(new CustomEvent("statechange", { detail: patience }));
 
 export function readView() {
   const parameters = new URLSearchParams(location.search);

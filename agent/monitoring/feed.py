@@ -23,6 +23,8 @@ SCAN_INTERVAL = 1.0
 """Seconds between scans for what the journal does not record: tags, paths and round trips."""
 MIN_PAUSE = 0.05
 """Seconds between scans at least, so that a burst of changes shares one."""
+SLICE = 128
+"""Members per turn of the event loop. A scan reads the paths and round trips of the next so many."""
 RTT_NOISE = 0.001
 """A round trip is news if it moved by this many seconds, and by a quarter."""
 
@@ -36,12 +38,20 @@ class _Update(NamedTuple):
 
 
 class Feed:
-    """Notices changes in a pool and wakes its streams. `scans` counts how often it has looked."""
+    """Notices changes in a pool and wakes its streams.
+
+    Attributes:
+        scans: the number of finished scans.
+        ready: set once all members have been scanned since the first stream opened.
+    """
 
     def __init__(self, agent: Agent, pool: Pool) -> None:
         self.pool = pool
         self.scans = 0
+        self.ready = asyncio.Event()
         self._agent = agent
+        self._version = 0
+        self._due: list[str] = []  # members whose path and round trip are read next
         self._listeners: set[asyncio.Event] = set()
         self._updates: dict[str, _Update] = {}  # one per member, oldest first
         self._overviews: dict[Report, dict[str, Any]] = {}  # since the last scan
@@ -50,8 +60,8 @@ class Feed:
     def waking(self, listener: asyncio.Event) -> Iterator[None]:
         """Set `listener` after each scan."""
         if not self._listeners:
-            self._scan()
-            self._task = asyncio.create_task(self._follow(self.pool.history.index))
+            self.ready.clear()
+            self._task = asyncio.create_task(self._follow())
         self._listeners.add(listener)
         try:
             yield
@@ -73,27 +83,48 @@ class Feed:
             self._overviews[report] = Overview(self._agent, self.pool, shows, report).render()
         return self._overviews[report]
 
-    async def _follow(self, index: int) -> None:
+    async def _follow(self) -> None:
+        index, self._version = self.pool.history.index, 0
+        await self._scan(list(self._updates))
+        self.ready.set()
         while True:
             index = await self.pool.history.wait(index, SCAN_INTERVAL)
-            self._scan()
+            self._due = self._due or list(self._updates)
+            names, self._due = self._due[:SLICE], self._due[SLICE:]
+            await self._scan(names)
             for listener in self._listeners:
                 listener.set()
             await asyncio.sleep(MIN_PAUSE)
 
-    def _scan(self) -> None:
+    async def _scan(self, names: list[str]) -> None:
+        """Look at these members, and at all that the member list shows differently by now."""
         cluster, updates = self.pool.cluster, self._updates
-        index = self.pool.history.index if self.scans else 0  # the first scan finds no news
+        if self._version != cluster.members_version:
+            self._version = cluster.members_version
+            members = {one.name: one for one in cluster.members()}
+            names += updates.keys() - members.keys()
+            names += (
+                name
+                for name, member in members.items()
+                if name not in updates or updates[name].member is not member
+            )
+        for count, name in enumerate(names, 1):
+            self._look_at(name)
+            if count % SLICE == 0:
+                await asyncio.sleep(0)
         self.scans += 1
         self._overviews.clear()
-        members, paths = {one.name: one for one in cluster.members()}, cluster.paths()
-        for name in updates.keys() - members.keys():
-            del updates[name]
-        for name, member in members.items():
-            old, path, rtt = updates.get(name), paths.get(name), round_trip(cluster, name)
-            if not old or old.member is not member or old.path != path or _moved(old.rtt, rtt):
-                updates.pop(name, None)
-                updates[name] = _Update(self.scans, index, member, path, rtt)
+
+    def _look_at(self, name: str) -> None:
+        cluster, updates = self.pool.cluster, self._updates
+        if (member := cluster.member(name)) is None:
+            updates.pop(name, None)
+            return
+        old, path, rtt = updates.get(name), cluster.path_to(name), round_trip(cluster, name)
+        if not old or old.member is not member or old.path != path or _moved(old.rtt, rtt):
+            index = self.pool.history.index if self.scans else 0  # the first scan finds no news
+            updates.pop(name, None)
+            updates[name] = _Update(self.scans + 1, index, member, path, rtt)
 
 
 def _moved(old: float | None, new: float | None) -> bool:

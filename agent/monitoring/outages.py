@@ -83,9 +83,8 @@ class Outages:
             and (rights is None or may_read(rights, check.entry))
         )
         gone = {
-            folded(name.removesuffix(suffix))
-            for name, change in self._pool.cluster.last_changes().items()
-            if change.after in {State.FAILED, State.LEFT}
+            folded(change.member.removesuffix(suffix))
+            for change in self._pool.history.census().changes_to(State.FAILED, State.LEFT)
         }
         return self._report.catalog.critical.completed(local, gone)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from bisect import bisect_right
-from collections import Counter
 from functools import cached_property
 from math import ceil, isfinite
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -57,9 +56,8 @@ class Overview:
         self._agent, self._pool, self._shows = agent, pool, shows
         self._cluster = pool.cluster
         self._own = pool.cluster.config.name
-        latest = pool.cluster.last_changes()
-        self._last = {name: latest[name] for name in filter(shows, latest)}
-        self._counts = Counter(change.after for change in self._last.values())
+        self._census = census = pool.history.census(shows, report.rights)
+        self._last, self._counts, self._changes_to = census.last, census.counts, census.changes_to
         self._size = len(self._last) - self._counts[State.LEFT]
         comparison = pool.agreement.current
         self._agreement = comparison.render(shows) if comparison else None
@@ -128,11 +126,6 @@ class Overview:
             "Queued": sum(telemetry.queues.values()),
             "Encrypted": bool(self._cluster.gossip_keys()),
         }
-
-    def _changes_to(self, *states: State) -> list[Change]:
-        """Return the last changes of the members in these states, oldest first."""
-        found = (change for change in self._last.values() if change.after in states)
-        return sorted(found, key=lambda change: change.number)
 
     @cached_property
     def _parts(self) -> list[list[str]]:
@@ -236,6 +229,8 @@ class Overview:
     def _path(self) -> Finding | None:
         paths = self._cluster.paths()
         for path, how in ((Path.TCP, "over TCP"), (Path.RELAYED, "through other members")):
+            if path not in paths.values():
+                continue
             names = sorted(name for name in paths if paths[name] is path and name in self._last)
             if names and (member := self._cluster.member(names[0])):
                 return Finding(
@@ -281,8 +276,7 @@ class Overview:
             headline += ", and all agree"
         elif self._agreement:
             reasons.append(self._agreement["Text"])
-        if self._last:
-            newest = max(change.at for change in self._last.values())
+        if (newest := self._census.newest_at) is not None:
             reasons.append(f"Last change {roughly(time.monotonic() - newest)} ago.")
         return Finding("well", headline, " ".join(reasons))
 

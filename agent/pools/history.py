@@ -9,12 +9,13 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from agent.pools.census import Census
 from agent.pools.flaps import Episode, Flaps
 from gossip.stories import redact, tell
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Hashable
 
     from gossip.aio import Cluster
     from gossip.swim.evidence import Change
@@ -25,6 +26,8 @@ CLOCK_STEP = 0.1
 """Seconds by which the wall clock must move against the monotonic one to count as a step."""
 MAX_CLOCK_STEPS = 64
 """Steps remembered. Earlier changes are dated with the oldest offset."""
+MAX_CENSUSES = 16
+"""Readers with different rights whose census is kept."""
 
 
 class History:
@@ -36,6 +39,8 @@ class History:
         self._base = base
         self._dated = 0
         self._flaps, self._counted = Flaps(), 0
+        self._censuses: dict[Hashable, Census] = {}
+        self._censuses_at = 0
         self._offsets = deque([(0, time.time() - time.monotonic())], MAX_CLOCK_STEPS)
 
     @property
@@ -55,6 +60,15 @@ class History:
     def last(self, name: str) -> Change | None:
         """Return a listed member's last change, even if the ring has lost it."""
         return self._cluster.last_changes().get(name)
+
+    def census(self, shows: Callable[[str], bool] | None = None, rights: Hashable = None) -> Census:
+        """Return the members by state. Readers with equal `rights` share it until the next change."""
+        key = rights if shows else None
+        if self._censuses_at != self.index or len(self._censuses) > MAX_CENSUSES:
+            self._censuses_at, self._censuses = self.index, {}
+        if key not in self._censuses:
+            self._censuses[key] = Census(self._cluster.last_changes(), shows)
+        return self._censuses[key]
 
     def troubled_accusers(self) -> dict[str, int]:
         """Return the members that keep accusing healthy ones, with their counts, worst first."""

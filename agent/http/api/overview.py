@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
 __all__ = ["pool_of", "report_for", "routes", "visible_members"]
 
+SLICE = 256
+"""Coordinates per turn of the event loop."""
 _ALL_NODES = Need("node", Policy.READ, tree=True)
 
 
@@ -36,16 +39,15 @@ async def overview(call: Call) -> Reply:
     """Tell whether all is well. ``?coordinates`` adds the members' positions."""
     pool, shows = pool_of(call), visible_members(call)
     data = Overview(call.agent, pool, shows, await report_for(call)).render()
-    if call.has("coordinates"):
-        known = pool.cluster.coordinates()
-        data["Coordinates"] = {
-            name: {
-                "Vec": [round(value, 6) for value in known[name].vec],
-                "RTT": round_trip(pool.cluster, name),
-            }
-            for name in filter(shows, known)
-        }
-    return Reply(data)
+    if not call.has("coordinates"):
+        return Reply(data)
+    known, positions = pool.cluster.coordinates(), {}
+    for name in filter(shows, known):
+        vector = [round(value, 6) for value in known[name].vec]
+        positions[name] = {"Vec": vector, "RTT": round_trip(pool.cluster, name)}
+        if len(positions) % SLICE == 0:
+            await asyncio.sleep(0)
+    return Reply(data | {"Coordinates": positions})
 
 
 async def agreement(call: Call) -> Reply:

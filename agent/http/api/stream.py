@@ -110,6 +110,7 @@ class _Stream:
         with ExitStack() as stack:
             if self._parts != {"events"}:
                 stack.enter_context(self._feed.waking(self._woken))
+                await self._feed.ready.wait()
             if "events" in self._parts:
                 self._buffer.listeners.add(self._woken)
                 stack.callback(self._buffer.listeners.remove, self._woken)
@@ -161,7 +162,12 @@ class _Stream:
         # Updates go first: after a cut, the ID of a later change would skip them.
         changed = {change.member for change in changes}
         updated = filter(shows, self._feed.updated(scan, self._index))
-        news = [self._change(name, None, shows) for name in updated if name not in changed]
+        news = []
+        for name in updated:
+            if name not in changed and (row := self._row(name, shows)):
+                news.append(self._message("change", _json({"Member": row, "Change": None})))
+                if len(news) % BATCH == 0:
+                    await asyncio.sleep(0)
         for change in changes[:BATCH]:
             self._index += 1
             if shows is None or shows(change.member):
@@ -180,7 +186,7 @@ class _Stream:
                     await asyncio.sleep(0)
         return self._message("members", f"[{','.join(rows)}]")
 
-    def _change(self, name: str, change: dict[str, Any] | None, shows: Shows) -> str:
+    def _change(self, name: str, change: dict[str, Any], shows: Shows) -> str:
         return self._message("change", _json({"Member": self._row(name, shows), "Change": change}))
 
     def _row(self, name: str, shows: Shows) -> dict[str, Any] | None:

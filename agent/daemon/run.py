@@ -33,6 +33,7 @@ from agent.monitoring.monitor import Monitor
 from agent.process.file_limit import FileWatch, raise_file_limit
 from agent.process.inherited import reap_inherited
 from agent.process.output import drain_at_exit, drain_output, queue_output
+from agent.process.workers import end_workers
 from agent.version import PRODUCT, VERSION
 from agent.watches.watcher import Watches
 from gossip.errors import ConfigError, GossipError, JoinError
@@ -366,6 +367,7 @@ def _exit_if_threads_hang(code: int) -> None:
     A name server or disk can block a thread for minutes, and Python would wait for it. Everything
     else is closed by now.
     """
+    end_workers()
     stuck, deadline = [], time.monotonic() + THREADS_END_WITHIN
     for thread in threading.enumerate():
         if thread.daemon or thread is threading.current_thread():

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from agent.http.endpoint import Rows
+from agent.process.workers import worker
 
 if TYPE_CHECKING:
     from collections.abc import Hashable
@@ -24,8 +24,6 @@ RENDERED_BYTES = 16 * 1024 * 1024
 LONG = 256
 """Lists with at least this many items are rendered on a thread."""
 
-# Further threads would render no faster, and the loop would wait for the GIL behind each of them.
-_THREAD = ThreadPoolExecutor(1, "lists")
 # The data is built here or parsed from JSON, so it cannot be circular.
 _MINIMAL = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":"))
 _PRETTY = json.JSONEncoder(
@@ -120,8 +118,9 @@ def _make(reply: Reply, paced: Paced | None, *, pretty: bool) -> bytes | asyncio
         return asyncio.ensure_future(paced(partial(_rows_to_json, data, pretty=pretty), long=long))
     if not long:
         return _rows_to_json(data, pretty=pretty)
+    # Further threads would render no faster, and the loop would wait for the GIL behind each.
     return asyncio.get_running_loop().run_in_executor(
-        _THREAD, partial(_rows_to_json, data, pretty=pretty)
+        worker("lists"), partial(_rows_to_json, data, pretty=pretty)
     )
 
 

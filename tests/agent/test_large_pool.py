@@ -10,11 +10,13 @@ from contextlib import asynccontextmanager
 import msgpack
 import pytest
 
+from agent.http.answers import LONG
 from agent.http.api.agent import render_member
 from agent.monitoring import feed
 from agent.pools import change_log
 from agent.rpc import answers
 from gossip.events import MemberFailed
+from simulations.cluster.cluster import LocalCluster
 from tests.agent.http.api.test_stream import watching
 from tests.agent.leadership.test_reconcile import failed, member, reconciling, serf_check
 from tests.support.agents import eventually
@@ -122,3 +124,16 @@ async def test_rpc_renders_a_long_list_in_slices(monkeypatch):
     _, body = msgpack.Unpacker(io.BytesIO(data))
     assert [one["Name"] for one in body["Members"]] == NAMES
     assert 0 < max(steps) <= 256
+
+
+async def test_the_threads_of_long_lists_do_not_delay_the_exit():
+    async with LocalCluster(1) as cluster:
+        (agent,) = cluster.agents
+        for number in range(LONG):
+            body = {"Name": f"c{number}", "TTL": "1h"}
+            await agent.call("PUT", "/v1/agent/check/register", json.dumps(body).encode())
+        for query in ("", "?filter=Status==critical"):
+            assert b"c255" in (await agent.call("GET", f"/v1/agent/checks{query}")).body
+        await agent.call("PUT", "/v1/agent/leave")
+        await eventually(lambda: not agent.process.running, within=30)
+        assert "not waiting for threads" not in agent.process.log.read_text()

@@ -11,7 +11,6 @@ Costly filters go straight to the slow thread, so they delay only each other.
 from __future__ import annotations
 
 import asyncio
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from time import thread_time
 from typing import TYPE_CHECKING, TypeVar
@@ -20,6 +19,7 @@ from agent.http.error_responses import HttpError
 from agent.http.filters.matching import ItemFilter, TimeUpError
 from agent.http.filters.syntax import FilterError
 from agent.overload import BusyError
+from agent.process.workers import worker
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -36,9 +36,6 @@ SLOW = 5.0
 """Seconds of CPU time that one request may spend on matching."""
 MAX_WAITING = 256
 """Costly filters that wait to be compiled or matched. Further ones get 429."""
-
-_QUICK_THREAD = ThreadPoolExecutor(1, "quick-filters")
-_SLOW_THREAD = ThreadPoolExecutor(1, "slow-filters")
 
 
 class Pacer:
@@ -86,9 +83,9 @@ class Pacer:
                 with suppress(TimeUpError):
                     return matches.within(ON_LOOP, work)
             with suppress(TimeUpError):
-                return await run(_QUICK_THREAD, matches.within, QUICK, work)
+                return await run(worker("quick-filters"), matches.within, QUICK, work)
         with self._place_in_queue(), suppress(TimeUpError):
-            return await run(_SLOW_THREAD, matches.within, SLOW, work)
+            return await run(worker("slow-filters"), matches.within, SLOW, work)
         raise HttpError(400, f"The filter needs more than {SLOW:g}s for this list: simplify it")
 
     @contextmanager

@@ -53,6 +53,7 @@ class Streams:
         self._machine: Machine | None = None
         self._server: asyncio.Server | None = None
         self._tasks = Tasks(logger)
+        self._working = asyncio.Lock()
 
     async def listen(self, machine: Machine, bind: str, port: int) -> int:
         """Accept connections to an address of a machine from now on; returns the port.
@@ -143,8 +144,7 @@ class Streams:
                 if exchange.done:
                     break
                 if exchange.busy:
-                    exchange.work(self._clock())
-                    await asyncio.sleep(0)
+                    await self._work(exchange)
                     continue
                 async with asyncio.timeout(max(exchange.deadline - self._clock(), 0)):
                     data = await reader.read(READ_SIZE)
@@ -165,6 +165,13 @@ class Streams:
                 writer.close()
             else:
                 writer.transport.abort()
+
+    async def _work(self, exchange: Exchange) -> None:
+        """Run one slice. All exchanges together get one per round of the event loop."""
+        async with self._working:
+            await asyncio.sleep(0)
+            exchange.work(self._clock())
+            self._wake()
 
 
 def _report(error: OSError, exchange: Exchange, now: float) -> None:

@@ -31,10 +31,12 @@ from gossip.wire.packet import Secret
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-__all__ = ["capture", "ignore", "restore"]
+__all__ = ["capture", "check_size", "ignore", "restore"]
 
 MAX_ROWS = 16_000
 """Most rows in a checkpoint. Copying more would take long enough to count as a stall."""
+ROWS_PER_MEMBER = 4
+"""Fewest rows that a member takes."""
 KEPT_CHANGES = 256
 """Changes of the journal in a checkpoint, besides the last one of each member."""
 
@@ -59,6 +61,8 @@ _REPLACED: dict[str, Callable[[Any], object]] = {
     "SerfMember.view": lambda _: None,
     "Snapshot._pending": lambda _: [],
     "UserEvents._counted": lambda _: {},  # checksums would reveal short payloads
+    "_Encoding._records": lambda _: [],
+    "Merge._newcomers": lambda members: [None] * len(members),  # steps hold the verdict
     "Views._digest": lambda _: b"",
     "Views._version": lambda _: 0,
 }
@@ -75,6 +79,12 @@ def capture(root: list[Any], clean: Callable[[str, Any], Any] | None = None) -> 
         RecordError: the state is too large, or holds something that cannot be stored.
     """
     return _Writer(clean).table(root)
+
+
+def check_size(members: int) -> None:
+    """Raise `RecordError` if a pool is too large for a checkpoint, without the cost of trying."""
+    if members * ROWS_PER_MEMBER > MAX_ROWS:
+        raise _too_large()
 
 
 def restore(checkpoint: Any, outside: Mapping[str, object]) -> list[Any]:
@@ -206,7 +216,7 @@ class _Writer:
             known = _ROW, len(self._found)
             self._found.append((value, place))
         else:
-            raise RecordError(f"the node's state exceeds the limit of {MAX_ROWS} objects")
+            raise _too_large()
         self._known[id(value)] = known
         return known
 
@@ -307,6 +317,10 @@ def _method(owner: object, name: str) -> object:
     if not isinstance(function, FunctionType) or not function.__module__.startswith(_CORE):
         raise _forbidden(name, plausible=type(owner).__module__.startswith(_CORE))
     return MethodType(function, owner)
+
+
+def _too_large() -> RecordError:
+    return RecordError(f"the node's state exceeds the limit of {MAX_ROWS} objects")
 
 
 def _forbidden(name: object, *, plausible: bool = False) -> RecordError:

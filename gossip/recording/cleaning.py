@@ -38,6 +38,7 @@ _PUBLIC = {
     "StreamCodec.label_bytes", "StreamCodec.label_header", "PoolCoordinates._payload",
     "EventLog._seed", "Runs.advertised", "Runs._remembered", "Runs._by_age", "Ordering.holes",
     "Ordering._own_run", "UserEvent.run", "EventsMissed.run", "Tally.subject",
+    "PushPullNode.addr", "PushPullNode.meta", "PushPullNode.vsn", "StateSync.stamps",
 }  # fmt: skip
 _INVALID = b"\xc1"
 """Neither a message type nor the start of a msgpack value."""
@@ -69,6 +70,8 @@ class Cleaner:
             return data
         if place in _KEYS:
             return self._stand_in(data)
+        if place == "PushPull.user_state":
+            return self._serf(data)
         return self._message(data) if place in MESSAGES else self._payload(data)
 
     def step(self, step: Step) -> Step:

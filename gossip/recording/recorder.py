@@ -18,10 +18,10 @@ from typing import TYPE_CHECKING, Any
 from weakref import WeakValueDictionary, ref
 
 from gossip.errors import RecordError, WireError
-from gossip.recording.checkpoint import capture
+from gossip.recording.checkpoint import capture, check_size
 from gossip.recording.format import ADDRESS_INPUTS
 from gossip.recording.ring import Ring
-from gossip.wire.messages import Message, UserMessage
+from gossip.wire.messages import Message, PushPull, UserMessage
 from gossip.wire.pull import PullAnswer
 from gossip.wire.serf import decode_serf
 
@@ -219,7 +219,9 @@ class Recorder:
         return quiet or self.ring.overdue
 
     def _checkpoint(self) -> None:
+        assert self._node is not None  # noqa: S101 - set by attach()
         try:
+            check_size(len(self._node.members))
             root = [self._node, dict(self._exchanges), self._keys_saved, self._now]
             self.ring.begin(capture(root), after_gap=bool(self.paused))
             self.paused = ""
@@ -269,6 +271,8 @@ class Recorder:
             raise
         if message is not None and not self.paused:
             try:
+                if isinstance(message, PushPull):
+                    check_size(len(message.nodes))
                 data = _without_large(message) if type(message) is UserMessage else message.encode()
                 self._note("stream", data, reader.sealed, getattr(message, "skipped", 0))
             except Exception as error:  # noqa: BLE001 - must not reach the node

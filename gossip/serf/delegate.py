@@ -10,6 +10,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
@@ -35,10 +36,11 @@ from gossip.wire.serf import (
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from gossip.events import Admit
+    from gossip.events import Admit, Member
     from gossip.serf.node import Node
     from gossip.swim.exchange import Exchange
     from gossip.swim.members import NodeInfo, Record
+    from gossip.swim.slices import Job
     from gossip.wire.address import Address
 
 __all__ = ["SerfDelegate"]
@@ -57,16 +59,15 @@ class SerfDelegate:
         self._node = node
         self._admit = admit
 
-    def admit(self, newcomers: Sequence[tuple[NodeInfo, int]]) -> str | None:
-        """Ask the application."""
+    def describe(self, info: NodeInfo, state: int) -> Member | None:
+        """The newcomer as the application sees it, if that is to be asked."""
         if self._admit is None:
             return None
-        return self._admit(
-            [
-                describe_member(info, _CLAIMED.get(state, MemberStatus.ALIVE))
-                for info, state in newcomers
-            ]
-        )
+        return describe_member(info, _CLAIMED.get(state, MemberStatus.ALIVE))
+
+    def admit(self, newcomers: Sequence[Member]) -> str | None:
+        """Ask the application."""
+        return None if self._admit is None else self._admit(newcomers)
 
     def notify_join(self, record: Record, now: float) -> None:
         """A member is alive."""
@@ -159,7 +160,7 @@ class SerfDelegate:
             digest=node.event_log.runs.digest,
         ).encode()
 
-    def merge_remote_state(self, data: bytes, now: float, *, join: bool, ignore_old: bool) -> None:
+    def merge_remote_state(self, data: bytes, job: Job, *, join: bool, ignore_old: bool) -> None:
         """Merge a peer's clocks, status times and recent events without rebroadcasting them."""
         node = self._node
         try:
@@ -176,11 +177,15 @@ class SerfDelegate:
             (node.query_clock, state.query_ltime),
         )
         if all(seen <= 0 or node.witness(clock, seen - 1) for clock, seen in clocks):
-            # A join that reached only this node is not counted.
-            if has_peer := any(name != node.config.name for name in state.status_ltimes):
-                node.stats["states_merged"] += 1
-            node.intents.merge(state, now)
-            node.user_events.merge(state, now, ignore_old=join and ignore_old, has_peer=has_peer)
+            node.intents.merge(state, job)
+            job.then(partial(self._merge_events, state, join and ignore_old))
+
+    def _merge_events(self, state: StateSync, ignore_old: bool, now: float) -> None:  # noqa: FBT001 - a step
+        node = self._node
+        # A join that reached only this node is not counted.
+        if has_peer := any(name != node.config.name for name in state.status_ltimes):
+            node.stats["states_merged"] += 1
+        node.user_events.merge(state, now, ignore_old=ignore_old, has_peer=has_peer)
 
     def ack_payload(self) -> bytes:
         """Our coordinate, or nothing."""

@@ -16,15 +16,17 @@ from gossip.events import MemberStatus
 from gossip.serf.leave import Lifecycle
 from gossip.serf.repair import MemberRepair
 from gossip.swim.evidence import Way
+from gossip.swim.slices import CHANGES, READS
 from gossip.wire.messages import UserMessage
 from gossip.wire.serf import JoinIntent, LeaveIntent
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from gossip.serf.members import SerfMember
     from gossip.serf.node import Node
     from gossip.serf.repair import Requests
+    from gossip.swim.slices import Job
     from gossip.wire.address import Address
     from gossip.wire.serf import StateSync
 
@@ -90,15 +92,20 @@ class Intents:
         if self._accept(intent, now):
             self._node.broadcast(self._queue, data, source, now)
 
-    def merge(self, state: StateSync, now: float) -> None:
-        """Apply a peer's status times as intents, without rebroadcasting them."""
+    def merge(self, state: StateSync, job: Job) -> None:
+        """Add the steps that apply a peer's status times as intents, without rebroadcasting them."""
         left = set(state.left_members)
-        for name in state.left_members:
-            ltime = state.status_ltimes.get(name, 0) + 1
-            self._accept(LeaveIntent(ltime, name, prune=False), now)
-        for name, ltime in state.status_ltimes.items():
-            if name not in left:
-                self._accept(JoinIntent(ltime, name), now)
+        stayed = [name for name in state.status_ltimes if name not in left]
+        job.walk(state.left_members, partial(self._merge_leaves, state.status_ltimes), CHANGES)
+        job.walk(stayed, partial(self._merge_joins, state.status_ltimes), READS)
+
+    def _merge_leaves(self, ltimes: dict[str, int], names: Sequence[str], now: float) -> None:
+        for name in names:
+            self._accept(LeaveIntent(ltimes.get(name, 0) + 1, name, prune=False), now)
+
+    def _merge_joins(self, ltimes: dict[str, int], names: Sequence[str], now: float) -> None:
+        for name in names:
+            self._accept(JoinIntent(ltimes[name], name), now)
 
     def apply(self, intent: Intent, now: float) -> bool:
         """Apply an intent whose time has been witnessed. Return whether it was new."""

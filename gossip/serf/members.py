@@ -12,6 +12,7 @@ has not arrived. Serf would report a failure first and correct it later.
 
 from __future__ import annotations
 
+from math import inf
 from typing import TYPE_CHECKING
 
 from gossip.events import (
@@ -27,15 +28,17 @@ from gossip.events import (
 from gossip.serf.tags import tags_of
 from gossip.swim.evidence import Change, State
 from gossip.swim.members import NodeInfo, Record, Status
+from gossip.swim.slices import CHANGES
 from gossip.wire.serf import JoinIntent, LeaveIntent
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from gossip.config import Config
     from gossip.serf.intents import RecentIntents
     from gossip.serf.pool_coordinates import MemberCoordinate
     from gossip.swim.membership import Membership
+    from gossip.swim.slices import Job
 
 __all__ = ["MemberRegistry", "SerfMember", "describe_member"]
 
@@ -188,16 +191,20 @@ class MemberRegistry:
 
     # Reaping
 
-    def reap(self, now: float) -> None:
-        """Remove failed and left members whose timeout has expired."""
+    def reap(self, job: Job) -> None:
+        """Add the step that removes failed and left members whose timeout has expired."""
+        gone = self.with_status(MemberStatus.FAILED) + self.with_status(MemberStatus.LEFT)
+        job.walk(gone, self._reap, CHANGES)
+
+    def _reap(self, members: Sequence[SerfMember], now: float) -> None:
         timeouts = {
             MemberStatus.FAILED: self.reconnect_timeout,
             MemberStatus.LEFT: self._tombstone_timeout,
         }
-        for status, timeout in timeouts.items():
-            for member in self.with_status(status):
-                if now - member.gone_at > timeout:
-                    self.erase(member, now)
+        for member in members:  # each may have returned or been pruned since an earlier slice
+            expired = now - member.gone_at > timeouts.get(member.status, inf)
+            if expired and self._members.get(member.info.name) is member:
+                self.erase(member, now)
 
     def end_stuck_leaves(self, now: float, is_alive: Callable[[str], bool]) -> None:
         """Restore members to ALIVE that are stuck in LEAVING but still answer.

@@ -22,6 +22,7 @@ unterminated last line is ignored. Replay never fails.
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 from zlib import crc32
 
@@ -360,6 +361,7 @@ class Snapshot:
             self._overflowed = True
 
 
+_CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _CRC = b"#crc32: "
 _CLOSED = b"#closed"
 _STARTS = (
@@ -389,7 +391,7 @@ def _encode(name: str) -> bytes:
 
 def _fits_a_line(name: str) -> bool:
     """Whether a name is nonempty and has no control characters that could inject a line."""
-    return bool(name) and not any(char < " " or char == "\x7f" for char in name)
+    return bool(name) and not _CONTROL.search(name)
 
 
 def _is_writable(name: str, address: Address) -> bool:

@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING
 
 from gossip.events import MemberStatus
 from gossip.serf.leave import Lifecycle
+from gossip.swim.evidence import Way
 from gossip.swim.members import Status
+from gossip.swim.slices import Job
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -52,7 +54,13 @@ class Upkeep:
     def _reap(self, now: float) -> None:
         node = self._node
         node.intents.early.expire(now)
-        node.members.reap(now)
+        job = Job(Way.TIMEOUT)
+        node.members.reap(job)
+        job.then(self._tidy)
+        node.membership.slices.add(job, now)
+
+    def _tidy(self, now: float) -> None:
+        node = self._node
         node.event_log.trim(now)
         node.members.end_stuck_leaves(now, self._is_alive)
         node.membership.dissemination.resize(members=len(node.members))

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from gossip.swim.exchange import Exchange
     from gossip.swim.members import NodeInfo, Record
+    from gossip.swim.slices import Job
     from gossip.wire.address import Address
 
 __all__ = ["Delegate"]
@@ -17,11 +18,13 @@ __all__ = ["Delegate"]
 class Delegate(Protocol):
     """The user of a `Membership`. Calls happen inside its inputs; all times are local time."""
 
-    def admit(self, newcomers: Sequence[tuple[NodeInfo, int]]) -> str | None:
+    def describe(self, info: NodeInfo, state: int) -> object:
+        """Return what `admit` needs of a member that claims a `gossip.swim.members.Status`."""
+
+    def admit(self, newcomers: Sequence[Any]) -> str | None:
         """Return a reason to reject these members, or None to admit them.
 
-        `newcomers` is one gossiped member, or the new and changed members of a push/pull. Each has
-        its claimed `gossip.swim.members.Status`.
+        `newcomers` describes one gossiped member, or the new and changed members of a join.
         """
 
     def notify_join(self, record: Record, now: float) -> None:
@@ -50,8 +53,11 @@ class Delegate(Protocol):
     def local_state(self, *, join: bool) -> bytes:
         """Our part of a push/pull."""
 
-    def merge_remote_state(self, data: bytes, now: float, *, join: bool, ignore_old: bool) -> None:
-        """Merge the peer's part of a push/pull. `ignore_old` skips events from before a join."""
+    def merge_remote_state(self, data: bytes, job: Job, *, join: bool, ignore_old: bool) -> None:
+        """Merge the peer's part of a push/pull, adding long work to `job`.
+
+        `ignore_old` skips events from before a join.
+        """
 
     def ack_payload(self) -> bytes:
         """Return the payload for our acks."""

@@ -8,16 +8,19 @@
 A request is our extension: a user message that is answered with another.
 
 The driver connects the exchanges from `Membership.take_dials`, moves bytes and calls
-`handle_timeout` after `deadline`. Failures set `done` and `error` instead of raising. Compressed
-state is decoded in slices: while `busy`, the driver yields to other tasks and calls `work`.
+`handle_timeout` after `deadline`. Failures set `done` and `error` instead of raising. A large state
+is encoded, decoded and merged in slices: while `busy`, the driver yields to other tasks and calls
+`work`. A push/pull is done only when its merge is whole.
 """
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.errors import GossipError, WireError
 from gossip.swim.evidence import Tcp, Way
+from gossip.swim.slices import CHANGES, Job
 from gossip.wire.messages import Ack, ErrorReply, Message, Ping, PushPull, UserMessage
 from gossip.wire.stream import StreamReader
 
@@ -57,6 +60,7 @@ class Exchange:
         self.reader = StreamReader(membership.stream_codec, dialer=self.dialer)
         self._deadline = deadline
         self._out = bytearray()
+        self._job: Job | None = None
         self._on_done: list[Callable[[Exchange, float], None]] = []
 
     @property
@@ -67,7 +71,7 @@ class Exchange:
     @property
     def busy(self) -> bool:
         """Whether `work` can make progress without further bytes."""
-        return not self.done and self.reader.busy
+        return not self.done and (self.reader.busy or self._job in self._membership.slices)
 
     def on_done(self, callback: Callable[[Exchange, float], None]) -> None:
         """Have ``callback(exchange, now)`` called once when this exchange is done."""
@@ -85,9 +89,14 @@ class Exchange:
             self._advance(self._membership.enter(now))
 
     def work(self, now: float) -> None:
-        """Continue processing buffered data."""
-        if not self.done:
-            self._advance(self._membership.enter(now))
+        """Run one slice: of the jobs up to ours, or else of the buffered data."""
+        if self.done:
+            return
+        now = self._membership.enter(now)
+        if self._job in self._membership.slices:
+            self._membership.slices.work(now)
+        else:
+            self._advance(now)
 
     def receive_eof(self, now: float) -> None:
         """The peer will send nothing more."""
@@ -146,6 +155,33 @@ class Exchange:
     def _send(self, message: bytes) -> None:
         self._out += self._membership.stream_codec.encode(message, dialer=self.dialer)
 
+    def _send_state(self, now: float, *, join: bool) -> None:
+        """Queue the job that sends our state, as it is when the job's turn comes."""
+        job = self._job = Job(Way.EXCHANGE, self.address, self._state_sent)
+        job.then(partial(self._encode_state, job, join))
+        self._membership.slices.add(job, now)
+
+    def _encode_state(self, job: Job, join: bool, _now: float) -> None:  # noqa: FBT001 - a step
+        if not self.done:
+            self._membership.state_exchange.encode(job, self._send, join=join)
+
+    def _state_sent(self, error: str | None, now: float) -> None:
+        if error is not None:
+            self._fail(error, now)
+
+    def _merge(self, state: PushPull, now: float, *, join: bool, ignore_old: bool) -> None:
+        """Queue the job that merges the peer's state and ends this exchange."""
+        job = self._job = Job(Way.EXCHANGE, self.address, self._merged)
+        self._membership.state_exchange.merge(
+            state, job, join=join, ignore_old=ignore_old, dialed=self.dialer
+        )
+        self._membership.slices.add(job, now)
+
+    def _merged(self, error: str | None, now: float) -> None:
+        if not self.done:
+            self.error = error
+            self._finish(now)
+
     def _send_bulk(self, payload: bytes) -> None:
         message, codec = UserMessage(payload).encode_stream(), self._membership.stream_codec
         self._out += codec.encode(message, dialer=self.dialer, may_compress=False)
@@ -159,7 +195,7 @@ class Exchange:
             self._finish(now)
 
     def _finish(self, now: float) -> None:
-        self.done = True
+        self.done, self._job = True, None
         for callback in self._on_done:
             callback(self, now)
         self._on_done.clear()  # a callback may refer to this exchange and keep its buffers alive
@@ -181,6 +217,14 @@ class PushPullExchange(Exchange):
         self.join = join
         self.ignore_old = ignore_old
         self._started_at = deadline - membership.config.tcp_timeout
+        self._listed = 0  # the records in both states
+
+    def _merged(self, error: str | None, now: float) -> None:
+        membership = self._membership
+        if self.join and error is None and len(membership.table) - self._listed >= CHANGES:
+            # We have joined another large pool meanwhile, whose members we did not spread.
+            membership.state_exchange.dial(self.address, now, join=False)
+        super()._merged(error, now)
 
     def _finish(self, now: float) -> None:
         self._membership.meter.observe("push_pull", max(now - self._started_at, 0.0))
@@ -188,16 +232,17 @@ class PushPullExchange(Exchange):
 
     def connected(self, now: float) -> None:
         """Send our whole state."""
-        super().connected(now)
-        self._send(self._membership.state_exchange.own_state(join=self.join).encode())
+        now = self._membership.enter(now)
+        self._membership.meter.count("tcp_connect")
+        self._renew(now)
+        self._listed = len(self._membership.table)
+        self._send_state(now, join=self.join)
 
     def _handle(self, message: Message, now: float) -> None:
         match message:
             case PushPull():
-                self._membership.state_exchange.merge(
-                    message, now, join=self.join, ignore_old=self.ignore_old, dialed=True
-                )
-                self._finish(now)
+                self._listed += len(message.nodes)
+                self._merge(message, now, join=self.join, ignore_old=self.ignore_old)
             case ErrorReply(error):
                 self._fail(f"the peer refused: {error}", now)
             case _:
@@ -326,9 +371,10 @@ class InboundExchange(Exchange):
             case PushPull():
                 # Answer before merging. Even if we reject its state, the peer needs ours to refute
                 # claims about itself.
-                exchange = membership.state_exchange
-                self._send(exchange.own_state(join=message.join).encode())
-                exchange.merge(message, now, join=message.join, ignore_old=False, dialed=False)
+                self._send_state(now, join=message.join)
+                if not self.done:
+                    self._merge(message, now, join=message.join, ignore_old=False)
+                return
             case Ping():
                 if message.node and message.node != membership.config.name:
                     self._fail(f"ping for {message.node!r}", now)

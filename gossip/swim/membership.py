@@ -30,6 +30,7 @@ from gossip.swim.push_pull import StateExchange
 from gossip.swim.recipients import Recipients, addressed_to
 from gossip.swim.reminders import Reminders
 from gossip.swim.responder import Responder
+from gossip.swim.slices import CHANGES, Slices
 from gossip.swim.suspicion import Suspicions
 from gossip.swim.timers import Timers
 from gossip.swim.validation import reject_accusation_reason, reject_reason
@@ -111,6 +112,7 @@ class Membership(Outbox):
         self.awareness = Awareness(config.awareness_max)
         self.meter = Meter(enabled=journal_size > 0)
         self.journal = Journal(self, journal_size)
+        self.slices = Slices(self.timers, self.journal)
         self.leaving = False
         self._room = config.udp_buffer_size - 2 - packet_codec.overhead
         self.dissemination = Dissemination(
@@ -179,9 +181,9 @@ class Membership(Outbox):
             self._handle(message, part, source, now)
 
     def handle_timeout(self, now: float) -> None:
-        """Run the timers that are due."""
+        """Run the timers that are due, or a slice of them: many suspicions can end together."""
         self.journal.learning(Way.TIMEOUT)
-        self.timers.run_due(now)
+        self.timers.run_due(now, CHANGES)
 
     def stalled(self, late: float, now: float) -> None:
         """Recover from a stall of `late` seconds. Local time resumes at `now`."""
@@ -355,8 +357,16 @@ class Membership(Outbox):
         if subject == self.config.name:
             self.recipients.heard_from(sender, now)
 
-    def handle_alive(self, alive: Alive, source: Address | None, now: float) -> None:
-        """Apply an alive message."""
+    def handle_alive(
+        self,
+        alive: Alive,
+        source: Address | None,
+        now: float,
+        *,
+        admitted: bool = False,
+        spread: bool = True,
+    ) -> None:
+        """Apply an alive message. `admitted` skips the delegate's consent, `spread` gossips it."""
         record = self.table.get(alive.node)
         stays = record is not None and record.info.lives_at(alive.addr, alive.port)
         if record is not None and stays and record is not self.own:
@@ -372,8 +382,10 @@ class Membership(Outbox):
         if record is self.own:
             self._hear_about_ourselves(alive, info, now)
             return
-        if (record is None or record.info != info) and (
-            reason := self.delegate.admit([(info, Status.ALIVE)])
+        if (
+            not admitted
+            and (record is None or record.info != info)
+            and (reason := self.delegate.admit([self.delegate.describe(info, Status.ALIVE)]))
         ):
             self.stats["members_refused"] += 1
             self.notice_refusal(reason, now)
@@ -386,7 +398,7 @@ class Membership(Outbox):
             if not self.claims.grant(record, info, alive.incarnation, now):
                 return
             record.former = max(record.former, record.incarnation)
-        self._accept_alive(record, info, alive.incarnation, source, now)
+        self._accept_alive(record, info, alive.incarnation, source, now, spread=spread)
 
     def handle_suspect(self, suspect: Suspect, source: Address | None, now: float) -> None:
         """Apply a suspect message."""
@@ -475,7 +487,14 @@ class Membership(Outbox):
             self._refute(alive.incarnation, now)
 
     def _accept_alive(
-        self, record: Record, info: NodeInfo, incarnation: int, source: Address | None, now: float
+        self,
+        record: Record,
+        info: NodeInfo,
+        incarnation: int,
+        source: Address | None,
+        now: float,
+        *,
+        spread: bool,
     ) -> None:
         self.suspicions.end(info.name)
         self.examiner.drop(info.name)
@@ -490,7 +509,8 @@ class Membership(Outbox):
                 self.meter.count("suspicion_refuted")
                 self.journal.cleared(info.name, now)
         self.meter.count("msg_alive")
-        self._broadcast_alive(record, source, now)
+        if spread:
+            self._broadcast_alive(record, source, now)
         if was_gone:
             self.delegate.notify_join(record, now)
         elif old_meta != info.meta:

@@ -1,6 +1,6 @@
 """Push/pull: the full state exchange over TCP that joins pools and repairs missed gossip.
 
-Members that a peer reports as dead or suspect only become suspect here, so they can refute.
+`gossip.swim.merge` applies the state of the peer.
 
 An address may have passed to a node of another pool, and memberlist merges with whoever answers.
 Here a remembered member must first answer a ping with its name, and a periodic exchange is refused
@@ -13,23 +13,24 @@ from functools import partial
 from math import ceil, log2
 from typing import TYPE_CHECKING
 
-from gossip.errors import JoinError
-from gossip.swim.comeback import name_in_use
 from gossip.swim.evidence import Tcp
 from gossip.swim.exchange import PingExchange, PushPullExchange
-from gossip.swim.members import NodeInfo, Record, Status
-from gossip.wire.address import is_usable, join_host_port
-from gossip.wire.messages import Alive, Dead, PushPull, PushPullNode, Suspect
+from gossip.swim.merge import Merge
+from gossip.swim.slices import READS
+from gossip.wire.address import join_host_port
+from gossip.wire.messages import PushPull, PushPullNode
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Sequence
 
     from gossip.swim.exchange import Exchange
+    from gossip.swim.members import Record
     from gossip.swim.membership import Membership
+    from gossip.swim.slices import Job
     from gossip.swim.timers import Timer
     from gossip.wire.address import Address
 
-__all__ = ["StateExchange", "push_pull_scale", "verify_versions"]
+__all__ = ["StateExchange", "push_pull_scale"]
 
 EXCHANGES_PER_JOIN = 8
 """Average number of extra exchanges in the whole pool when a member joins."""
@@ -39,10 +40,32 @@ SETTLE_TIME = (0.25, 0.5)
 """After a join or a long stall, states are exchanged once more within these bounds, seconds."""
 
 
+class _Encoding:
+    """The steps that encode one state and pass it to `send`."""
+
+    def __init__(self, state: PushPull, job: Job, send: Callable[[bytes], None]) -> None:
+        self._state = state
+        self._send = send
+        self._records: list[bytes] = []
+        job.walk(state.nodes, self._encode, READS)
+        job.then(self._finish)
+
+    def _encode(self, nodes: Sequence[PushPullNode], _now: float) -> None:
+        self._records.append(b"".join([node.encode() for node in nodes]))
+
+    def _finish(self, _now: float) -> None:
+        self._send(self._state.around(self._records))
+
+
 class StateExchange:
-    """The push/pull side of a `Membership`: schedule, own state, merge."""
+    """The push/pull side of a `Membership`: schedule, own state, merge.
+
+    Attributes:
+        has_met: the state of another member has been merged.
+    """
 
     def __init__(self, membership: Membership) -> None:
+        self.has_met = False
         self._membership = membership
         self._settling: Timer | None = None
 
@@ -86,7 +109,13 @@ class StateExchange:
         if self._settling is None or not self._settling.pending:
             low, high = SETTLE_TIME
             at = now + low + (high - low) * self._membership.rng.random()
-            self._settling = self._membership.timers.call_at(at, exchange)
+            self._settling = self._membership.timers.call_at(at, partial(self._settled, exchange))
+
+    def _settled(self, exchange: Callable[[float], None], now: float) -> None:
+        if self._membership.slices:  # the merge that asked for this may still be under way
+            self._settle(exchange, now)
+        else:
+            exchange(now)
 
     def _exchange_with(self, member: Record, now: float) -> None:
         if not self._membership.leaving and self._membership.is_reachable(member):
@@ -164,6 +193,14 @@ class StateExchange:
         name = self._membership.config.name
         return state.join or any(node.name == name for node in state.nodes)
 
+    def is_alone(self, state: PushPull) -> bool:
+        """Whether we have no pool of our own that needs to hear of the members in a state.
+
+        A pool that has heard of us gossips a few members before its state has arrived.
+        """
+        table = self._membership.table
+        return table.alive <= 1 or (not self.has_met and 2 * len(table) < len(state.nodes))
+
     def own_state(self, *, join: bool) -> PushPull:
         """Return all records, including dead and left ones, with the delegate's state."""
         nodes = [
@@ -175,95 +212,16 @@ class StateExchange:
         ]  # fmt: skip
         return PushPull(join, nodes, self._membership.delegate.local_state(join=join))
 
+    def encode(self, job: Job, send: Callable[[bytes], None], *, join: bool) -> None:
+        """Add the steps to a job that encode our present state and pass it to `send`."""
+        _Encoding(self.own_state(join=join), job, send)
+
     def merge(
-        self, state: PushPull, now: float, *, join: bool, ignore_old: bool, dialed: bool
+        self, state: PushPull, job: Job, *, join: bool, ignore_old: bool, dialed: bool
     ) -> None:
-        """Validate and merge a peer's state.
-
-        As in memberlist, a member that the delegate rejects fails a whole join. A periodic exchange
-        skips only that member. If the state has this node at a former address, a join succeeds at
-        once, and `gossip.swim.comeback` completes it when the name is free.
-
-        Raises:
-            JoinError: the state was rejected and nothing was merged.
-        """
-        membership = self._membership
-        if state.skipped:
-            membership.stats["records_skipped"] += state.skipped
-        former = membership.comeback.find(state.nodes)
-        try:
-            verify_versions(state.nodes, membership.table)
-            if join:
-                self._verify_members(state.nodes, our_name_must_be_free=dialed and not former)
-        except JoinError:
-            membership.stats["merges_refused"] += 1
-            raise
-        # A node that joins us with our own name and ID is the one that has to wait.
-        is_ours = dialed or not join or len(membership.table) == 1
-        if (
-            former
-            and is_ours
-            and membership.comeback.defers(
-                former, state.nodes, now, joining=join and dialed, ignore_old=ignore_old
-            )
-        ):
-            return
-        membership.observe(state)
-        for node in state.nodes:
-            self._merge_node(node, now)
-        if state.user_state:
-            membership.delegate.merge_remote_state(
-                state.user_state, now, join=join, ignore_old=ignore_old
-            )
-        if join and dialed:
-            self.settle(now)
-
-    def _verify_members(
-        self, nodes: Sequence[PushPullNode], *, our_name_must_be_free: bool
-    ) -> None:
-        membership = self._membership
-        own = membership.own.info
-        newcomers: list[tuple[NodeInfo, int]] = []
-        for node in nodes:
-            port = node.port or own.port
-            if not is_usable(node.addr, port):
-                continue  # it is skipped by the merge too
-            if node.name == own.name:
-                elsewhere = (node.addr, port) != (own.addr, own.port)
-                if our_name_must_be_free and elsewhere and node.state == Status.ALIVE:
-                    # Joining anyway could make the other node shut down.
-                    holder = NodeInfo(node.name, node.addr, port, node.meta, node.vsn)
-                    raise JoinError(name_in_use(holder))
-            elif not self._is_admitted(node, port):
-                info = NodeInfo(node.name, node.addr, port, node.meta, node.vsn)
-                newcomers.append((info, node.state))
-        if newcomers and (reason := membership.delegate.admit(newcomers)):
-            membership.notice(reason)
-            raise JoinError(reason)
-
-    def _is_admitted(self, node: PushPullNode, port: int) -> bool:
-        record = self._membership.table.get(node.name)
-        return (
-            record is not None
-            and record.info.lives_at(node.addr, port)
-            and (node.meta, node.vsn) == (record.info.meta, record.info.vsn)
-        )
-
-    def _merge_node(self, node: PushPullNode, now: float) -> None:
-        membership = self._membership
-        match node.state:
-            case Status.ALIVE:
-                port = node.port or membership.own.info.port
-                alive = Alive(node.incarnation, node.name, node.addr, port, node.meta, node.vsn)
-                membership.handle_alive(alive, None, now)
-            case Status.LEFT:
-                membership.handle_dead(Dead(node.incarnation, node.name, node.name), None, now)
-            case Status.DEAD | Status.SUSPECT:
-                accuser = membership.config.name
-                suspect = Suspect(node.incarnation, node.name, accuser)
-                membership.handle_suspect(suspect, None, now)
-            case _:
-                membership.stats["states_refused"] += 1
+        """Add the steps to a job that validate and merge a peer's state."""
+        merge = Merge(self._membership, state, job, join=join, ignore_old=ignore_old, dialed=dialed)
+        job.then(merge.begin)
 
     def _schedule(self, at: float) -> None:
         self._membership.timers.call_at(at, self._on_interval)
@@ -285,32 +243,3 @@ class StateExchange:
 def push_pull_scale(nodes: int) -> int:
     """Return the interval multiplier for a cluster of this size (memberlist's pushPullScale)."""
     return 1 if nodes <= 32 else ceil(log2(nodes) - 5) + 1
-
-
-def verify_versions(remote: Sequence[PushPullNode], local: Iterable[Record]) -> None:
-    """Check that every member speaks protocol versions that all alive members support.
-
-    As in memberlist, one incompatible record fails the merge, even that of a dead node.
-
-    Raises:
-        JoinError: naming the member and its versions.
-    """
-    alive = {node.vsn for node in remote if node.state == Status.ALIVE and len(node.vsn) >= 6}
-    alive.update(record.info.vsn for record in local if record.status is Status.ALIVE)
-    if not alive:
-        return  # this node is leaving and all others are gone
-    limits = (
-        max(vsn[0] for vsn in alive), min(vsn[1] for vsn in alive),
-        max(vsn[3] for vsn in alive), min(vsn[4] for vsn in alive),
-    )  # fmt: skip
-    lowest, highest, serf_lowest, serf_highest = limits
-    # Check remote members first so that the error names one. Ours are mutually compatible.
-    spoken = [(node.vsn, node.name) for node in remote]
-    spoken += [(record.info.vsn, record.info.name) for record in local]
-    for vsn, name in spoken:
-        current, serf_current = (vsn[2], vsn[5]) if len(vsn) >= 6 else (0, 0)
-        if not lowest <= current <= highest or not serf_lowest <= serf_current <= serf_highest:
-            raise JoinError(
-                f"member {name!r} speaks memberlist {current} and Serf {serf_current}, the pool "
-                f"understands {lowest} to {highest} and {serf_lowest} to {serf_highest}"
-            )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from heapq import heapify, heappop, heappush
+from math import inf
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -68,15 +69,16 @@ class Timers:
             self._cancelled -= 1
         return None
 
-    def run_due(self, now: float) -> None:
-        """Run all due callbacks, including those scheduled during this call."""
+    def run_due(self, now: float, most: float = inf) -> None:
+        """Run up to `most` due callbacks, including those scheduled during this call."""
         heap = self._heap
-        while heap and heap[0][0] <= now:
+        while heap and heap[0][0] <= now and most > 0:
             timer = heappop(heap)[2]
             callback = timer.callback
             if callback is None:
                 self._cancelled -= 1
                 continue
             timer.callback = None
+            most -= 1
             callback(now)
             heap = self._heap  # a cancellation may have rebuilt it

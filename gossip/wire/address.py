@@ -6,6 +6,7 @@ never normalized. Text is for display, sockets and the application.
 
 from __future__ import annotations
 
+import re
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import TypeAlias
@@ -27,6 +28,7 @@ Address: TypeAlias = tuple[str, int]
 """IP address as text and port, as sockets take them."""
 
 _V4_MAPPED = bytes(10) + b"\xff\xff"
+_PLAIN_V4 = re.compile(r"\.".join(["(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"] * 4))
 _BROADCAST = b"\xff\xff\xff\xff"
 
 
@@ -41,7 +43,7 @@ def format_address(raw: bytes, port: int) -> Address:
         return f"{raw[0]}.{raw[1]}.{raw[2]}.{raw[3]}", port
     if len(raw) == 16:
         if raw.startswith(_V4_MAPPED):
-            return str(IPv4Address(raw[12:])), port
+            return format_address.__wrapped__(raw[12:], port)
         return str(IPv6Address(raw)), port
     raise WireError(f"an address of {len(raw)} bytes is neither IPv4 nor IPv6", layer="address")
 
@@ -54,6 +56,8 @@ def parse_ip(text: str) -> bytes:
     Raises:
         ConfigError: the text is not an IP address.
     """
+    if _PLAIN_V4.fullmatch(text):  # several times faster, and needed for each member of a snapshot
+        return bytes(map(int, text.split(".")))
     return ip_address(normal_ip(text)).packed
 
 

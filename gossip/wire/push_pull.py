@@ -61,15 +61,16 @@ class PushPull:
 
     def encode(self) -> bytes:
         """Write the message with its type byte."""
+        return self.around([node.encode() for node in self.nodes])
+
+    def around(self, records: list[bytes]) -> bytes:
+        """Write the message, given the encoding of its records."""
         header = {
             "Join": self.join,
             "Nodes": len(self.nodes),
             "UserStateLen": len(self.user_state),
         }
-        parts = [b"\x06", pack(header)]
-        parts += [node.encode() for node in self.nodes]
-        parts.append(self.user_state)
-        return b"".join(parts)
+        return b"".join([b"\x06", pack(header), *records, self.user_state])
 
 
 def push_pull_node_from(f: Fields) -> PushPullNode:

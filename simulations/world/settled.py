@@ -13,10 +13,12 @@ from __future__ import annotations
 
 from copy import copy
 from dataclasses import replace
+from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from gossip.swim.inbound import Inbound
+from gossip.swim.merge import Merge
 from gossip.swim.push_pull import StateExchange, push_pull_scale
 from gossip.wire.body import BodyReader
 from gossip.wire.messages import PushPull
@@ -24,8 +26,11 @@ from gossip.wire.push_pull import NodeState
 from gossip.wire.serf import StateSync, decode_serf
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from gossip.serf.node import Node
     from gossip.swim.exchange import Exchange
+    from gossip.swim.slices import Job
     from gossip.wire.messages import Message
     from simulations.world.shared import Roster, SharedRows
 
@@ -195,6 +200,10 @@ class SettledExchange(StateExchange):
             states.put(key, state)
         return state.sent_by(self.node.config.name)
 
+    def encode(self, job: Job, send: Callable[[bytes], None], *, join: bool) -> None:  # noqa: ARG002
+        """Send our state at once. Slices take no virtual time, and its encoding may be cached."""
+        send(self.own_state(join=join).encode())
+
     def _key(self, *, join: bool) -> object | None:
         records = self.records.differences(_RECORD_FIELDS)
         registered = self.registered.differences(_MEMBER_FIELDS)
@@ -215,7 +224,7 @@ class SettledExchange(StateExchange):
         )
 
     def merge(
-        self, state: PushPull, now: float, *, join: bool, ignore_old: bool, dialed: bool
+        self, state: PushPull, job: Job, *, join: bool, ignore_old: bool, dialed: bool
     ) -> None:
         """Merge a state. For a cached state, skip the records that cannot be new."""
         own_changes = self.records.differing(_RECORD_FIELDS)
@@ -224,13 +233,17 @@ class SettledExchange(StateExchange):
             or not isinstance(state, KnownState)
             or len(state.versions | {info.vsn for info in own_changes} | {self.roster.vsn}) > 1
         ):
-            super().merge(state, now, join=join, ignore_old=ignore_old, dialed=dialed)
+            super().merge(state, job, join=join, ignore_old=ignore_old, dialed=dialed)
             return
         places = {state.places[i.name] for i in own_changes if i.name in state.places}
-        for place in sorted(places.union(state.changed)):
-            self._merge_node(state.nodes[place], now)
-        self.node.membership.delegate.merge_remote_state(
-            self._changed_sync(state).encode(), now, join=join, ignore_old=ignore_old
+        nodes = [state.nodes[place] for place in sorted(places.union(state.changed))]
+        merge = Merge(self._membership, state, job, join=join, ignore_old=ignore_old, dialed=dialed)
+        job.then(partial(merge.apply, nodes))
+        job.then(partial(self._merge_sync, state, job))
+
+    def _merge_sync(self, state: KnownState, job: Job, _now: float) -> None:
+        self._membership.delegate.merge_remote_state(
+            self._changed_sync(state).encode(), job, join=False, ignore_old=False
         )
 
     def _changed_sync(self, state: KnownState) -> StateSync:

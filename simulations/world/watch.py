@@ -290,9 +290,9 @@ class _WatchedMembership(Membership):
         assert isinstance(membership, cls)  # noqa: S101 - assigned above
         membership.host, membership.watch = host, watch
 
-    def handle_alive(self, alive: Alive, source: Address | None, now: float) -> None:
+    def handle_alive(self, alive: Alive, source: Address | None, now: float, **how: bool) -> None:
         before = _view(self.table.get(alive.node))
-        super().handle_alive(alive, source, now)
+        super().handle_alive(alive, source, now, **how)
         self._report(alive.node, before, "alive")
 
     def handle_suspect(self, suspect: Suspect, source: Address | None, now: float) -> None:

@@ -9,8 +9,10 @@ from zlib import crc32
 from gossip.config import Config
 from gossip.serf.event_log.log import EventLog
 from gossip.serf.node import Node
+from gossip.swim.evidence import Way
 from gossip.swim.members import NodeInfo, Status
 from gossip.swim.membership import Membership, own_versions
+from gossip.swim.slices import Job
 from gossip.wire.address import format_address
 from gossip.wire.keyring import Keyring
 from gossip.wire.messages import Alive, Message, PushPull, UserMessage, decode_message
@@ -78,6 +80,9 @@ class Recorder:
         self.state = b""
         self.payload = b""
 
+    def describe(self, info: NodeInfo, state: int) -> tuple[NodeInfo, int]:
+        return info, state
+
     def admit(self, newcomers: Sequence[tuple[NodeInfo, int]]) -> str | None:
         self.asked.append([(info.name, state) for info, state in newcomers])
         reasons = (self.refused.get(info.name) for info, _ in newcomers)
@@ -103,7 +108,7 @@ class Recorder:
     def local_state(self, *, join: bool) -> bytes:
         return self.state
 
-    def merge_remote_state(self, data: bytes, now: float, *, join: bool, ignore_old: bool) -> None:
+    def merge_remote_state(self, data: bytes, job: Job, *, join: bool, ignore_old: bool) -> None:
         self.merged.append((data, join, ignore_old))
 
     def ack_payload(self) -> bytes:
@@ -337,9 +342,18 @@ class NodeRig:
 
     def merge(self, state: StateSync, *, join: bool = False, ignore_old: bool = False) -> None:
         """Merge the Serf part of a push/pull."""
-        self.m.delegate.merge_remote_state(
-            state.encode(), self.now, join=join, ignore_old=ignore_old
-        )
+        self.merge_encoded(state.encode(), join=join, ignore_old=ignore_old)
+
+    def merge_encoded(self, data: bytes, *, join: bool = False, ignore_old: bool = False) -> None:
+        job = Job(Way.EXCHANGE)
+        self.m.delegate.merge_remote_state(data, job, join=join, ignore_old=ignore_old)
+        finish(job, self.now)
+
+
+def finish(job: Job, now: float) -> None:
+    """Run all slices of a job."""
+    while not job.advance(now):
+        pass
 
 
 def write_stream(codec: StreamCodec, message: bytes, *, dialer: bool) -> bytes:

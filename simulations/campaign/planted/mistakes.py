@@ -132,9 +132,9 @@ def same_incarnation(self: Membership, meta: bytes, now: float) -> None:
     self._broadcast_alive(self.own, None, now)
 
 
-def second_row(self: Membership, alive: Alive, source: Any, now: float) -> None:
+def second_row(self: Membership, alive: Alive, source: Any, now: float, **how: bool) -> None:
     known = self.table.get(alive.node)
-    _handle_alive(self, alive, source, now)
+    _handle_alive(self, alive, source, now, **how)
     if known is not None and known is not self.own and alive.incarnation > known.incarnation - 1:
         record = self.table.add(known.info, now)
         self.table._by_name[f"{alive.node} "] = record  # noqa: SLF001 - there is no other way

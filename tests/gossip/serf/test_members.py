@@ -10,7 +10,9 @@ from gossip.config import Config
 from gossip.events import Event, MemberStatus
 from gossip.serf.intents import RecentIntents
 from gossip.serf.members import MemberRegistry, describe_member
+from gossip.swim.evidence import Way
 from gossip.swim.members import NodeInfo, Record, Status
+from gossip.swim.slices import Job
 from gossip.wire.serf import JoinIntent, LeaveIntent, encode_tags
 from tests.support.rigs import PORT, VSN, info_of
 
@@ -57,6 +59,12 @@ class Rig:
         kinds = [type(event).__name__.removeprefix("Member").lower() for event in self.emitted]
         self.emitted.clear()
         return kinds
+
+
+def reap(registry: MemberRegistry, now: float) -> None:
+    job = Job(Way.TIMEOUT)
+    registry.reap(job)
+    assert job.advance(now)
 
 
 def rig_at(status: MemberStatus, **settings: Any) -> Rig:
@@ -228,9 +236,9 @@ def test_r23_departed_members_are_forgotten_after_their_timeout(
 ) -> None:
     rig = rig_at(status, **{timeout: 60.0})
 
-    rig.registry.reap(70.0)
+    reap(rig.registry, 70.0)
     early = rig.told()
-    rig.registry.reap(70.1)
+    reap(rig.registry, 70.1)
 
     assert early == []
     assert rig.told() == ["reaped"]
@@ -242,7 +250,7 @@ def test_new_reconnect_timeout_applies_to_already_failed_members() -> None:
     rig = rig_at(FAILED, reconnect_timeout=60.0)  # failed at 10
 
     rig.registry.reconnect_timeout = 5.0
-    rig.registry.reap(15.1)
+    reap(rig.registry, 15.1)
 
     assert rig.status is None
 
@@ -251,7 +259,7 @@ def test_new_reconnect_timeout_applies_to_already_failed_members() -> None:
 def test_alive_members_are_never_reaped(status: MemberStatus) -> None:
     rig = rig_at(status, reconnect_timeout=0.0, tombstone_timeout=0.0)
 
-    rig.registry.reap(10_000.0)
+    reap(rig.registry, 10_000.0)
 
     assert rig.status is status
 
@@ -260,7 +268,7 @@ def test_the_time_of_departure_counts_from_the_last_one() -> None:
     rig = rig_at(FAILED, tombstone_timeout=60.0)  # failed at 10
     rig.intend(LeaveIntent(9, "ann"), 50.0)  # and left at 50
 
-    rig.registry.reap(80.0)
+    reap(rig.registry, 80.0)
 
     assert rig.status is LEFT
 

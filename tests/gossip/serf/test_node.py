@@ -708,7 +708,7 @@ def test_r43_one_poisoned_event_does_not_keep_the_others_out() -> None:
 def test_invalid_state_is_counted(data: bytes, counter: str) -> None:
     rig = NodeRig()
 
-    rig.m.delegate.merge_remote_state(data, rig.now, join=False, ignore_old=False)
+    rig.merge_encoded(data)
 
     assert rig.stats[counter] == 1
 
@@ -811,7 +811,8 @@ def test_admit_receives_the_claimed_status(state: int, status: MemberStatus) -> 
     asked: list[Member] = []
     rig = NodeRig(admit=asked.extend)
 
-    rig.node.membership.delegate.admit([(NodeInfo("ann", ip_of("ann"), PORT, b"", VSN), state)])
+    delegate = rig.m.delegate
+    delegate.admit([delegate.describe(NodeInfo("ann", ip_of("ann"), PORT, b"", VSN), state)])
 
     assert [(member.name, member.status) for member in asked] == [("ann", status)]
 

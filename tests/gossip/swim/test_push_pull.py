@@ -7,8 +7,10 @@ from typing import Any
 import pytest
 
 from gossip.errors import JoinError
+from gossip.swim.evidence import Way
 from gossip.swim.exchange import PushPullExchange
 from gossip.swim.members import Status
+from gossip.swim.slices import Job
 from gossip.wire.messages import Dead, PushPull, PushPullNode, Suspect
 from tests.support.rigs import PORT, VSN, SwimRig, address_of, alive, answer, info_of, ip_of
 
@@ -23,7 +25,12 @@ def merge(
     dialed: bool = True, ignore_old: bool = False,
 ) -> None:  # fmt: skip
     state = PushPull(join, list(rows), user_state)
-    rig.m.state_exchange.merge(state, rig.now, join=join, ignore_old=ignore_old, dialed=dialed)
+    errors: list[str | None] = []
+    job = Job(Way.EXCHANGE, on_end=lambda error, _: errors.append(error))
+    rig.m.state_exchange.merge(state, job, join=join, ignore_old=ignore_old, dialed=dialed)
+    assert job.advance(rig.now), "a small state is merged at once"
+    if errors != [None]:
+        raise JoinError(*errors)
 
 
 def rig_at(status: Status | None, incarnation: int = 5, **settings: Any) -> SwimRig:

@@ -1,0 +1,189 @@
+"""Merges a peer's state in slices: verify it, compare, ask for admission, apply the news.
+
+Nothing changes before the last of the checks, and after it the merge always runs to its end. As in
+memberlist, a member that the delegate rejects fails a whole join. A periodic exchange skips only
+that member. Members that the peer reports as dead or suspect only become suspect, so they can refute.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NoReturn
+
+from gossip.errors import JoinError
+from gossip.swim.comeback import name_in_use
+from gossip.swim.members import NodeInfo, Record, Status
+from gossip.swim.slices import CHANGES, READS
+from gossip.wire.address import is_usable
+from gossip.wire.messages import Alive, Dead, PushPull, PushPullNode, Suspect
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from gossip.swim.membership import Membership
+    from gossip.swim.slices import Job
+
+__all__ = ["Merge", "version_problem"]
+
+
+class Merge:
+    """The steps that merge one state. A `JoinError` from them means that nothing was merged."""
+
+    def __init__(
+        self,
+        membership: Membership,
+        state: PushPull,
+        job: Job,
+        *,
+        join: bool,
+        ignore_old: bool,
+        dialed: bool,
+    ) -> None:
+        self._membership = membership
+        self._state = state
+        self._job = job
+        self._join, self._ignore_old, self._dialed = join, ignore_old, dialed
+        self._former: PushPullNode | None = None
+        self._news: list[PushPullNode] = []
+        self._newcomers: list[object] = []
+        self._spread = True
+
+    def begin(self, _now: float) -> None:
+        """Verify the versions, and add the other steps to the job."""
+        membership, state, job = self._membership, self._state, self._job
+        if state.skipped:
+            membership.stats["records_skipped"] += state.skipped
+        self._former = membership.comeback.find(state.nodes)
+        if problem := version_problem(state.nodes, membership.table):
+            self._refuse(problem)
+        job.walk(state.nodes, self._compare, READS)
+        if self._join:
+            job.walk(self._news, self._introduce, CHANGES)
+        job.then(self._decide)
+
+    def _compare(self, nodes: Sequence[PushPullNode], _now: float) -> None:
+        """Keep the records that do not just repeat ours."""
+        find, own = self._membership.table.get, self._membership.own
+        for node in nodes:
+            record = find(node.name)
+            if (
+                record is None
+                or record is own
+                or node.state != Status.ALIVE
+                or node.incarnation > record.incarnation
+                or not _describes(node, node.port, record.info)
+            ):
+                self._news.append(node)
+
+    def _introduce(self, nodes: Sequence[PushPullNode], _now: float) -> None:
+        """Collect the members that need admission."""
+        membership = self._membership
+        own = membership.own.info
+        for node in nodes:
+            port, record = node.port or own.port, membership.table.get(node.name)
+            if not is_usable(node.addr, port) or (record and _describes(node, port, record.info)):
+                continue
+            info = NodeInfo(node.name, node.addr, port, node.meta, node.vsn)
+            if node.name != own.name:
+                self._newcomers.append(membership.delegate.describe(info, node.state))
+            elif (
+                self._dialed
+                and not self._former
+                and node.state == Status.ALIVE
+                and not own.lives_at(node.addr, port)
+            ):
+                self._refuse(name_in_use(info))  # joining could make the other node shut down
+
+    def _decide(self, now: float) -> None:
+        """Ask for admission, and add the steps that apply the state.
+
+        If the state has this node at a former address, a join succeeds at once, and
+        `gossip.swim.comeback` completes it when the name is free.
+        """
+        membership, state = self._membership, self._state
+        if self._newcomers and (reason := membership.delegate.admit(self._newcomers)):
+            membership.notice(reason)
+            self._refuse(reason)
+        self._newcomers = []
+        joining = self._join and self._dialed
+        # A node that joins us with our own name and ID is the one that has to wait.
+        is_ours = self._dialed or not self._join or len(membership.table) == 1
+        if (
+            self._former
+            and is_ours
+            and membership.comeback.defers(
+                self._former, state.nodes, now, joining=joining, ignore_old=self._ignore_old
+            )
+        ):
+            return
+        membership.observe(state)
+        # The members of a large pool know each other, and repeating them would delay our own news.
+        self._spread = len(self._news) <= CHANGES or not membership.state_exchange.is_alone(state)
+        self._job.walk(self._news, self.apply, CHANGES)
+        self._job.then(self._merge_user_state)
+
+    def apply(self, nodes: Sequence[PushPullNode], now: float) -> None:
+        """Apply records as if they were gossip."""
+        membership = self._membership
+        for node in nodes:
+            match node.state:
+                case Status.ALIVE:
+                    port = node.port or membership.own.info.port
+                    alive = Alive(node.incarnation, node.name, node.addr, port, node.meta, node.vsn)
+                    membership.handle_alive(
+                        alive, None, now, admitted=self._join, spread=self._spread
+                    )
+                case Status.LEFT:
+                    membership.handle_dead(Dead(node.incarnation, node.name, node.name), None, now)
+                case Status.DEAD | Status.SUSPECT:
+                    suspect = Suspect(node.incarnation, node.name, membership.config.name)
+                    membership.handle_suspect(suspect, None, now)
+                case _:
+                    membership.stats["states_refused"] += 1
+
+    def _merge_user_state(self, _now: float) -> None:
+        membership = self._membership
+        membership.state_exchange.has_met |= len(membership.table) > 1
+        if data := self._state.user_state:
+            membership.delegate.merge_remote_state(
+                data, self._job, join=self._join, ignore_old=self._ignore_old
+            )
+        if self._join and self._dialed:
+            self._job.then(membership.state_exchange.settle)
+
+    def _refuse(self, reason: str) -> NoReturn:
+        self._membership.stats["merges_refused"] += 1
+        raise JoinError(reason)
+
+
+def _describes(node: PushPullNode, port: int, info: NodeInfo) -> bool:
+    return info.lives_at(node.addr, port) and node.meta == info.meta and node.vsn == info.vsn
+
+
+def version_problem(remote: Sequence[PushPullNode], local: Iterable[Record]) -> str:
+    """Return an error if a member speaks protocol versions that not all alive members support.
+
+    As in memberlist, one incompatible record fails the merge, even that of a dead node.
+    """
+    alive = {node.vsn for node in remote if node.state == Status.ALIVE and len(node.vsn) >= 6}
+    alive.update(record.info.vsn for record in local if record.status is Status.ALIVE)
+    if not alive:
+        return ""  # this node is leaving and all others are gone
+    limits = (
+        max(vsn[0] for vsn in alive), min(vsn[1] for vsn in alive),
+        max(vsn[3] for vsn in alive), min(vsn[4] for vsn in alive),
+    )  # fmt: skip
+    lowest, highest, serf_lowest, serf_highest = limits
+    # Check remote members first so that the error names one. Ours are mutually compatible.
+    speakers: dict[bytes, str] = {}
+    for node in remote:
+        speakers.setdefault(node.vsn, node.name)
+    for record in local:
+        speakers.setdefault(record.info.vsn, record.info.name)
+    for vsn, name in speakers.items():
+        current, serf_current = (vsn[2], vsn[5]) if len(vsn) >= 6 else (0, 0)
+        if not lowest <= current <= highest or not serf_lowest <= serf_current <= serf_highest:
+            return (
+                f"member {name!r} speaks memberlist {current} and Serf {serf_current}, the pool "
+                f"understands {lowest} to {highest} and {serf_lowest} to {serf_highest}"
+            )
+    return ""

@@ -12,6 +12,7 @@ would satisfy the rules of both. `agent.pools.names` keeps names and node IDs un
 from __future__ import annotations
 
 import ipaddress
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from agent.pools.servers import server_of, tag_port
@@ -66,9 +67,14 @@ def address_problem(member: Member, networks: Sequence[str]) -> str | None:
     if not networks:
         return None
     ip = ipaddress.ip_address(member.addr.partition("%")[0])
-    if any(ip in ipaddress.ip_network(network, strict=False) for network in networks):
+    if any(ip in _network(network) for network in networks):
         return None
     return f"Member '{member.name}' has address {member.addr}, which is in none of the allowed networks"
+
+
+@lru_cache(maxsize=256)
+def _network(text: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
+    return ipaddress.ip_network(text, strict=False)
 
 
 def wan_address(member: Member) -> str | None:

@@ -15,6 +15,7 @@ because the joining agent cannot fix it. The catalog then keeps the first node; 
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from agent.model.entries import are_two_nodes, folded
@@ -38,6 +39,7 @@ ID_ADVICE = (
     " once its former name has left or failed"
 )
 NAME_ADVICE = "node names are case-insensitive, so start one of them with another name (-node)"
+_GONE = (MemberStatus.LEFT, MemberStatus.FAILED)
 
 
 class Identities:
@@ -68,14 +70,20 @@ class Identities:
         """Return why these members may not join, or store their names and IDs and return None."""
         ids: dict[str, list[str]] = {}
         names: dict[str, list[str]] = {}
+        own_key = folded(self._name)
         for member in members:
-            problem = self._id_problem(member, ids) or self._name_problem(member)
-            if problem is not None:
+            # A join brings a whole pool in one call, so only keys that are taken get a closer look.
+            node_id, key = _id_of(member), _name_of(member)
+            namesakes = self._names.names(key)
+            if (node_id == self._node_id or node_id in ids or self._ids.names(node_id)) and (
+                problem := self._id_problem(member, ids)
+            ):
                 return problem
-            if self._node_id and _has_own_id(member):
-                ids[_id_of(member)] = [member.name]
-            key = _name_of(member)
-            if _has_node_name(member) and member.name not in self._names.names(key):
+            if (namesakes or key == own_key) and (problem := self._name_problem(member)):
+                return problem
+            if self._node_id and node_id and _has_own_id(member):
+                ids[node_id] = [member.name]
+            if _has_node_name(member) and member.name not in namesakes:
                 names.setdefault(key, []).append(member.name)
         self._ids.replace(ids)
         self._names.replace(names)
@@ -165,6 +173,8 @@ class _Index:
             self._names = {key: names for key, names in self._names.items() if self.holders(key)}
             self._purge_at = max(MIN_PURGE, 2 * len(self._names))
         self._names |= fresh
+        # A large pool is merged in slices, and must not be purged before it has arrived.
+        self._purge_at = max(self._purge_at, 2 * len(fresh))
 
 
 def _id_of(member: Member) -> str:
@@ -177,7 +187,7 @@ def _name_of(member: Member) -> str:
 
 def _is_gone(member: Member) -> bool:
     """Whether a member left or failed. Peers still list it for a while."""
-    return member.status in {MemberStatus.LEFT, MemberStatus.FAILED}
+    return member.status in _GONE
 
 
 def _has_node_name(member: Member) -> bool:
@@ -187,9 +197,11 @@ def _has_node_name(member: Member) -> bool:
 
 def _has_own_id(member: Member) -> bool:
     """Whether a member runs a version that gives each agent its own node ID."""
-    if not _id_of(member) or _is_gone(member):
-        return False
-    build = member.tags.get("build", "")
+    return not _is_gone(member) and _has_unique_ids(member.tags.get("build", ""))
+
+
+@lru_cache(maxsize=64)
+def _has_unique_ids(build: str) -> bool:
     numbers = re.match(r"v?(\d{1,9})\.(\d{1,9})\.(\d{1,9})", build, re.ASCII)
     return is_ours(build) or (
         numbers is not None and tuple(map(int, numbers.groups())) >= FIRST_UNIQUE

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import lru_cache
 from math import isfinite
 from typing import Any, Final, TypeAlias
 
@@ -51,7 +52,17 @@ def decode_tags(meta: bytes) -> dict[str, str]:
     """
     if not meta or meta[0] != _TAGS_MAGIC:
         return {"role": meta.decode("utf-8", "surrogateescape")}
-    return text_map(decode_fields(meta[1:], "tags"), "tags")
+    fields: dict[Any, Any] = decode_fields(meta[1:], "tags")
+    try:
+        return {_shared_text(key): _shared_text(value) for key, value in fields.items()}
+    except (TypeError, AttributeError):  # one is nil or no text
+        return text_map(fields, "tags")
+
+
+@lru_cache(maxsize=256)
+def _shared_text(data: bytes) -> str:
+    """Decode a tag's key or value. Most are the same in all members, which then share one string."""
+    return data.decode("utf-8", "surrogateescape")
 
 
 def text_map(fields: dict[Any, Any], layer: str) -> dict[str, str]:

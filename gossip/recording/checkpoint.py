@@ -35,8 +35,8 @@ __all__ = ["capture", "check_size", "ignore", "restore"]
 
 MAX_ROWS = 16_000
 """Most rows in a checkpoint. Copying more would take long enough to count as a stall."""
-ROWS_PER_MEMBER = 4
-"""Fewest rows that a member takes."""
+MAX_MEMBERS = MAX_ROWS // 4
+"""More members never fit, as each takes at least four rows."""
 KEPT_CHANGES = 256
 """Changes of the journal in a checkpoint, besides the last one of each member."""
 
@@ -83,7 +83,7 @@ def capture(root: list[Any], clean: Callable[[str, Any], Any] | None = None) -> 
 
 def check_size(members: int) -> None:
     """Raise `RecordError` if a pool is too large for a checkpoint, without the cost of trying."""
-    if members * ROWS_PER_MEMBER > MAX_ROWS:
+    if members > MAX_MEMBERS:
         raise _too_large()
 
 

@@ -17,10 +17,12 @@ if TYPE_CHECKING:
 
     from gossip.wire.address import Address
 
-__all__ = ["MESSAGE_OVERHEAD", "Broadcast", "TransmitQueue", "retransmit_limit"]
+__all__ = ["BACKLOG", "MESSAGE_OVERHEAD", "Broadcast", "TransmitQueue", "retransmit_limit"]
 
 MESSAGE_OVERHEAD = 2
 """Bytes that a compound packet adds per message."""
+BACKLOG = 256
+"""Queued news of members beyond which other news overtakes it, as when two large pools merge."""
 LOOKAHEAD = 8
 """Most messages skipped per tier because they do not fit or the target has them."""
 EVIDENCE_SHARE = 3 / 4
@@ -117,6 +119,12 @@ class TransmitQueue:
         self._put(broadcast)
         if source is not None:
             self.heard(broadcast, source, now)
+
+    def hurry(self, subject: str) -> None:
+        """Let the broadcast about a subject, which was just pushed, overtake a backlog."""
+        if self.length > BACKLOG:
+            broadcast = self._by_subject[subject]
+            self._tiers[broadcast.transmits].move_to_end(broadcast, last=False)
 
     def take(self, out: list[bytes], room: int, target: Address | None, now: float) -> int:
         """Append the next messages for a packet to `target` and count them as sent.

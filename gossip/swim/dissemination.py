@@ -9,6 +9,7 @@ schedule, and ours differs:
 * A token bucket limits packets to memberlist's rate, ``gossip_nodes`` per ``gossip_interval``. A
   backlog raises the rate by up to `MAX_SPEEDUP`, so that queued events do not become too old.
 * When tokens are low, each broadcast gets fewer eager copies, so that all get some.
+* News of members comes first. In a `BACKLOG` of it, queries and events lead every second packet.
 
 There is no timer while nothing is queued.
 """
@@ -18,7 +19,7 @@ from __future__ import annotations
 from math import ceil
 from typing import TYPE_CHECKING
 
-from gossip.swim.broadcast import Broadcast, TransmitQueue, retransmit_limit
+from gossip.swim.broadcast import BACKLOG, Broadcast, TransmitQueue, retransmit_limit
 from gossip.swim.members import Record, Status
 
 if TYPE_CHECKING:
@@ -150,6 +151,7 @@ class Dissemination:
         self._tick: Timer | None = None
         self._flush: Timer | None = None
         self._woken = False
+        self._events_first = False
         self.resize(nodes=1, members=1)
 
     def __len__(self) -> int:
@@ -210,7 +212,12 @@ class Dissemination:
     def take(self, room: int, target: Address | None, now: float) -> list[bytes]:
         """Return up to `room` bytes of broadcasts for `target` and count them as sent."""
         messages: list[bytes] = []
-        for queue in self.queues:
+        queues: tuple[TransmitQueue, ...] = self.queues
+        if self.membership.length > BACKLOG:
+            self._events_first = not self._events_first
+            if self._events_first:
+                queues = self.queries, self.events, self.membership, self.intents
+        for queue in queues:
             if queue.length:
                 room = queue.take(messages, room, target, now)
         return messages

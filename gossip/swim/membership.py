@@ -542,6 +542,8 @@ class Membership(Outbox):
 
     def _broadcast_alive(self, record: Record, source: Address | None, now: float) -> None:
         self._broadcast(record.info.name, self._alive(record), source, now)
+        if record is self.own:
+            self.dissemination.membership.hurry(record.info.name)
 
     @staticmethod
     def _alive(record: Record) -> bytes:

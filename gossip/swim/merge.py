@@ -1,6 +1,6 @@
 """Merges a peer's state in slices: verify it, compare, ask for admission, apply the news.
 
-Nothing changes before the last of the checks, and after it the merge always runs to its end. As in
+No member changes before the last of the checks, and after it the merge always runs to its end. As in
 memberlist, a member that the delegate rejects fails a whole join. A periodic exchange skips only
 that member. Members that the peer reports as dead or suspect only become suspect, so they can refute.
 """

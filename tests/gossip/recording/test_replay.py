@@ -24,8 +24,10 @@ from gossip.recording import checkpoint, recorder
 from gossip.recording.cleaning import Cleaner
 from gossip.recording.export import export
 from gossip.recording.format import MAGIC, packer, read, write
+from gossip.serf import intents
 from gossip.serf.node import Node
 from gossip.serf.views import MARK, VIEW_QUERY
+from gossip.swim import merge, push_pull
 from gossip.swim.evidence import State
 from gossip.swim.exchange import Exchange
 from gossip.wire import serf
@@ -193,6 +195,44 @@ def test_checkpoints_replay_exactly_and_have_no_secrets(option):
         assert [secret for secret in secrets if secret in content(data)] == []
         assert replayed(data).difference is None
     assert (PAYLOAD in content(saved(run, **option))) == ("payloads" in option)
+
+
+@pytest.mark.parametrize("option", [{}, {"anonymous": True}])
+def test_a_checkpoint_between_two_slices_replays_exactly(option, monkeypatch):
+    for module in (merge, push_pull, intents):
+        monkeypatch.setattr(module, "READS", 1)
+    monkeypatch.setattr(merge, "CHANGES", 1)
+
+    async def run():
+        pool = await pool_of(4)
+        await pool["node1"].fire("hidden-event", PAYLOAD)
+        own = Cluster(Config.lan("hidden-self", record_size=LARGE), admit=lambda _: None)
+        tape, pack, steps, starts = internals.recorder(own), packer(), [], []
+
+        def add(step):
+            steps.append(pack(step))
+            tape.ring.full = bool(own.node.membership.slices)
+
+        tape.ring.add, tape.ring.overdue = add, True
+        tape.ring.begin = lambda state, **_: starts.append((pack(state), len(steps)))
+        async with own:
+            await own.join([pool.address("node1")])
+            await asyncio.sleep(1)
+        await pool.close()
+        assert not tape.paused
+        return SimpleNamespace(node=own.node, steps=steps, starts=starts)
+
+    monkeypatch.setattr(recorder, "BATCH", 1)
+    story = in_virtual_time(run())
+    assert len(story.starts) > 20
+    for start in range(len(story.starts)):
+        data = saved(story, start, **option)
+        assert PAYLOAD not in content(data)
+        assert not option or (b"hidden" not in content(data) and b"node1" not in content(data))
+        replay = replayed(data)
+        assert replay.difference is None
+        assert replay.node.membership.rng.getstate() == story.node.membership.rng.getstate()
+        assert replay.node.event_log.runs.digest == story.node.event_log.runs.digest
 
 
 @pytest.mark.parametrize(

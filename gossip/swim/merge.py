@@ -69,7 +69,8 @@ class Merge:
                 record is None
                 or record is own
                 or node.state != Status.ALIVE
-                or node.incarnation > record.incarnation
+                or record.status is not Status.ALIVE
+                or node.incarnation != record.incarnation
                 or not _describes(node, node.port, record.info)
             ):
                 self._news.append(node)

@@ -145,14 +145,14 @@ class Session:
 
     async def send_all(self, seq: int, records: Iterable[Mapping[str, Any]]) -> None:
         """Send several records of a stream in one write."""
-        await self._write(b"".join([encode_answer(seq, record) for record in records]))
+        await self._write(b"".join([await encode(seq, record, "") for record in records]))
 
     async def answer_events(self) -> None:
         """Answer the events that were fired, once they are written. Call it when no request waits."""
         if self._unanswered:
             numbers, self._unanswered = self._unanswered, []
             await self.agent.cluster.firing.stored()
-            await self._write(b"".join([encode_answer(seq, None) for seq in numbers]))
+            await self._write(b"".join([await encode(seq, None, "") for seq in numbers]))
 
     def counter(self, name: str) -> Callable[[], None]:
         """Return a function that increments a counter in `stats`."""

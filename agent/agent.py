@@ -28,7 +28,6 @@ from agent.local.state import LocalState
 from agent.logs.lines import Value
 from agent.logs.stream import LogStream
 from agent.overload import BusyError
-from agent.pools.coordinate_table import CoordinateTable
 from agent.pools.coordinates import datacenter_coordinates
 from agent.pools.dev_timings import warn_when_joined
 from agent.pools.force_leave import find_member
@@ -36,7 +35,6 @@ from agent.pools.merge import address_problem, lan_problem
 from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings
 from agent.pools.servers import Servers, raft_may_lead, server_of
-from agent.pools.wan import WanPool
 from agent.process.file_limit import SpareFiles
 from gossip.errors import GossipError
 from gossip.events import (
@@ -57,8 +55,10 @@ if TYPE_CHECKING:
     from agent.leadership.leader import Leader
     from agent.leadership.shared import SharedServer
     from agent.model.entries import NodeEntry
+    from agent.pools.coordinate_table import CoordinateTable
     from agent.pools.coordinates import DatacenterCoordinates
     from agent.pools.servers import Server
+    from agent.pools.wan import WanPool
     from agent.store.store import Store
     from agent.tls.contexts import Tls
     from gossip.aio import Cluster
@@ -160,9 +160,15 @@ class Agent:
         )
         self.cluster = self.lan.cluster
         self.seeds = self.lan.seeds
-        self.coordinate_table = CoordinateTable(self.lan, self.store) if self.store else None
+        self.coordinate_table: CoordinateTable | None = None
+        if self.store:
+            from agent.pools.coordinate_table import CoordinateTable  # noqa: PLC0415 - only servers
+
+            self.coordinate_table = CoordinateTable(self.lan, self.store)
         self.wan: WanPool | None = None
         if config.runs_wan:
+            from agent.pools.wan import WanPool  # noqa: PLC0415 - only servers
+
             wan_pool = self._claiming(wan_pool or config.wan_gossip_config(node_id))
             self.wan = WanPool(config, wan_pool, self.cluster, give_up=self._give_up)
         self.pools: list[Pool] = [self.lan, *([self.wan] if self.wan else [])]

@@ -5,19 +5,15 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
+from functools import cached_property
 from typing import TYPE_CHECKING, Protocol
 
 from agent.check_runners.alias import ALIAS, ask_catalog
-from agent.check_runners.grpc_check import NEEDS_EXTRA, GrpcClient
-from agent.check_runners.http_check import ask
 from agent.check_runners.periodic import Periodic, Result
-from agent.check_runners.script import run_script
-from agent.check_runners.tcp import connect
 from agent.check_runners.ttl import TtlClock
 from agent.logs.lines import Value
 from agent.model.definitions import NOT_RUN
 from agent.model.entries import Status
-from agent.net.dial import ClientTls, Dialer
 from agent.net.names import Names
 from gossip.system.tasks import Tasks
 
@@ -25,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from agent.check_runners.periodic import Probe
+    from agent.check_runners.probes import Probes
     from agent.forward.messages import Answer
     from agent.model.definitions import CheckDefinition
 
@@ -62,11 +59,15 @@ class Runners:
         self.ask_catalog: Callable[[str, str], Awaitable[Answer]] | None = None
         self.stats: Counter[str] = Counter(runs=0, timeouts=0, waited=0)
         self._names = Names()
-        self._dialer = Dialer(self._names)
-        self._grpc = GrpcClient(self._dialer)
         self._scripts = asyncio.Semaphore(MAX_SCRIPTS)
         self._connections = asyncio.Semaphore(MAX_CONNECTIONS)
         self._tasks = Tasks(log)
+
+    @cached_property
+    def _probes(self) -> Probes:
+        from agent.check_runners.probes import Probes  # noqa: PLC0415 - at first use
+
+        return Probes(self._names, self.stats)
 
     async def close(self) -> None:
         """Stop the periodic checks and kill their programs. Idempotent."""
@@ -75,9 +76,7 @@ class Runners:
 
     def obstacle(self, check: CheckDefinition) -> str:
         """Return why this agent cannot run a check, or ""."""
-        if check.kind == "grpc" and not self._grpc.is_installed:
-            return NEEDS_EXTRA
-        return NOT_RUN.get(check.kind, "")
+        return self._probes.obstacle(check) or NOT_RUN.get(check.kind, "")
 
     def start(
         self,
@@ -119,14 +118,7 @@ class Runners:
             return Result(Status.CRITICAL, "internal error, see the agent's log")
 
     def _run(self, check: CheckDefinition, within: float) -> Awaitable[Result]:
-        if check.kind == "script":
-            return run_script(check.args, within, self.stats)
-        if check.kind == "tcp":
-            tls = ClientTls(verify=not check.skip_verify, name=check.tls_server_name)
-            return connect(check.tcp, within, self._dialer, tls if check.tcp_tls else None)
-        if check.kind == "grpc":
-            return self._grpc.ask(check, within)
         if check.kind == ALIAS:
             assert self.ask_catalog is not None  # noqa: S101 - see `start`
             return ask_catalog(check, self.ask_catalog)
-        return ask(check, within, self._dialer)
+        return self._probes.run(check, within)

@@ -31,6 +31,7 @@ from agent.logs.lines import LogHandler, Value, set_up
 from agent.logs.outlet import Outlet
 from agent.monitoring.monitor import Monitor
 from agent.process.file_limit import FileWatch, raise_file_limit
+from agent.process.first_use import pin_release
 from agent.process.inherited import reap_inherited
 from agent.process.output import drain_at_exit, drain_output, queue_output
 from agent.version import PRODUCT, VERSION
@@ -89,7 +90,7 @@ def run(
             )
             handler.file = drain_at_exit(Outlet("file", file.write))
             handler.report_drops(handler.file)
-        with data_dir(config.data_dir), _pid_file(config.pid_file):
+        with pin_release(), data_dir(config.data_dir), _pid_file(config.pid_file):
             node_id = ensure_node_id(config)
             with asyncio.Runner(loop_factory=_loop_factory()) as runner:
                 runner.get_loop().set_default_executor(_Threads(thread_name_prefix="asyncio"))

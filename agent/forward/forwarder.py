@@ -22,6 +22,7 @@ import random
 from collections import Counter
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import TYPE_CHECKING, TypeVar
 
 from agent.forward.envelope import SALT_SIZE, open_clear, open_sealed, seal
@@ -34,7 +35,7 @@ from agent.forward.messages import (
     encode_request,
 )
 from agent.forward.pending import Holder, PendingRequests, SupersededError
-from agent.forward.post import Poster, PostError, RefusedError, UnreachedError
+from agent.forward.post_errors import PostError, RefusedError, UnreachedError
 from agent.forward.trust import may_send_token, sealing_key, without_token
 from agent.logs.lines import Value
 from agent.model.entries import DENIED, NOT_FOUND
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from agent.forward.messages import Received
+    from agent.forward.post import Poster
     from agent.pools.servers import Server, Servers
     from agent.process.file_limit import SpareFiles
     from agent.tls.contexts import Tls
@@ -148,10 +150,19 @@ class Forwarder:
         self._own_name = own_name
         self._files = files
         self._is_server = is_server
-        self._poster = Poster(source)
+        self._source = source
+        self._is_closed = False
         self._tls = tls
         self._challenges: dict[Address, str] = {}
         self._failed_at: dict[Address, float] = {}
+
+    @cached_property
+    def _poster(self) -> Poster:
+        if self._is_closed:
+            raise GossipError("the agent is stopping")
+        from agent.forward.post import Poster  # noqa: PLC0415 - at first use
+
+        return Poster(self._source)
 
     @property
     def sends_tokens(self) -> bool:
@@ -160,7 +171,9 @@ class Forwarder:
 
     async def close(self) -> None:
         """Close all connections; requests in progress fail. Idempotent."""
-        await self._poster.close()
+        self._is_closed = True
+        if "_poster" in vars(self):
+            await self._poster.close()
 
     async def request(
         self,

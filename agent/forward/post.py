@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import aiohttp
 
+from agent.forward.post_errors import PostError, RefusedError, UnreachedError
 from agent.net.posting import TcpPool, new_session, post
 from agent.net.unreachable import why_unreachable
 from agent.tls.verification import server_name
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from agent.tls.contexts import Tls
     from gossip.wire.address import Address
 
-__all__ = ["FORWARD_PATH", "PostError", "Poster", "RefusedError", "UnreachedError"]
+__all__ = ["FORWARD_PATH", "Poster"]
 
 FORWARD_PATH = "/v1/internal/forward"
 """The path to which envelopes are posted."""
@@ -46,18 +47,6 @@ MAX_TARGETS = 256
 _HEADERS = {"Content-Type": "application/octet-stream"}
 _ALERT = "_ALERT_"
 """Marks the OpenSSL errors that report an alert from the peer."""
-
-
-class PostError(Exception):
-    """There is no answer, and the request may have been processed."""
-
-
-class UnreachedError(PostError):
-    """There is no connection, so nothing was sent."""
-
-
-class RefusedError(PostError):
-    """The peer, which may not be authenticated, refused the request without processing it."""
 
 
 class _WatchPool(TcpPool):

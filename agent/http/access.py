@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from agent.acl.needs import may_read
 from agent.acl.rights import MANAGE, AclError, Need, Rights
 from agent.acl.rules import Policy
 from agent.http.endpoint import Call, Forwards, Reply, Route
@@ -23,7 +22,6 @@ if TYPE_CHECKING:
 __all__ = [
     "MANAGEMENT",
     "OPEN",
-    "READABLE",
     "Access",
     "authorize",
     "in_path",
@@ -82,8 +80,6 @@ def _requiring(need: Callable[[Call], Need], text: str) -> Access:
 OPEN = Access(text="")
 """The token is not checked."""
 MANAGEMENT = _requiring(lambda _: MANAGE, "management token")
-READABLE = Access(shows=may_read, text="read per item")
-"""A list of the store's entries, without those that the token may not read."""
 
 
 def lists(resource: str, name: Callable[[Any], str]) -> Access:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from agent.config.addresses import UNIX
 from agent.forward.messages import TOKEN_HEADER, Answer
-from agent.http.api.routes import ROUTES
+from agent.http.api.routes import new_router
 from agent.http.dispatcher import Dispatcher
 from agent.http.endpoint import Call
 from agent.http.gate import GateLimits
@@ -54,7 +54,7 @@ class HttpServer(Listener):
         self._set_headers()
         monitor.connections["http"] = self.gate.counts
         self._paths: list[Path] = []
-        self.dispatcher = Dispatcher(monitor, self.gate, ROUTES)
+        self.dispatcher = Dispatcher(monitor, self.gate, new_router())
 
     def follow_config(self) -> None:
         """Apply the agent's current configuration. Open connections stay open."""

@@ -47,8 +47,6 @@ from agent.secrets.credentials import can_be_sent
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from agent.http.endpoint import Call, Route
     from agent.http.filters.pacing import Pacer
     from agent.http.gate import Gate
@@ -78,7 +76,7 @@ class Dispatcher:
         writes: the writes in progress. They continue if their client disconnects.
     """
 
-    def __init__(self, monitor: Monitor, gate: Gate, routes: Iterable[Route]) -> None:
+    def __init__(self, monitor: Monitor, gate: Gate, router: Router) -> None:
         self._monitor = monitor
         self._agent = agent = monitor.agent
         self._gate = gate
@@ -86,7 +84,7 @@ class Dispatcher:
         self._warned_about_url_token = False
         self._warned_about_dropped_token = False
         self._pacer: Pacer | None = None
-        self.router = Router(routes)
+        self.router = router
         self.renderer = Renderer()
         self.writes: set[asyncio.Task[Answer]] = set()
         self.follow_config()

@@ -57,6 +57,7 @@ from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.gate import GateLimits
 from agent.http.guard import Caller, proxy_header
 from agent.http.listener import ACCEPTED, Listener, local_ip, remote_ip
+from agent.http.routing import Router
 from agent.logs.lines import Value
 from agent.tls.verification import TLS_ONLY
 from gossip.errors import WireError
@@ -105,7 +106,7 @@ class ForwardListener(Listener):
         self._servers = agent.servers
         self._stats = agent.forwarder.stats
         routes = [route for route in ROUTES if route.forwards is not Forwards.NEVER]
-        self.dispatcher = Dispatcher(monitor, self.gate, routes)
+        self.dispatcher = Dispatcher(monitor, self.gate, Router(routes))
         self._certificates_read = 0.0
         self.follow_config()
         self._challenges = Challenges(lambda: os.urandom(16).hex())

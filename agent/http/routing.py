@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from itertools import chain
 from typing import TYPE_CHECKING
 from urllib.parse import quote, urlsplit
 
@@ -13,10 +14,7 @@ from agent.http.query import unquote
 from agent.http.unsupported import feature_at
 
 if TYPE_CHECKING:
-    from collections.abc import (
-        Iterable,
-    )
-
+    from collections.abc import Callable, Iterable, Mapping
 
 __all__ = ["Router", "Target"]
 
@@ -106,21 +104,42 @@ def _absolute(target: str) -> tuple[str, str]:
 class Router:
     """Finds the route for a path and method.
 
+    `later` has functions that return further routes, each with the beginnings of their paths. A
+    function is called before the first path that begins so is looked up.
+
     Attributes:
         strict: accept only the methods that modern Consul accepts. May be changed at any time.
     """
 
-    def __init__(self, routes: Iterable[Route], *, strict: bool = False) -> None:
+    def __init__(
+        self,
+        routes: Iterable[Route],
+        *,
+        later: Mapping[Callable[[], Iterable[Route]], tuple[str, ...]] | None = None,
+        strict: bool = False,
+    ) -> None:
         self._exact: dict[str, Route] = {}
         self._prefixes: dict[str, Route] = {}
         self._by_path: dict[str, list[Route]] = {}
+        self._later = dict(later or {})
+        self.strict = strict
+        self._add(routes)
+
+    def _add(self, routes: Iterable[Route]) -> None:
         for route in routes:
             self._by_path.setdefault(route.path, []).append(route)
             prefix = route.path.endswith("/") and route.path != "/"
             (self._prefixes if prefix else self._exact)[route.path] = route
         longest_first = sorted(self._prefixes, key=len, reverse=True)
         self._prefix = re.compile("|".join(map(re.escape, longest_first)))
-        self.strict = strict
+        self._awaited = tuple(chain.from_iterable(self._later.values()))
+
+    def _load(self, path: str) -> None:
+        for load, beginnings in list(self._later.items()):
+            if path.startswith(beginnings):
+                routes = load()  # if this fails, the next request tries again
+                del self._later[load]
+                self._add(routes)
 
     def find(self, target: Target) -> tuple[Route, str]:
         """Return the route of a target, and the rest of the path after the route's prefix.
@@ -130,6 +149,8 @@ class Router:
                 without its slash.
         """
         path = target.path
+        if path.startswith(self._awaited):
+            self._load(path)
         if route := self._exact.get(path):
             return route, ""
         if route := self._prefixes.get(f"{path}/"):

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import logging
+from functools import cached_property
 from typing import TYPE_CHECKING
 
-from agent.monitoring.feed import Feed
 from agent.monitoring.metrics.measurements import Measurements
-from agent.monitoring.survey import Survey
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from agent.agent import Agent
+    from agent.monitoring.feed import Feed
+    from agent.monitoring.survey import Survey
     from agent.watches.watcher import Watches
 
 __all__ = ["Monitor"]
@@ -25,7 +26,6 @@ class Monitor:
     """Observes an agent and the parts that run beside it. Its listeners share one monitor.
 
     Attributes:
-        feeds: what the streams of a pool share, by the pool's name.
         connections: the counters of each listener, by its name.
         http_port: updated by the HTTP server if the system chose the port.
         watches: the configured watches, if they run.
@@ -35,11 +35,23 @@ class Monitor:
         self.agent = agent
         self._tasks = Tasks(log)
         self.metrics = Measurements(self._tasks)
-        self.survey = Survey(agent, self._tasks)
-        self.feeds = {pool.name: Feed(agent, pool) for pool in agent.pools}
         self.connections: dict[str, Callable[[], Mapping[str, int]]] = {}
         self.http_port = agent.config.ports.http
         self.watches: Watches | None = None
+
+    @cached_property
+    def survey(self) -> Survey:
+        """The reports for the overview."""
+        from agent.monitoring.survey import Survey  # noqa: PLC0415 - at first use
+
+        return Survey(self.agent, self._tasks)
+
+    @cached_property
+    def feeds(self) -> dict[str, Feed]:
+        """What the streams of a pool share, by the pool's name."""
+        from agent.monitoring.feed import Feed  # noqa: PLC0415 - at first use
+
+        return {pool.name: Feed(self.agent, pool) for pool in self.agent.pools}
 
     async def close(self) -> None:
         """Stop the background work of surveys and metrics. Idempotent."""

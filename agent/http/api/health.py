@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from agent.http.access import READABLE
 from agent.http.api.entries import check_data, check_json, instance_data, instance_json
+from agent.http.api.readable import READABLE
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.filters.fields import CHECK, INSTANCE

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 from agent.acl.rights import Need
 from agent.acl.rules import Policy
-from agent.http.access import READABLE, own_node, reads
+from agent.http.access import own_node, reads
+from agent.http.api.readable import READABLE
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.reading import store_of

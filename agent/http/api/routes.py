@@ -1,40 +1,52 @@
-"""The table of all routes. A new API module must be added here."""
+"""The table of all routes. A new API module must be added here.
+
+A module is imported at the first request for one of its paths, so an agent pays only for the parts
+of the API that it serves.
+"""
 
 from __future__ import annotations
 
-from agent.http.access import OPEN
-from agent.http.api import (
-    acl,
-    agent,
-    autopilot,
-    catalog,
-    changes,
-    checks,
-    coordinate,
-    event,
-    event_feed,
-    fire,
-    health,
-    host,
-    kv,
-    local_health,
-    local_service,
-    metrics,
-    operator,
-    overview,
-    record,
-    serf_query,
-    services,
-    session,
-    status,
-    stream,
-    tokens,
-    txn,
-    ui,
-)
-from agent.http.endpoint import Call, Methods, Reply, Route
+from functools import cache, partial
+from importlib import import_module
+from typing import TYPE_CHECKING
 
-__all__ = ["ROUTES"]
+from agent.http.access import OPEN
+from agent.http.api import agent, event, fire
+from agent.http.endpoint import Call, Methods, Reply, Route
+from agent.http.routing import Router
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+__all__ = ["MODULES", "ROUTES", "new_router"]
+
+MODULES: dict[str, tuple[str, ...]] = {
+    "ui": ("/ui",),
+    "changes": ("/v1/agent/changes", "/v1/agent/members/"),
+    "tokens": ("/v1/agent/token",),
+    "checks": ("/v1/agent/check", "/v1/agent/maintenance"),
+    "services": ("/v1/agent/service",),
+    "local_service": ("/v1/agent/service",),
+    "local_health": ("/v1/agent/health",),
+    "host": ("/v1/agent/host",),
+    "metrics": ("/v1/agent/metrics",),
+    "record": ("/v1/agent/record",),
+    "event_feed": ("/v1/event/feed",),
+    "stream": ("/v1/agent/stream", "/v1/agent/members/stream", "/v1/event/stream"),
+    "overview": ("/v1/agent/overview", "/v1/agent/agreement", "/v1/internal/overview"),
+    "catalog": ("/v1/catalog",),
+    "health": ("/v1/health",),
+    "kv": ("/v1/kv",),
+    "txn": ("/v1/txn",),
+    "session": ("/v1/session",),
+    "acl": ("/v1/acl", "/v1/internal/acl"),
+    "status": ("/v1/status",),
+    "coordinate": ("/v1/coordinate",),
+    "autopilot": ("/v1/operator/autopilot", "/v1/operator/raft", "/v1/internal/store"),
+    "operator": ("/v1/operator/keyring",),
+    "serf_query": ("/v1/agent/query",),
+}
+"""The modules that are imported at first use, each with the beginnings of its paths."""
 
 
 async def _root(_call: Call) -> Reply:
@@ -42,33 +54,33 @@ async def _root(_call: Call) -> Reply:
     return Reply(text="Consul Agent")
 
 
-ROUTES = (
+_AT_START = (
     Route("/", Methods.READ, _root, OPEN),
-    *ui.routes(),
     *agent.routes(),
-    *changes.routes(),
-    *tokens.routes(),
-    *checks.routes(),
-    *services.routes(),
-    *local_service.routes(),
-    *local_health.routes(),
-    *host.routes(),
-    *metrics.routes(),
-    *record.routes(),
     *fire.routes(),
     *event.routes(),
-    *event_feed.routes(),
-    *stream.routes(),
-    *overview.routes(),
-    *catalog.routes(),
-    *health.routes(),
-    *kv.routes(),
-    *txn.routes(),
-    *session.routes(),
-    *acl.routes(),
-    *status.routes(),
-    *coordinate.routes(),
-    *autopilot.routes(),
-    *operator.routes(),
-    *serf_query.routes(),
 )
+"""These work even after the package was replaced, so the agent can still be told to leave."""
+
+
+@cache
+def _routes_of(module: str) -> tuple[Route, ...]:
+    return tuple(import_module(f"agent.http.api.{module}").routes())
+
+
+def new_router() -> Router:
+    """Return a router for all routes that imports their modules on demand."""
+    later = {partial(_routes_of, module): beginnings for module, beginnings in MODULES.items()}
+    return Router(_AT_START, later=later)
+
+
+class _AllRoutes:
+    """Every route. Iterating imports all modules."""
+
+    def __iter__(self) -> Iterator[Route]:
+        yield from _AT_START
+        for module in MODULES:
+            yield from _routes_of(module)
+
+
+ROUTES = _AllRoutes()

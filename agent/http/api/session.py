@@ -9,8 +9,9 @@ from agent.acl.rights import Need, Rights
 from agent.acl.rules import Policy
 from agent.decode import Body, DecodeError
 from agent.durations import format_duration, parse_duration
-from agent.http.access import READABLE, Access
+from agent.http.access import Access
 from agent.http.answers import json_text
+from agent.http.api.readable import READABLE
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.reading import FAILED_READ, check_read, index_headers, require_name, store_of

@@ -6,6 +6,7 @@ import asyncio
 from functools import partial
 from typing import TYPE_CHECKING
 
+from agent.check_runners import probes
 from agent.check_runners import runners as module
 from agent.check_runners.periodic import Result
 from agent.check_runners.runners import Runners
@@ -28,7 +29,7 @@ def test_an_internal_error_is_critical_and_the_check_keeps_running(
     async def broken(*_: object) -> Result:
         raise KeyError("oops")
 
-    monkeypatch.setattr(module, "connect", broken)
+    monkeypatch.setattr(probes, "connect", broken)
 
     async def work() -> None:
         runners = Runners()
@@ -57,8 +58,8 @@ def test_script_concurrency_is_limited_and_every_script_runs(
         running[0] -= 1
         return Result(Status.PASSING, "")
 
-    monkeypatch.setattr(module, "run_script", slow)
-    monkeypatch.setattr(module, "connect", slow)
+    monkeypatch.setattr(probes, "run_script", slow)
+    monkeypatch.setattr(probes, "connect", slow)
 
     async def work() -> None:
         runners = Runners()

@@ -8,7 +8,7 @@ import pytest
 
 from agent.forward.batches import MAX_WRITE
 from agent.forward.messages import BATCH_PATH, MAX_BATCH, Request, encode_batch, encode_request
-from agent.forward.post import PostError, UnreachedError
+from agent.forward.post_errors import PostError, UnreachedError
 from agent.http.endpoint import Call
 from gossip.errors import GossipError
 from tests.support import internals

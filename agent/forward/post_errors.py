@@ -1,0 +1,17 @@
+"""The ways in which `agent.forward.post` fails."""
+
+from __future__ import annotations
+
+__all__ = ["PostError", "RefusedError", "UnreachedError"]
+
+
+class PostError(Exception):
+    """There is no answer, and the request may have been processed."""
+
+
+class UnreachedError(PostError):
+    """There is no connection, so nothing was sent."""
+
+
+class RefusedError(PostError):
+    """The peer, which may not be authenticated, refused the request without processing it."""

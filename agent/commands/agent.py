@@ -12,6 +12,7 @@ from agent.config.parse import AGENT_FLAGS, SECRET_FLAGS, parse
 from agent.config.schema import AgentConfigError
 from agent.daemon.early_ports import listen_early
 from agent.flags import UsageError, parse_flags
+from agent.process.aiohttp_client import defer_aiohttp_client
 from agent.process.loading import load
 from agent.process.output import queue_output
 from agent.secrets.in_flags import SecretFlags
@@ -52,6 +53,8 @@ def _run(context: Context) -> int:
                 context.note(problem)
     with listen_early(config) as ports:
         # Import late, so that configuration errors are reported without loading the agent.
+        if not config.server:
+            defer_aiohttp_client()
         runner = load("agent.daemon.run")
         return int(runner.run(config, reload=lambda: parse(argv, secrets), before_bind=ports.close))
 

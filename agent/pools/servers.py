@@ -60,9 +60,11 @@ class Server:
 
 def server_of(member: Member) -> Server | None:
     """Describe a member as a server, or return None if it is not one."""
+    if member.tags.get("role") != "consul":
+        return None
     port = tag_port(member, "port")
     expect = _number(member.tags.get("expect", "0"))
-    if member.tags.get("role") != "consul" or not port or expect is None:
+    if not port or expect is None:
         return None
     return Server(
         member.name,

@@ -330,10 +330,11 @@ class Joiner:
                     await self._round()
                 self._wake()
                 due = seeker.due
-            await asyncio.sleep(WAVE_INTERVAL)  # a step walks the members, which may change often
+            earliest = self._clock() + WAVE_INTERVAL  # a step walks the members, which change often
             with suppress(TimeoutError):
                 async with asyncio.timeout(None if due == inf else due - self._clock()):
                     await self._changed.wait()
+            await asyncio.sleep(earliest - self._clock())
 
     async def _round(self) -> None:
         self._warn_if_alone()

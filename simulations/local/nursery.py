@@ -26,7 +26,12 @@ from importlib import import_module
 
 from simulations.local.child import prepare_child
 
-PRELOADED = ("agent.cli", "agent.commands.agent", "agent.daemon.run", "pkgutil", "uvloop")
+PRELOADED = (
+    *("agent.cli", "agent.commands.agent", "agent.daemon.run", "pkgutil", "uvloop"),
+    *("agent.forward.post", "agent.check_runners.probes", "agent.monitoring.feed"),
+    "agent.http.forward_listener",
+)
+"""Includes what an agent loads at first use: here it is loaded once, and shared."""
 MAX_MESSAGE = 1 << 20
 
 
@@ -99,6 +104,9 @@ def main() -> None:
     for name in PRELOADED:
         with suppress(ImportError):  # a child that needs the module logs the error
             load(name)
+    with suppress(ImportError):
+        for name in load("agent.http.api.routes").MODULES:
+            load(f"agent.http.api.{name}")
     nursery = os.getpid()
     run_child(nursery, serve())
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.http.api.routes import ROUTES
+from agent.http.api.routes import ROUTES, new_router
 from agent.http.error_responses import HttpError
 from agent.http.routing import Router, Target
 
@@ -266,3 +266,16 @@ def cleaned(target: str) -> HttpError | None:
     assert not {".", ".."} & set(parsed.path.split("/"))
     assert "//" not in parsed.path
     return None
+
+
+def test_a_router_that_loads_on_demand_finds_the_same_at_its_first_request() -> None:
+    def outcome(finder: Router, path: str) -> object:
+        try:
+            route, rest = finder.find(Target.parse(path))
+        except HttpError as error:
+            return error.status, error.headers
+        return route, rest, finder.allow(route)
+
+    for route in ROUTES:
+        for path in (route.path, f"{route.path}x", f"{route.path}/x", route.path[:-1] or "/"):
+            assert outcome(new_router(), path) == outcome(router, path), path

@@ -1,0 +1,73 @@
+"""A client loads the code for a feature when the feature is first used."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import urllib.error
+from pathlib import Path
+
+import pytest
+
+import agent
+from tests.agent.daemon.test_run import client, started
+
+COMMAND = (
+    "import atexit, sys\n"
+    "from agent.cli import main\n"
+    "atexit.register(lambda: print(*sys.modules, file=sys.__stderr__))\n"
+    "sys.exit(main(['agent', *sys.argv[1:]]))\n"
+)
+UNUSED = (
+    *("aiohttp.client_reqrep", "aiohttp.web_app", "cryptography", "sqlite3", "hcl", "re2"),
+    *("agent.store", "agent.leadership", "agent.tls.contexts", "agent.acl.needs", "agent.rpc"),
+    *("agent.forward.post", "agent.pools.wan", "agent.check_runners.probes"),
+    *("agent.monitoring.feed", "agent.monitoring.survey", "agent.monitoring.overview"),
+    *("agent.http.filters.syntax", "agent.http.filters.matching", "agent.http.forward_listener"),
+    *(f"agent.http.api.{name}" for name in ("kv", "operator", "ui", "stream", "catalog", "acl")),
+)
+
+
+def test_a_client_that_serves_members_and_events_loads_little_else(tmp_path: Path) -> None:
+    with started(*client(tmp_path), code=COMMAND) as web:
+        web.until("Log data")
+        web.get("/v1/agent/members")
+        web.get("/v1/event/fire/deploy", "PUT")
+        web.get("/v1/event/list")
+        loaded = web.end(signal.SIGTERM)[2].split()
+
+    assert "agent.http.api.fire" in loaded
+    assert [name for name in UNUSED if name in loaded] == []
+
+
+def test_a_client_loads_what_it_needs_to_forward(tmp_path: Path) -> None:
+    with (
+        started("-dev", "-node=server", code=COMMAND) as server,
+        started(*client(tmp_path), code=COMMAND) as web,
+    ):
+        server.until("Log data")
+        web.until("Log data")
+        web.get(f"/v1/agent/join/127.0.0.1:{server.lan_port}", "PUT")
+
+        assert web.get("/v1/kv/a", "PUT", b"1")[1].strip() == "true"
+        assert web.get("/v1/kv/a?raw") == (200, "1")
+
+
+def test_after_an_upgrade_new_code_is_refused_and_the_agent_can_leave(tmp_path: Path) -> None:
+    copy = shutil.copytree(Path(agent.__file__).parent, tmp_path / "site" / "agent")
+    before = f"import sys; sys.path.insert(0, {str(copy.parent)!r})\n"
+    with started(*client(tmp_path), before=before, code=COMMAND) as web:
+        web.until("Log data")
+        web.get("/v1/agent/checks")
+        os.utime(copy / "__init__.py", (1, 1))
+
+        for _ in range(2):
+            with pytest.raises(urllib.error.HTTPError) as caught:
+                web.get("/v1/agent/host")
+            with caught.value as refusal:
+                assert refusal.code == 500
+                assert refusal.read().endswith(b"while the agent ran; restart the agent")
+        assert web.get("/v1/agent/checks")[0] == 200
+        web.get("/v1/agent/leave", "PUT")
+        assert web.end()[0] == 0

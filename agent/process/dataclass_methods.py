@@ -32,7 +32,7 @@ def compiled_on_call() -> Iterator[None]:
         compile_now = partial(create, name, *source, **options)
         if name not in _DEFERRED:
             return cast("Callable[..., Any]", compile_now())
-        compiled = None
+        compiled: Any = None
 
         def method(*args: object) -> Any:
             nonlocal compiled

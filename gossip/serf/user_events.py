@@ -297,5 +297,8 @@ class UserEvents:
         if key not in self._counted:
             self._node.stats[f"events_{verdict}"] += 1
             self._counted[key] = None
-            if len(self._counted) > MAX_BUFFERED_EVENTS:
-                del self._counted[next(iter(self._counted))]
+            # A push/pull repeats only one ring of Lamport times, so far older keys are of no use.
+            oldest = next(iter(self._counted))
+            is_stale = oldest[0] < event.ltime - 2 * self._node.config.event_buffer
+            if is_stale or len(self._counted) > MAX_BUFFERED_EVENTS:
+                del self._counted[oldest]

@@ -70,8 +70,7 @@ def _routes_of(module: str) -> tuple[Route, ...]:
 
 def new_router() -> Router:
     """Return a router for all routes that imports their modules on demand."""
-    later = {partial(_routes_of, module): beginnings for module, beginnings in MODULES.items()}
-    return Router(_AT_START, later=later)
+    return Router(_AT_START, later={partial(_routes_of, name): at for name, at in MODULES.items()})
 
 
 class _AllRoutes:

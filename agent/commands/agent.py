@@ -8,19 +8,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.commands.support.base import FORMAT, Command, CommandError, check_flags
+from agent.config.parse import AGENT_FLAGS, SECRET_FLAGS, parse
+from agent.config.schema import AgentConfigError
+from agent.daemon.early_ports import listen_early
 from agent.flags import UsageError, parse_flags
-from agent.process.aiohttp_client import defer_aiohttp_client
-from agent.process.dataclass_methods import compiled_on_call
 from agent.process.loading import load
 from agent.process.output import queue_output
 from agent.secrets.in_flags import SecretFlags
 from gossip.errors import GossipError
 from gossip.system.ownership import exposure_of
-
-with compiled_on_call():
-    from agent.config.parse import AGENT_FLAGS, SECRET_FLAGS, parse
-    from agent.config.schema import AgentConfigError
-    from agent.daemon.early_ports import listen_early
 
 if TYPE_CHECKING:
     from agent.commands.support.base import Context
@@ -56,10 +52,7 @@ def _run(context: Context) -> int:
                 context.note(problem)
     with listen_early(config) as ports:
         # Import late, so that configuration errors are reported without loading the agent.
-        if not config.server:
-            defer_aiohttp_client()
-        with compiled_on_call():
-            runner = load("agent.daemon.run")
+        runner = load("agent.daemon.run")
         return int(runner.run(config, reload=lambda: parse(argv, secrets), before_bind=ports.close))
 
 

@@ -6,8 +6,8 @@ import asyncio
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
+from aiohttp import HttpVersion10
 from aiohttp.helpers import rfc822_formatted_time
-from aiohttp.http import HttpVersion10
 from aiohttp.web_response import StreamResponse
 
 if TYPE_CHECKING:

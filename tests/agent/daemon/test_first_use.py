@@ -20,7 +20,7 @@ COMMAND = (
     "sys.exit(main(['agent', *sys.argv[1:]]))\n"
 )
 UNUSED = (
-    *("aiohttp.client_reqrep", "aiohttp.web_app", "cryptography", "sqlite3", "hcl", "re2"),
+    *("aiohttp.web_app", "cryptography", "sqlite3", "hcl", "re2"),
     *("agent.store", "agent.leadership", "agent.tls.contexts", "agent.acl.needs", "agent.rpc"),
     *("agent.forward.post", "agent.pools.wan", "agent.check_runners.probes"),
     *("agent.monitoring.feed", "agent.monitoring.survey", "agent.monitoring.overview"),

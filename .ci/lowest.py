@@ -22,6 +22,7 @@ TESTS = (
     "tests/gossip/driver/test_cluster.py",
     "tests/gossip/driver/test_datagrams.py",
     "tests/gossip/driver/test_keys.py",
+    "tests/agent/dns/test_listener.py",
     "tests/agent/http/test_app.py",
     "tests/agent/http/test_guard.py",
     "tests/simulations/fixture/test_virtual.py",

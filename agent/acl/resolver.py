@@ -98,6 +98,11 @@ class TokenResolver:
         rules.add("node", "", Policy.READ)
         self._agent_master = Rights(rules, allow=False)
 
+    @property
+    def allows_all(self) -> bool:
+        """Whether the ACL datacenter is unreachable and ``acl_down_policy`` is ``allow``."""
+        return self._is_down and self._config().acl_down_policy == "allow"
+
     async def close(self) -> None:
         """Cancel the lookups in progress."""
         await self._tasks.cancel()

@@ -60,7 +60,13 @@ class Ports:
         flag="server-port",
         value="port",
     )
-    dns: int = setting(-1, "Only reported: no DNS is served.")
+    dns: int = setting(
+        -1,
+        "Port of the DNS interface, UDP and TCP. -1 disables it; as a flag, 0 picks a free port.",
+        default_text="8600 if the HTTP port is 8500, else -1",
+        flag="dns-port",
+        value="port",
+    )
     https: int = setting(-1, "Only reported: no HTTPS is served.")
     rpc: int = setting(-1, "Only reported: Serf's RPC listens at `rpc_addr`.")
 
@@ -72,6 +78,12 @@ class Addresses:
     http: str = setting(
         "",
         "IP addresses or `unix:///path` for the HTTP interface, separated by spaces.",
+        default_text="-client",
+        normalise=bound_places,
+    )
+    dns: str = setting(
+        "",
+        "IP addresses for the DNS interface, separated by spaces.",
         default_text="-client",
         normalise=bound_places,
     )

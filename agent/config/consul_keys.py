@@ -1,6 +1,6 @@
 """Keys and flags of Consul 1.8 to 1.22 that this agent does not implement.
 
-Most of them configure absent features, such as DNS or the service mesh. They are accepted and
+Most of them configure absent features, such as Raft or the service mesh. They are accepted and
 listed in one warning. Security options are rejected instead, because an agent that started with
 them would look protected.
 """
@@ -16,19 +16,19 @@ if TYPE_CHECKING:
 __all__ = ["CONSUL_FLAGS", "REFUSED", "WITHOUT_EFFECT", "Refusal", "explain", "judge", "known_keys"]
 
 WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
-    "no DNS is served": (
-        "addresses.dns",
+    "a node has one address": (
         "advertise_addr_ipv4",
         "advertise_addr_ipv6",
         "advertise_addr_wan_ipv4",
         "advertise_addr_wan_ipv6",
-        "alt_domain",
-        "dns_config",
-        "ports.dns",
-        "recursor",
-        "recursors",
         "tagged_addresses",
         "translate_wan_addrs",
+    ),
+    "DNS has no recursion": (
+        "dns_config.recursor_strategy",
+        "dns_config.recursor_timeout",
+        "recursor",
+        "recursors",
     ),
     "no HTTPS, gRPC or Consul RPC is served": (
         "addresses.grpc",
@@ -95,7 +95,6 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "acl.policy_ttl",
         "acl.role_ttl",
         "acl.tokens.config_file_service_registration",
-        "acl.tokens.dns",
         "acl.tokens.managed_service_provider",
         "acl_disabled_ttl",
         "enable_acl_replication",
@@ -152,6 +151,8 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "disable_remote_exec",
         "disable_update_check",
         "discovery_max_stale",
+        "dns_config.disable_compression",
+        "dns_config.prefer_namespace",
         "enable_agent_tls_for_checks",
         "http_config.max_header_bytes",
         "limits.https_handshake_timeout",
@@ -269,11 +270,9 @@ _OTHERS = {
 """Keys that matter only together with a key in `REFUSED`."""
 
 CONSUL_FLAGS: Mapping[str, tuple[str, str]] = {
-    "alt-domain": ("alt_domain", "name"),
     "auto-reload-config": ("auto_reload_config", ""),
     "check_output_max_size": ("check_output_max_size", "bytes"),
     "default-query-time": ("default_query_time", "duration"),
-    "dns-port": ("ports.dns", "port"),
     "grpc-port": ("ports.grpc", "port"),
     "grpc-tls-port": ("ports.grpc_tls", "port"),
     "https-port": ("ports.https", "port"),

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from agent.config.consul_keys import CONSUL_FLAGS, judge, known_keys
 from agent.config.declaration import Kind
+from agent.config.dns import is_dns_key
 from agent.config.files import MAX_FILE, DocumentError, read_document
 from agent.config.serf_files import DEFAULTS, WITHOUT_EFFECT, is_serf_file, names_serf, translate
 from agent.config.spellings import SETTINGS
@@ -41,7 +42,7 @@ _BLOCKS = frozenset(
     for end, character in enumerate(key)
     if character == "."
 )
-_UNSERVED = ("ports.dns", "ports.https", "ports.rpc")
+_UNSERVED = ("ports.https", "ports.rpc")
 """Settings that are reported and otherwise do nothing."""
 _DOTTED = "telemetry.disable_compat_1.9"
 """The only key whose own name contains a dot."""
@@ -60,6 +61,7 @@ class Layers:
         guesses: Serf's defaults, if a file may be Serf's. Used only without `data_dir` and `dev`.
         origins: dotted key to the flag or file that set it last.
         errors: one sentence per value that could not be used.
+        notes: one sentence per value that could not be used, but is no reason not to start.
         secret_files: files that have secrets.
     """
 
@@ -69,6 +71,7 @@ class Layers:
     guesses: dict[str, Any] = field(default_factory=dict)
     origins: dict[str, str] = field(default_factory=dict)
     errors: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
     secret_files: list[Path] = field(default_factory=list)
 
     def add_flags(self, given: Mapping[str, Any]) -> None:
@@ -141,7 +144,7 @@ class Layers:
             key = prefix + name.lower()
             origin = f"{source}: key {key}"
             if ("." in name and key != _DOTTED) or key not in ALL_KEYS:
-                self.errors.append(self._unknown(key, value, prefix, source))
+                self._reject(key, self._unknown(key, value, prefix, source))
             elif value is None:
                 self._reset(key)
             elif key in _SINGULAR:
@@ -154,7 +157,13 @@ class Layers:
             elif isinstance(value, dict):
                 self._add_block(value, f"{key}.", source, path)
             else:
-                self.errors.append(f"{origin}: expects an object")
+                self._reject(key, f"{origin}: expects an object")
+
+    def _reject(self, key: str, reason: str) -> None:
+        if is_dns_key(key):
+            self.notes.append(f"ignored: {reason}")
+        else:
+            self.errors.append(reason)
 
     def _reset(self, key: str) -> None:
         """Reset a key or a whole block. Services, checks and watches of other files are kept."""
@@ -192,7 +201,7 @@ class Layers:
         try:
             value = _read(setting, value)
         except ValueError as error:
-            self.errors.append(f"{origin}: {error}")
+            self._reject(setting.key, f"{origin}: {error}")
             return
         if path is not None and path not in self.secret_files and _has_secret(setting, value):
             self.secret_files.append(path)

@@ -97,7 +97,7 @@ def parse(argv: Sequence[str], secrets: SecretFlags | None = None) -> AgentConfi
         layers.add_text(text.encode("utf-8", "surrogateescape"), "hcl", "flag -hcl")
     secrets.files += map(str, layers.secret_files)
     layers.add_flags(parsed.values)
-    notes = skipped[:]
+    notes = skipped + layers.notes
     if idle := layers.conclude():
         notes.append(f"settings that have no effect here: {explain(idle)}")
     unify_keys(layers.values, layers.origins)
@@ -181,6 +181,9 @@ def _build(given: Mapping[str, Any]) -> AgentConfig:
                 f"{pool}.gossip_nodes": 3,
                 f"{pool}.suspicion_mult": 3,
             }
+    # Agents that share a machine have other HTTP ports, and must not compete for this port.
+    if given.get("ports.http", 8500) == 8500:
+        values["ports.dns"] = 8600
     values |= given
     if dev:
         values["data_dir"] = ""

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from agent.config.acl_rules import acl_problems, acl_warnings
 from agent.config.addresses import UNIX, bind_problem, decode_rpc_addr, ip_problem
 from agent.config.blocks import MAX_BODY
+from agent.config.dns import dns_warnings
 from agent.config.store_rules import store_problems
 from agent.config.tls_rules import tls_problems, token_warnings
 from agent.durations import format_duration
@@ -438,6 +439,7 @@ def find_warnings(config: AgentConfig, encrypted: bool) -> Iterator[str]:  # noq
         yield "rpc_addr is not on loopback: rpc_auth and all other data are sent in plain text"
     yield from token_warnings(config)
     yield from acl_warnings(config)
+    yield from dns_warnings(config)
     for key in ("kv_max_value_size", "txn_max_req_len"):
         if getattr(config.limits, key) > MAX_BODY:
             yield f"limits.{key} is lowered to {MAX_BODY} bytes, the largest request between agents"

@@ -12,6 +12,7 @@ options of a field, and `agent.config.rules` validates values.
 from __future__ import annotations
 
 from dataclasses import MISSING, dataclass, replace
+from functools import cached_property
 from itertools import chain
 from operator import attrgetter
 from pathlib import Path
@@ -20,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 from agent.config import pools
 from agent.config.addresses import (
     announced_ip,
+    bind_problem,
     bound_ip,
     bound_places,
     decode_rpc_addr,
@@ -37,6 +39,7 @@ from agent.config.blocks import (
     TlsSettings,
 )
 from agent.config.declaration import Kind, block, setting, settings_of
+from agent.config.dns import DnsConfig, is_domain
 from agent.config.rules import find_problems, find_warnings
 from agent.model.secrets import secrets_in
 from agent.model.watches import event_handler_plans
@@ -168,10 +171,11 @@ class AgentConfig:
     )
     domain: str = setting(
         "consul.",
-        "Domain of server certificates and of accepted HTTP host names. No DNS is served.",
+        "Domain of DNS names, of server certificates and of accepted HTTP host names.",
         flag="domain",
         value="name",
     )
+    alt_domain: str = setting("", "A second domain of DNS names.", flag="alt-domain", value="name")
     protocol: int = setting(
         PROTOCOL, "Consul protocol version to announce, 2 or 3.", flag="protocol", value="number"
     )
@@ -239,7 +243,7 @@ class AgentConfig:
     )
     client_addr: str = setting(
         "127.0.0.1",
-        "IP addresses for the HTTP interface, separated by spaces. `::` covers IPv4 and IPv6.",
+        "IP addresses for HTTP and DNS, separated by spaces. `::` covers IPv4 and IPv6.",
         flag="client",
         value="ip",
         normalise=bound_places,
@@ -431,6 +435,7 @@ class AgentConfig:
         "Discard etcd's history after a minute. Turn this off if other programs use the same etcd.",
     )
 
+    dns_config: DnsConfig = block(DnsConfig(), reloadable=True, heading="DNS")
     telemetry: TelemetrySettings = block(TelemetrySettings(), reloadable=True, heading="Metrics")
     tls: TlsSettings = block(TlsSettings(), reloadable=True, heading="TLS on the server port")
 
@@ -496,6 +501,14 @@ class AgentConfig:
             "acl.tokens.agent_master",
             "acl_agent_master_token",
         ),
+        reloadable=True,
+    )
+    acl_dns_token: str = setting(
+        "",
+        "Token for DNS queries.",
+        default_text="`acl_token`",
+        secret=True,
+        spellings=("acl.tokens.dns",),
         reloadable=True,
     )
     acl_replication_token: str = setting(
@@ -630,6 +643,25 @@ class AgentConfig:
         if self.ports.http < 0:
             return ()
         return tuple((self.addresses.http or self.client_addr).split())
+
+    @property
+    def dns_binds(self) -> tuple[str, ...]:
+        """The IP addresses at which DNS is served; empty when off."""
+        places = (self.addresses.dns or self.client_addr).split() if self.ports.dns >= 0 else []
+        return tuple(place for place in places if not bind_problem(place, ""))
+
+    @cached_property
+    def dns_domains(self) -> tuple[str, ...]:
+        """The domains of DNS names in lower case, without outer dots, the longest first."""
+        domains = (
+            one.strip(".").lower() for one in (self.domain, self.alt_domain) if is_domain(one)
+        )
+        return tuple(sorted(domains, key=len, reverse=True))
+
+    @property
+    def dns_token(self) -> str:
+        """The token for DNS queries."""
+        return self.acl_dns_token or self.acl_token
 
     @property
     def lan_bind(self) -> str:

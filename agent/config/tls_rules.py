@@ -28,7 +28,7 @@ def tls_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
 
 def token_warnings(config: AgentConfig) -> Iterator[str]:
     """Warn if configured tokens will not be sent because servers are not verified."""
-    tokens = [config.acl_token, config.acl_agent_token]
+    tokens = [config.acl_token, config.acl_agent_token, config.acl_dns_token]
     tokens += [service.token for service in config.services]
     tokens += [check.token for check in config.checks]
     tokens += [plan.token for plan in config.watches]

@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from agent.config.schema import AgentConfig
+    from agent.dns.listener import DnsServer
     from agent.http.forward_listener import ForwardListener
     from agent.rpc.server import RpcServer
 
@@ -142,6 +143,7 @@ class _Process:
         self._agent.answering.append(self._watches.may_answer)
         self._agent.local.use_catalog(self._http.ask)
         self._forward: ForwardListener | None = None
+        self._dns: DnsServer | None = None
         self._rpc = _rpc_server(self._agent)
         if self._rpc is not None:
             self._monitor.connections["rpc"] = self._rpc.counts
@@ -169,6 +171,8 @@ class _Process:
             self._manager.stopping()
             await self._tasks.cancel()
             await self._watches.close()
+            if self._dns is not None:
+                await self._dns.close()
             await self._http.close()
             if self._forward is not None:
                 await self._forward.close()
@@ -204,13 +208,18 @@ class _Process:
             except OSError as error:
                 raise _bind_error("rpc_addr", error, ["-rpc-addr"]) from error
             log.info("serf's RPC listens address=%s", self._rpc.address)
+        if self._at_start.dns_binds:  # last, so that it takes no port from the others
+            from agent.dns.listener import DnsServer  # noqa: PLC0415 - often off
+
+            self._dns = DnsServer(self._monitor, self._http.ask)
+            await self._dns.start()
         self._watches.follow(self._agent.config.all_watches)
         try:
             await self._agent.join_configured()
         except JoinError as error:
             step = "-join gives up when nobody answers, -retry-join goes on trying"
             raise JoinError(f"{str(error).rstrip()}\n{step}") from error
-        self._handler.open(banner(self._agent, self._http.addresses))
+        self._handler.open(banner(self._agent, self._http.addresses, self._monitor.dns_port))
 
     async def _take_forwarded(self) -> None:
         from agent.http.forward_listener import ForwardListener  # noqa: PLC0415 - only servers
@@ -316,7 +325,7 @@ def _rpc_server(agent: Agent) -> RpcServer | None:
     return RpcServer(agent)
 
 
-def banner(agent: Agent, http: list[tuple[str, int]]) -> list[str]:
+def banner(agent: Agent, http: list[tuple[str, int]], dns: int = -1) -> list[str]:
     """Return the startup banner. Orchestrators wait for its first line."""
     config = agent.config
     member = agent.cluster.local_member()
@@ -332,7 +341,7 @@ def banner(agent: Agent, http: list[tuple[str, int]]) -> list[str]:
         "Node name": config.node_name,
         "Datacenter": config.datacenter,
         "Server": f"{server} (bootstrap: {bootstrap})",
-        "Client Addr": f"{' '.join(config.http_binds) or 'none'} (HTTP: {port}, HTTPS: -1, DNS: -1)",
+        "Client Addr": f"{' '.join(config.http_binds) or 'none'} (HTTP: {port}, HTTPS: -1, DNS: {dns})",
         "Cluster Addr": f"{member.addr} (LAN: {member.port}, WAN: {agent.wan_port})",
         "Encrypt": f"Gossip: {encrypt}, TLS-Outgoing: {outgoing}, TLS-Incoming: {incoming}",
     }

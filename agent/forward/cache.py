@@ -20,8 +20,9 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from math import inf
-from typing import NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias, TypeVar, cast
 
 from agent.forward.messages import Answer
 from gossip.system.tasks import Tasks
@@ -29,6 +30,7 @@ from gossip.system.tasks import Tasks
 __all__ = ["Cache", "Fetch", "Freshness", "Result"]
 
 log = logging.getLogger(__name__)
+T = TypeVar("T")
 
 MAX_ENTRIES = 4096
 MAX_BYTES = 32 * 1024 * 1024
@@ -40,7 +42,7 @@ IDLE_TIMEOUT = 600.0
 FRESH = 2.0
 """Seconds for which a kept entry is served without asking a server."""
 PATIENCE = 2.0
-"""Seconds to wait for a server when a kept entry could be served instead."""
+"""The default of `Freshness.patience`."""
 MIN_WAIT, MAX_WAIT = 1.0, 60.0
 """Bounds of the wait of a follower's blocking query, in seconds."""
 PAUSE = 0.05
@@ -56,17 +58,27 @@ class Freshness(NamedTuple):
     Attributes:
         max_age: ask a server if the entry is this old; 0 always asks.
         stale_if_error: if no server answers, an entry beyond `max_age` is served up to this age.
+        patience: how long to wait for a server when an entry could be served instead.
+        follows: whether the entry is to be followed from now on.
     """
 
     max_age: float = inf
     stale_if_error: float = 0.0
+    patience: float | None = None
+    follows: bool = True
 
 
 class Result(NamedTuple):
-    """An answer, which must not be modified, and its age in seconds if it came from the cache."""
+    """An answer, which must not be modified.
+
+    Attributes:
+        age: in seconds, if it came from the cache.
+        is_stale: no server answered when it was last asked for.
+    """
 
     answer: Answer
     age: float | None = None
+    is_stale: bool = False
 
 
 @dataclass(slots=True)
@@ -76,6 +88,7 @@ class _Entry:
     asked_at: float
     read_at: float
     asking: asyncio.Future[Answer] | None = None
+    parsed: tuple[Any] | None = None
     changed: asyncio.Event = field(default_factory=asyncio.Event)
 
     def wake(self) -> None:
@@ -103,26 +116,49 @@ class Cache:
         """Stop following."""
         await self._tasks.cancel()
 
+    def fresh(self, key: str, freshness: Freshness) -> Result | None:
+        """Return the cached answer if it is fresh enough."""
+        if (entry := self._touch(key)) is None:
+            return None
+        age, is_followed = self._age(key, entry), key in self._followers
+        if age < freshness.max_age and (is_followed or self._clock() < entry.asked_at + FRESH):
+            return Result(
+                entry.answer, age, not is_followed and entry.asked_at > entry.confirmed_at
+            )
+        return None
+
     async def read(self, key: str, fetch: Fetch, freshness: Freshness) -> Result:
         """Return the cached answer if it is fresh enough or no server answers, else a new one."""
-        entry, now = self._touch(key), self._clock()
-        if entry is None:
-            return Result(await self._ask(key, fetch))
-        age = self._age(key, entry)
-        if age < freshness.max_age and (key in self._followers or now < entry.asked_at + FRESH):
-            return Result(entry.answer, age)
-        if age >= max(freshness):
-            return Result(await self._ask(key, fetch))
+        if result := self.fresh(key, freshness):
+            return result
+        entry, ask = (
+            self._entries.get(key),
+            partial(self._ask, key, fetch, follows=freshness.follows),
+        )
+        if entry is None or self._age(key, entry) >= max(
+            freshness.max_age, freshness.stale_if_error
+        ):
+            return Result(await ask())
         # The request outlasts our patience, so that a slow server still refreshes the entry.
         if entry.asking is None:
             entry.asking = asyncio.get_running_loop().create_future()
-            self._tasks.spawn(self._refresh(key, entry, fetch, entry.asking))
+            self._tasks.spawn(self._refresh(entry, ask, entry.asking))
         with suppress(TimeoutError):
-            answer = await asyncio.wait_for(asyncio.shield(entry.asking), PATIENCE)
+            answer = await asyncio.wait_for(
+                asyncio.shield(entry.asking), freshness.patience or PATIENCE
+            )
             if not _is_outage(answer):
                 return Result(answer)
         entry.asked_at = self._clock()
-        return Result(entry.answer, self._age(key, entry))
+        return Result(entry.answer, self._age(key, entry), is_stale=True)
+
+    def parsed(self, key: str, answer: Answer, parse: Callable[[bytes], T]) -> T:
+        """Return the parsed body of an answer. It is kept while that is the body of the entry."""
+        entry = self._entries.get(key)
+        if entry is None or entry.answer.body != answer.body:
+            return parse(answer.body)
+        entry.parsed = entry.parsed or (parse(answer.body),)
+        return cast("T", entry.parsed[0])
 
     async def wait(self, key: str, fetch: Fetch, index: int, seconds: float) -> Result:
         """Answer a blocking query. All that wait for a followed entry share its one query."""
@@ -155,21 +191,23 @@ class Cache:
             entry.read_at = self._clock()
         return entry
 
-    async def _ask(self, key: str, fetch: Fetch, index: int = 0, wait: float = 0.0) -> Answer:
+    async def _ask(
+        self, key: str, fetch: Fetch, index: int = 0, wait: float = 0.0, *, follows: bool = True
+    ) -> Answer:
         answer = await fetch(index, wait)
         # A follower may already have stored something newer, and would not fetch it again.
         if key not in self._followers or answer.status != 200:
             self._store(key, answer)
-        has_room = key not in self._followers and len(self._followers) < MAX_FOLLOWED
+        has_room = follows and key not in self._followers and len(self._followers) < MAX_FOLLOWED
         if has_room and answer.status == 200 and _index(answer) and key in self._entries:
             self._followers[key] = self._tasks.spawn(self._follow(key, self._entries[key], fetch))
         return answer
 
     async def _refresh(
-        self, key: str, entry: _Entry, fetch: Fetch, result: asyncio.Future[Answer]
+        self, entry: _Entry, ask: Callable[[], Awaitable[Answer]], result: asyncio.Future[Answer]
     ) -> None:
         try:
-            result.set_result(await self._ask(key, fetch))
+            result.set_result(await ask())
         finally:
             entry.asking = None
 
@@ -203,6 +241,8 @@ class Cache:
         now = self._clock()
         if entry := self._entries.get(key):
             self._bytes -= len(key) + len(entry.answer.body)
+            if entry.answer.body != answer.body:
+                entry.parsed = None
             entry.answer, entry.confirmed_at, entry.asked_at = answer, now, now
             entry.wake()
         else:

@@ -16,10 +16,11 @@ from agent.http.reading import WAIT
 from agent.secrets.credentials import digest
 
 if TYPE_CHECKING:
+    from agent.agent import Agent
     from agent.forward.cache import Fetch
     from agent.http.endpoint import Route
 
-__all__ = ["CACHED_PATHS", "answer_cached", "is_cached"]
+__all__ = ["CACHED_PATHS", "answer_cached", "cache_scope", "is_cached"]
 
 CACHED_PATHS = frozenset(
     {
@@ -57,11 +58,11 @@ async def answer_cached(route: Route, call: Call) -> Answer:
     cache, target = call.agent.cache, _plain_target(call)
     fetch, key = _fetcher(call, target), await _key(route, call, target)
     if route.blocks and (query := blocking(call.parameters, default=WAIT)).index:
-        answer, age = await cache.wait(key, fetch, query.index, query.wait)
+        answer, age, _ = await cache.wait(key, fetch, query.index, query.wait)
         if (current := await _key(route, call, target)) != key:  # its rights changed meanwhile
-            answer, age = await cache.read(current, fetch, freshness)
+            answer, age, _ = await cache.read(current, fetch, freshness)
     else:
-        answer, age = await cache.read(key, fetch, freshness)
+        answer, age, _ = await cache.read(key, fetch, freshness)
     headers = dict(answer.headers)
     if answer.status == 200:
         headers |= {"X-Cache": "MISS"} if age is None else {"X-Cache": "HIT", "Age": str(int(age))}
@@ -75,11 +76,15 @@ def _plain_target(call: Call) -> str:
     return f"{path}?{'&'.join(kept)}"
 
 
+async def cache_scope(agent: Agent, token: str) -> str:
+    """Check a token and return its part of a cache key, which changes with the token's rules."""
+    return f"{digest(token).hex()} {hash(await agent.acl.grant(token))}"
+
+
 async def _key(route: Route, call: Call, target: str) -> str:
-    """Check the token and return the key. A token whose rules changed gets another entry."""
-    has_acls = call.agent.config.acl_datacenter and route.access is not OPEN
-    rights = hash(await call.agent.acl.grant(call.token)) if has_acls else 0
-    return f"{digest(call.token).hex()} {rights} {target}"
+    if call.agent.config.acl_datacenter and route.access is not OPEN:
+        return f"{await cache_scope(call.agent, call.token)} {target}"
+    return f"{digest(call.token).hex()} {target}"
 
 
 def _fetcher(call: Call, target: str) -> Fetch:

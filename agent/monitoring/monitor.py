@@ -30,6 +30,7 @@ class Monitor:
         member_texts: the JSON of members, by the pool's name and whether it is indented.
         connections: the counters of each listener, by its name.
         http_port: updated by the HTTP server if the system chose the port.
+        dns_addresses: where DNS is served; filled in by the DNS server.
         watches: the configured watches, if they run.
     """
 
@@ -40,7 +41,13 @@ class Monitor:
         self.member_texts: dict[tuple[str, bool], MemberTexts] = {}
         self.connections: dict[str, Callable[[], Mapping[str, int]]] = {}
         self.http_port = agent.config.ports.http
+        self.dns_addresses: list[tuple[str, int]] = []
         self.watches: Watches | None = None
+
+    @property
+    def dns_port(self) -> int:
+        """The port at which DNS is served, or -1."""
+        return self.dns_addresses[0][1] if self.dns_addresses else -1
 
     @cached_property
     def survey(self) -> Survey:

@@ -5,7 +5,7 @@ The first `DIVIDED` descriptors have these shares:
     an eighth each          the gossip ports of the LAN and the WAN pool
     a sixteenth             Serf's RPC
     a thirty-second each    the HTTP interface, the server port
-    three sixteenths        log, database, programs of checks, connections that we open
+    three sixteenths        log, database, DNS over TCP, programs of checks, connections that we open
 
 All others are `SpareFiles`, and so are the shares of the two ports that a client lacks. Without
 shares, connections to one port could use every descriptor and block the other ports.

@@ -52,6 +52,7 @@ class LocalCluster:
         datacenter: str = "dc1",
         prefix: str = "node",
         http_port: int | None = None,
+        dns: bool = False,
         arguments: Sequence[str] = (),
         host: str = HOST,
         folder: Path | None = None,
@@ -72,6 +73,7 @@ class LocalCluster:
             prefix: the prefix of agent and folder names.
             http_port: the first agent's HTTP port (OSError if taken). The others use the next ports
                 if free. None picks free ports.
+            dns: let the first agent serve DNS, at `dns_port`: 100 above its HTTP port if free.
             arguments: extra arguments for every agent.
             host: the loopback address, ``::1`` for IPv6.
             folder: where to keep data and logs. None uses a temporary folder.
@@ -92,6 +94,8 @@ class LocalCluster:
         self.datacenter = datacenter
         self._prefix = prefix
         self._http_port = http_port
+        self._dns = dns
+        self.dns_port: int | None = None
         self._host = host
         self._arguments = tuple(arguments)
         self._command = tuple(command)
@@ -152,6 +156,11 @@ class LocalCluster:
             role.append(f"-store={self.etcd.url(number - 1)}")
         elif server and number == 1 and self._bootstrap:
             role.append("-bootstrap")
+        if self._dns and number == 1:
+            self.dns_port = self._ports.take(min(http_port + 100, 65535))
+            role.append(f"-dns-port={self.dns_port}")
+        elif self._command == DEFAULT_COMMAND:  # another program may not know the flag
+            role.append("-dns-port=-1")
         agent = LocalAgent(
             f"{self._prefix}{number}",
             self._command,

@@ -372,6 +372,7 @@ class Pool:
             addresses = json.loads(path.read_text())["retry_join"]
         values: dict[str, Any] = {
             "addresses": {"http": host.agent.url + f" {HOST}" * self._plan.has_commands},
+            "ports": {"dns": -1},
             "retry_join": addresses,
             "retry_interval": "1s",
             "tags": host.tags,

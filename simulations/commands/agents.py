@@ -57,6 +57,7 @@ meanwhile, in another terminal:
   curl http://127.0.0.1:8500/v1/agent/members
   curl http://127.0.0.1:8500/v1/catalog/nodes
   curl -X PUT -d v2 http://127.0.0.1:8500/v1/event/fire/deploy
+  dig @127.0.0.1 -p 8600 members.consul SRV
   kill -9 PID                                     kill an agent and watch the others detect it
 """
 
@@ -260,6 +261,10 @@ async def follow(clusters: Sequence[LocalCluster], screen: Screen) -> None:
             f"  curl {url}/v1/kv/greeting?raw\n"
             f"  curl {url}{HEALTH}?pretty\n"
         )
+    dig = ""
+    if first.dns_port:
+        at = f"  dig @{first.agents[0].http[0]} -p {first.dns_port} +short"
+        dig = f"{at} web.service.consul\n{at} members.consul SRV\n"
     screen.say(
         "following",
         f"\nThe page: {first.agents[0].url}/ui/\n"
@@ -267,7 +272,7 @@ async def follow(clusters: Sequence[LocalCluster], screen: Screen) -> None:
         f"  curl -X PUT -d v2 {first.agents[0].url}/v1/event/fire/deploy\n"
         f'  curl -X PUT -d \'{{"Name": "web"}}\' {first.agents[-1].url}/v1/agent/service/register\n'
         f"  curl {first.agents[0].url}/v1/health/service/web?pretty\n"
-        f"{faults}",
+        f"{dig}{faults}",
     )
     await asyncio.gather(
         *(follow_leader(cluster, screen) for cluster in clusters if cluster.etcd),
@@ -377,6 +382,7 @@ async def run(options: argparse.Namespace) -> None:
     settings: dict[str, Any] = {
         "folder": options.keep,
         "http_port": options.http_port,
+        "dns": not options.program,
         "join": False,
         "bootstrap": True,
         "servers": options.servers,

@@ -72,3 +72,11 @@ async def test_every_figure_of_events_is_measured() -> None:
 
     declared = [f"{name}.{one.key}" for name, row in figures().items() for one in row.quantities]
     assert [name for name, row in rows.items() if row["median"]["agent"] is not None] == declared
+
+
+async def test_consuls_dns_is_measured_beside_ours(genuine_consul: str) -> None:
+    tiny = ("-nodes", "4", "-rounds", "1", "-seconds", "0.05")
+    rows = await run("dns", "-cases", "server,client-many", *tiny)
+
+    assert all(min(row["median"].values()) > 0 for row in rows.values())
+    assert {name for name, row in rows.items() if row["verdict"]} == {"server.core"}

@@ -40,7 +40,7 @@ FLOORS = {
         "tls store events pools forward",
         "acl check_runners watches local leadership",
         "agent",
-        "monitoring rpc http",
+        "monitoring rpc http dns",
         "daemon commands cli __main__",
     ],
 }

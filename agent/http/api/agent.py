@@ -109,8 +109,8 @@ async def describe(call: Call) -> Reply:
     coordinate = agent.cluster.coordinate
     return Reply(
         {
-            "Config": _config(agent, call.monitor.http_port),
-            "DebugConfig": debug_config(agent, call.monitor.http_port),
+            "Config": _config(call.monitor),
+            "DebugConfig": debug_config(call.monitor),
             "Coord": None if coordinate is None else render_coordinate(coordinate),
             "Member": render_member(agent.cluster.local_member()),
             "Stats": _stats(call.monitor),
@@ -187,12 +187,13 @@ def render_member(member: Member) -> dict[str, Any]:
     }
 
 
-def _config(agent: Agent, http_port: int) -> dict[str, Any]:
+def _config(monitor: Monitor) -> dict[str, Any]:
     """Return the keys of Consul's first API and those that newer clients read.
 
     Unsupported settings show Consul's value for "off". Keys are listed explicitly so that a new
     setting cannot leak by accident.
     """
+    agent = monitor.agent
     config, member = agent.config, agent.cluster.local_member()
     return {
         "Bootstrap": config.bootstrap,
@@ -212,8 +213,8 @@ def _config(agent: Agent, http_port: int) -> dict[str, Any]:
         "BindAddr": config.bind_addr,
         "AdvertiseAddr": member.addr,
         "Ports": {
-            "DNS": config.ports.dns,
-            "HTTP": http_port,
+            "DNS": monitor.dns_port,
+            "HTTP": monitor.http_port,
             "RPC": config.ports.rpc,
             "SerfLan": member.port,
             "SerfWan": agent.wan_port,

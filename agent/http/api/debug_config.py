@@ -14,17 +14,18 @@ from agent.version import API_LEVEL, REVISION
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
-    from agent.agent import Agent
     from agent.config.blocks import TelemetrySettings
     from agent.config.schema import GossipTuning
+    from agent.monitoring.monitor import Monitor
 
 __all__ = ["debug_config"]
 
 HIDDEN = "hidden"
 
 
-def debug_config(agent: Agent, http_port: int) -> dict[str, Any]:
+def debug_config(monitor: Monitor) -> dict[str, Any]:
     """Return the configuration, sorted by key."""
+    agent, http_port = monitor.agent, monitor.http_port
     config, member = agent.config, agent.cluster.local_member()
     pools = {"LAN": config.gossip_lan, "WAN": config.gossip_wan}
     shown = {
@@ -45,9 +46,13 @@ def debug_config(agent: Agent, http_port: int) -> dict[str, Any]:
         "CheckUpdateInterval": format_duration(config.check_update_interval),
         "ClientAddrs": config.client_addr.split(),
         "ConnectEnabled": False,
-        "DNSAddrs": [],
+        "DNSAddrs": [
+            f"{kind}://{join_host_port(*address)}"
+            for address in monitor.dns_addresses
+            for kind in ("tcp", "udp")
+        ],
         "DNSDomain": config.domain,
-        "DNSPort": -1,
+        "DNSPort": monitor.dns_port,
         "DataDir": config.data_dir,
         "Datacenter": config.datacenter,
         "DevMode": config.dev,

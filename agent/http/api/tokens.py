@@ -32,6 +32,7 @@ KINDS: Mapping[str, str] = {
     "agent": "acl_agent_token",
     "agent_master": "acl_agent_master_token",
     "agent_recovery": "acl_agent_master_token",
+    "dns": "acl_dns_token",
     "replication": "acl_replication_token",
     **{name: name for name in TOKENS if name != "acl_master_token"},
 }
@@ -46,7 +47,7 @@ def routes() -> tuple[Route, ...]:
 
 
 async def change(call: Call) -> Reply:
-    """Replace the ``default``, ``agent`` or ``agent_master`` token until a reload or restart.
+    """Replace the ``default``, ``agent``, ``agent_master`` or ``dns`` token until a reload or restart.
 
     The body is ``{"Token": "…"}``. An empty value removes the token.
     """

@@ -190,8 +190,8 @@ def test_ignored_keys_are_listed_in_one_warning(tmp_path: Path) -> None:
     config = load(tmp_path, IDLE, argv=(*DATA, "-ui=false", "-recursor=127.0.0.2"))
     (warning,) = config.warnings()
     assert warning == (
-        "settings that have no effect here: addresses.dns, dns_config, ports.dns, recursors (no DNS is "
-        "served); ports.grpc (no HTTPS, gRPC or Consul RPC is served); ui, ui_config (the built-in "
+        "settings that have no effect here: recursors (DNS has no "
+        "recursion); ports.grpc (no HTTPS, gRPC or Consul RPC is served); ui, ui_config (the built-in "
         "page is always at /ui/, unless http_config.block_endpoints lists "
         "it); connect (there is no service mesh); performance, raft_protocol (the store is SQLite "
         "or etcd, without Raft); telemetry.statsd_address "

@@ -1,0 +1,118 @@
+"""The settings of the DNS interface.
+
+Releases without DNS accepted any value for them. So a bad one is ignored with a warning.
+"""
+
+# ruff: noqa: FBT003 - the first argument of `setting` is the default
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from agent.config.addresses import UNIX, bind_problem
+from agent.config.declaration import setting
+from agent.durations import parse_duration
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from agent.config.schema import AgentConfig
+
+__all__ = ["DnsConfig", "dns_warnings", "is_dns_key", "is_domain"]
+
+
+def _soa(name: str, default: int, text: str) -> Any:
+    return setting(default, text, spellings=(f"dns_config.soa.{name}",))
+
+
+@dataclass(frozen=True, kw_only=True)
+class DnsConfig:
+    """How DNS queries are answered."""
+
+    allow_stale: bool = setting(
+        True, "Let any server answer, and the agent's cache if no server does."
+    )
+    max_stale: float = setting(87_600 * 3600.0, "Greatest age of such an answer.")
+    use_cache: bool = setting(
+        False, "Keep every name current with a blocking query, not only those that are asked often."
+    )
+    cache_max_age: float = setting(
+        0.0, "With `use_cache`, ask again if an answer is this old. 0 means no limit."
+    )
+    only_passing: bool = setting(False, "Also leave out instances that have a warning.")
+    node_ttl: float = setting(0.0, "TTL of the names of nodes, members and addresses.")
+    service_ttl: Mapping[str, str] = setting(
+        {}, 'TTL by service, such as `{"web": "30s", "db*": "10s", "*": "5s"}`. The longest wins.'
+    )
+    udp_answer_limit: int = setting(3, "Most records in an answer of 512 bytes.")
+    a_record_limit: int = setting(0, "Most A or AAAA records in any answer. 0 means no limit.")
+    enable_truncate: bool = setting(
+        False, "Mark a trimmed UDP answer as truncated, so that clients ask again over TCP."
+    )
+    enable_additional_node_meta_txt: bool = setting(
+        True, "Add the metadata of nodes as additional TXT records."
+    )
+    soa_min_ttl: int = _soa("min_ttl", 0, "Seconds for which resolvers keep a negative answer.")
+    soa_refresh: int = _soa("refresh", 3600, "Refresh time in the SOA record, seconds.")
+    soa_retry: int = _soa("retry", 600, "Retry time in the SOA record, seconds.")
+    soa_expire: int = _soa("expire", 86_400, "Expiry time in the SOA record, seconds.")
+
+    @property
+    def may_be_stale(self) -> bool:
+        """Whether stale answers are allowed."""
+        return self.allow_stale and self.max_stale > 0
+
+    def ttl_of(self, service: str) -> float:
+        """Return the TTL of a service, given in lower case."""
+        if service in self._ttls:
+            return self._ttls[service]
+        prefixes = [key for key in self._ttls if key[-1:] == "*" and service.startswith(key[:-1])]
+        return self._ttls[max(prefixes, key=len)] if prefixes else 0.0
+
+    @cached_property
+    def _ttls(self) -> dict[str, float]:
+        read = {key.lower(): _duration(text) for key, text in self.service_ttl.items()}
+        return {key: ttl for key, ttl in read.items() if ttl is not None}
+
+
+def is_dns_key(key: str) -> bool:
+    """Whether a dotted key of a file is one that releases without DNS accepted with any value."""
+    return key.partition(".")[0] == "dns_config" or key in {
+        "addresses.dns",
+        "alt_domain",
+        "acl.tokens.dns",
+    }
+
+
+def is_domain(text: str) -> bool:
+    """Whether names can be served under a domain. Half of a name's length is left for them."""
+    return len(text) < 128 and bool(
+        re.fullmatch(r"\.?([\w-]{1,63}\.)*[\w-]{1,63}\.?", text, re.ASCII)
+    )
+
+
+def dns_warnings(config: AgentConfig) -> Iterator[str]:
+    """Yield a warning for each setting of the DNS interface that is ignored."""
+    if config.ports.dns < 0:
+        return
+    for key, text in config.dns_config.service_ttl.items():
+        if _duration(text) is None:
+            yield f'dns_config.service_ttl: {key!r} is ignored: {text!r} is not a duration such as "5s"'
+    for key, domain in (("domain", config.domain), ("alt_domain", config.alt_domain)):
+        if (domain or key == "domain") and not is_domain(domain):
+            yield f"no DNS is served under {key}: {domain!r} is not a domain such as consul."
+    for place in config.addresses.dns.split():
+        if problem := bind_problem(place, "ports.dns"):
+            yield f"no DNS is served at one of addresses.dns: {problem}"
+    if not config.addresses.dns and all(p.startswith(UNIX) for p in config.client_addr.split()):
+        yield "no DNS is served, because client_addr has no IP address: set addresses.dns"
+
+
+def _duration(text: str) -> float | None:
+    try:
+        return parse_duration(text)
+    except ValueError:
+        return None

@@ -1,0 +1,351 @@
+"""Where DNS answers come from: the servers, the cache of their answers, and the member table.
+
+Each query asks a server, so that an answer shows every earlier change. A name that is asked often
+is followed with a blocking query instead. If no server answers, the cache does.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from functools import partial
+from math import inf
+from typing import TYPE_CHECKING, Generic, NamedTuple, TypeAlias, TypeVar
+from urllib.parse import quote
+
+from agent.dns.hosts import Host, instances_in, node_in
+from agent.forward.cache import Freshness, Result
+from agent.forward.forwarder import NO_PATH
+from agent.forward.messages import Answer
+from agent.http.cached import cache_scope
+from agent.logs.lines import Value
+from gossip.errors import GossipError
+from gossip.events import MemberStatus
+
+if TYPE_CHECKING:
+    from agent.acl.rights import Rights
+    from agent.agent import Agent
+    from agent.dns.turns import Turns
+    from gossip.events import Member
+    from gossip.system.tasks import Tasks
+
+__all__ = [
+    "Ask",
+    "DeniedError",
+    "Found",
+    "NoDatacenterError",
+    "Sources",
+    "UnansweredError",
+]
+
+log = logging.getLogger(__name__)
+T = TypeVar("T")
+
+Ask: TypeAlias = Callable[[str, str], Awaitable[Answer]]
+"""Answers a GET of the HTTP API, given its target and a token."""
+
+PATIENCE = 1.0
+"""Seconds to wait for a server if the cache or the member table could answer."""
+TIMEOUT = 3.0
+"""Seconds to wait otherwise. Resolvers give up after 5."""
+MAX_LOOKUPS = 256
+"""Different requests to servers at one time."""
+OFTEN = 20
+"""Queries for one name within a second, from which it is followed."""
+OFTEN_AGE = 0.05
+"""Seconds for which an answer for such a name is reused if the cache cannot follow it."""
+MAX_COUNTED = 4096
+"""Names whose queries are counted in one second."""
+MAX_SELECTIONS = 16
+"""Selections of members that are kept until a member changes."""
+WARNING_INTERVAL = 60.0
+"""Seconds between warnings about the token."""
+
+_PRESENT = (MemberStatus.ALIVE, MemberStatus.LEAVING)
+
+
+class UnansweredError(Exception):
+    """Nobody can tell. The text may be shown to any client."""
+
+
+class DeniedError(UnansweredError):
+    """The token is unknown, or cannot be checked."""
+
+
+class NoDatacenterError(Exception):
+    """The servers do not know the datacenter."""
+
+
+class Found(NamedTuple, Generic[T]):
+    """The result of a lookup. `doubt` says why it may be out of date, if it may."""
+
+    value: T
+    doubt: str = ""
+
+
+class Sources:
+    """The lookups of one agent. They raise `UnansweredError` and `NoDatacenterError`."""
+
+    def __init__(self, agent: Agent, ask: Ask, tasks: Tasks, turns: Turns) -> None:
+        self._agent, self._ask, self._tasks, self._turns = agent, ask, tasks, turns
+        self._clock = asyncio.get_running_loop().time
+        self._lookups: dict[str, asyncio.Future[Result]] = {}
+        self._asked: Counter[str] = Counter()
+        self._asked_often: set[str] = set()
+        self._second = 0
+        self._scope: tuple[str, str] | None = None
+        self._members_version = -1
+        self._members: dict[str, Member] = {}
+        self._selections: dict[tuple[Rights | None, str, str], list[Host]] = {}
+        self._warned_at = -inf
+
+    # The catalog
+
+    async def service(self, name: str, datacenter: str) -> Found[list[Host]]:
+        """Return all instances of a service, whatever their health."""
+        config = self._agent.config
+        own_names = [
+            f"{name}.service{place}.{domain}"
+            for place in ("", f".{datacenter}")
+            for domain in config.dns_domains
+        ]
+        read = partial(instances_in, own_names=own_names)
+        found = await self._catalog(f"/v1/health/service/{quote(name, safe='')}?", datacenter, read)
+        if not found.value:
+            await self._warn_if_hidden("service", name)
+        return found
+
+    async def node(self, name: str, datacenter: str) -> Found[Host | None]:
+        """Return a node. Without a server, what gossip knows about it takes precedence."""
+        member = await self._member(name) if datacenter == self._agent.config.datacenter else None
+        target = f"/v1/catalog/node/{quote(name, safe='')}?"
+        try:
+            host, doubt = await self._catalog(
+                target, datacenter, node_in, PATIENCE if member else TIMEOUT
+            )
+        except UnansweredError:
+            if member is None:
+                raise
+            host, doubt = None, "no server"
+        if doubt and member is not None:
+            known = Host(member.name, member.addr, meta=host.meta if host else {})
+            return Found(known if member.status in _PRESENT else None, "no server, from gossip")
+        if host is None:
+            await self._warn_if_hidden("node", name)
+        return Found(host, doubt)
+
+    async def owner_of(self, ip: str) -> Found[str]:
+        """Return ``<node>.node`` or ``<service>.service`` for an address, or else ""."""
+        datacenter = self._agent.config.datacenter
+
+        async def search(path: str, field: str) -> Found[list[object]]:
+            # Such a list changes with every node, so following it would cost more than it saves.
+            target = f"/v1/catalog/{path}?filter={quote(f'{field}=={json.dumps(ip)}')}&"
+            return await self._catalog(target, datacenter, _names_in, may_follow=False)
+
+        try:
+            names, doubt = await search("nodes", "Address")
+            if names:
+                return Found(f"{names[0]}.node", doubt)
+            names, doubt = await search("services", "ServiceAddress")
+            return Found(f"{names[0]}.service" if names else "", doubt)
+        except UnansweredError:
+            for host in await self.members():
+                if host.address == ip:
+                    return Found(f"{host.node}.node", "no server, from gossip")
+            raise
+
+    async def may_exist(self, datacenter: str) -> bool:
+        """Whether a datacenter exists, or no server is there to tell."""
+        config = self._agent.config
+        if datacenter == config.datacenter:
+            return True
+        if not config.server and not any(s.ours for s in self._agent.servers.of(config.datacenter)):
+            return True
+        try:
+            found = await self._catalog("/v1/catalog/datacenters?", config.datacenter, json.loads)
+        except UnansweredError:
+            return True
+        return datacenter in found.value
+
+    async def _catalog(
+        self,
+        target: str,
+        datacenter: str,
+        read: Callable[[bytes], T],
+        within: float = TIMEOUT,
+        *,
+        may_follow: bool = True,
+    ) -> Found[T]:
+        """Complete a target that ends in ``?`` or ``&``, and read the answer to it."""
+        config = self._agent.config
+        settings, is_remote = config.dns_config, datacenter != config.datacenter
+        target += f"dc={quote(datacenter, safe='')}" if is_remote else ""
+        target += f"&stale&max_stale={settings.max_stale:.3f}s" if settings.may_be_stale else ""
+        key = f"dns {await self._cache_scope()} {target}"
+        freshness = self._freshness(key, may_follow=may_follow)
+        result = self._agent.cache.fresh(key, freshness)
+        answer, age, is_stale = result or await self._look_up(key, target, freshness, within)
+        if answer.status == 403:
+            raise self._denied(answer.body[:200].decode(errors="replace"))
+        if answer.status != 200:
+            is_pathless = is_remote and NO_PATH.encode() in answer.body
+            if is_pathless and not await self.may_exist(datacenter):
+                raise NoDatacenterError
+            raise UnansweredError("no server answers")
+        doubt = ""
+        if is_stale:
+            if not settings.may_be_stale or (age or 0) > settings.max_stale:
+                raise UnansweredError("no server answers")
+            doubt = f"no server, the answer is {age:.0f} s old"
+        elif answer.headers.get("X-Consul-KnownLeader") == "false":
+            doubt = "no leader"
+        return Found(self._agent.cache.parsed(key, answer, read), doubt)
+
+    def _freshness(self, key: str, *, may_follow: bool) -> Freshness:
+        settings = self._agent.config.dns_config
+        max_stale = settings.max_stale if settings.may_be_stale else 0.0
+        if may_follow and settings.use_cache:
+            return Freshness(max(settings.cache_max_age, 0) or inf, max_stale, PATIENCE)
+        if may_follow and max_stale and self._is_asked_often(key):
+            return Freshness(OFTEN_AGE, max_stale, PATIENCE)
+        return Freshness(0.0, max_stale, PATIENCE, follows=False)
+
+    def _is_asked_often(self, key: str) -> bool:
+        if (second := int(self._clock())) != self._second:
+            often = {name for name, count in self._asked.items() if count >= OFTEN}
+            self._asked_often = often if second == self._second + 1 else set()
+            self._asked, self._second = Counter(), second
+        if len(self._asked) < MAX_COUNTED or key in self._asked:
+            self._asked[key] += 1
+        return key in self._asked_often or self._asked[key] >= OFTEN
+
+    async def _look_up(self, key: str, target: str, freshness: Freshness, within: float) -> Result:
+        """Read through the cache, once for all equal queries that arrive meanwhile."""
+        if key not in self._lookups:
+            if len(self._lookups) >= MAX_LOOKUPS:
+                raise UnansweredError("too many lookups are pending")
+            self._lookups[key] = asyncio.get_running_loop().create_future()
+            self._tasks.spawn(self._read(key, target, freshness, self._agent.config.dns_token))
+        lookup = self._lookups[key]
+        await asyncio.wait([lookup], timeout=within)
+        await self._turns.wait()
+        if not lookup.done():
+            raise UnansweredError("no server answers in time")
+        return lookup.result()
+
+    async def _read(self, key: str, target: str, freshness: Freshness, token: str) -> None:
+        async def fetch(index: int, wait: float) -> Answer:
+            if token != self._agent.config.dns_token:
+                return Answer(403, b"it has just changed")
+            return await self._ask(
+                target + (f"&index={index}&wait={wait:.3f}s" if index else ""), token
+            )
+
+        try:
+            self._lookups[key].set_result(await self._agent.cache.read(key, fetch, freshness))
+        finally:
+            del self._lookups[key]
+
+    # The member table
+
+    async def members(self, key: str = "", value: str = "") -> list[Host]:
+        """Return the alive members that the token may read, or those of them with a tag."""
+        rights, members = await self._rights(), self._member_table()
+        if (selection := (rights, key, value)) not in self._selections:
+            if len(self._selections) >= MAX_SELECTIONS:
+                del self._selections[next(iter(self._selections))]
+            self._selections[selection] = [
+                Host(one.name, one.addr, one.port)
+                for one in members.values()
+                if one.status is MemberStatus.ALIVE
+                and (not key or _has_tag(one, key, value))
+                and (rights is None or rights.reads("node", one.name))
+            ]
+        return self._selections[selection]
+
+    async def servers(self) -> list[Host]:
+        """Return the alive servers that the token may read, or else this agent."""
+        rights, own = await self._rights(), self._agent.cluster.local_member()
+        servers = self._agent.servers.of(self._agent.config.datacenter)
+        hosts = [Host(one.name, one.address[0]) for one in servers] or [Host(own.name, own.addr)]
+        return [host for host in hosts if rights is None or rights.reads("node", host.node)]
+
+    def is_gone(self, host: Host) -> bool:
+        """Whether gossip reports the node of an instance in this datacenter as failed or left."""
+        member = self._agent.cluster.member(host.node)
+        return host.gossips and (member is None or member.status not in _PRESENT)
+
+    async def _member(self, name: str) -> Member | None:
+        rights = await self._rights()
+        member = self._agent.cluster.member(name) or self._member_table().get(name)
+        return member if member and (rights is None or rights.reads("node", member.name)) else None
+
+    def _member_table(self) -> dict[str, Member]:
+        cluster = self._agent.cluster
+        if self._members_version != cluster.members_version:
+            self._members_version, self._selections = cluster.members_version, {}
+            # Of two names that differ only in case, the alive one wins.
+            ordered = sorted(cluster.members(), key=lambda one: one.status is MemberStatus.ALIVE)
+            self._members = {one.name.lower(): one for one in ordered}
+        return self._members
+
+    # The token
+
+    async def _cache_scope(self) -> str:
+        agent = self._agent
+        if not agent.config.acl_datacenter:
+            return ""
+        token = agent.config.dns_token
+        scope = await self._checked(cache_scope(agent, token))
+        # A token that may do everything during an outage may also have its earlier answers.
+        if self._scope is None or self._scope[0] != token or not agent.acl.allows_all:
+            self._scope = token, scope
+        return self._scope[1]
+
+    async def _rights(self) -> Rights | None:
+        config = self._agent.config
+        if not config.acl_datacenter:
+            return None
+        return await self._checked(self._agent.acl.rights(config.dns_token))
+
+    async def _checked(self, check: Awaitable[T]) -> T:
+        try:
+            async with asyncio.timeout(TIMEOUT):
+                result = await check
+        except TimeoutError:
+            raise UnansweredError("the token cannot be checked in time") from None
+        except GossipError as error:
+            raise self._denied(str(error)) from None
+        await self._turns.wait()
+        return result
+
+    def _denied(self, reason: str) -> DeniedError:
+        self._warn("DNS fails, because its token was refused error=%s", Value(reason))
+        return DeniedError("the agent's token was refused")
+
+    async def _warn_if_hidden(self, resource: str, name: str) -> None:
+        if (rights := await self._rights()) is None:
+            return
+        text = "DNS leaves out what its token (acl.tokens.dns) may not read missing=%s:read name=%s"
+        if not rights.reads(resource, name):
+            self._warn(text, resource, Value(name))
+        elif resource == "service" and not rights.reads("node", ""):
+            self._warn(text, "node", Value(f"nodes of {name}"))
+
+    def _warn(self, text: str, *values: object) -> None:
+        if self._clock() >= self._warned_at + WARNING_INTERVAL:
+            self._warned_at = self._clock()
+            log.warning(text, *values)
+
+
+def _names_in(body: bytes) -> list[object]:
+    """Read a list of nodes, or the object of services."""
+    return [one if isinstance(one, str) else one["Node"] for one in json.loads(body)]
+
+
+def _has_tag(member: Member, key: str, value: str) -> bool:
+    return any(k.lower() == key and v.lower() == value for k, v in member.tags.items())

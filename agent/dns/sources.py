@@ -161,15 +161,17 @@ class Sources:
     async def may_exist(self, datacenter: str) -> bool:
         """Whether a datacenter exists, or no server is there to tell."""
         config = self._agent.config
-        if datacenter == config.datacenter:
-            return True
-        if not config.server and not any(s.ours for s in self._agent.servers.of(config.datacenter)):
+        if datacenter == config.datacenter or self._lacks_servers():
             return True
         try:
             found = await self._catalog("/v1/catalog/datacenters?", config.datacenter, json.loads)
         except UnansweredError:
             return True
         return datacenter in found.value
+
+    def _lacks_servers(self) -> bool:
+        config = self._agent.config
+        return not (config.server or any(s.ours for s in self._agent.servers.of(config.datacenter)))
 
     async def _catalog(
         self,
@@ -241,6 +243,8 @@ class Sources:
         async def fetch(index: int, wait: float) -> Answer:
             if token != self._agent.config.dns_token:
                 return Answer(403, b"it has just changed")
+            if self._lacks_servers():  # beside genuine Consul, each request would log a warning
+                return Answer(500, b"")
             return await self._ask(
                 target + (f"&index={index}&wait={wait:.3f}s" if index else ""), token
             )

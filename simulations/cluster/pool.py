@@ -344,7 +344,7 @@ class Pool:
             DEFAULT_COMMAND,
             http_socket=folder / "http",
             folder=folder,
-            arguments=[f"-config-file={folder / 'agent.json'}"],
+            arguments=[f"-config-file={folder / 'agent.json'}", "-dns-port=-1"],
             fork=True,
             **place,
         )
@@ -372,7 +372,6 @@ class Pool:
             addresses = json.loads(path.read_text())["retry_join"]
         values: dict[str, Any] = {
             "addresses": {"http": host.agent.url + f" {HOST}" * self._plan.has_commands},
-            "ports": {"dns": -1},
             "retry_join": addresses,
             "retry_interval": "1s",
             "tags": host.tags,

@@ -19,6 +19,7 @@ from simulations.local.agent import LEFT
 from simulations.local.http_requests import HttpError, request
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
+from tests.support.dig import dig
 
 if TYPE_CHECKING:
     from simulations.fixture.processes import ProcessCluster
@@ -205,6 +206,27 @@ async def test_interrupting_make_run_ends_every_agent() -> None:
     assert child.returncode == 0
     assert len(pids) == 2
     assert not [pid for pid in pids if exists(pid)]
+
+
+async def test_make_run_prints_a_dig_command_that_works() -> None:
+    with Ports() as ports:
+        port = ports.take()
+    child = await demo("-n", "2", "--http-port", str(port))
+    assert child.stdout is not None
+    try:
+        async with asyncio.timeout(60):
+            while "members.consul" not in (line := (await child.stdout.readuntil()).decode()):
+                pass
+        program, host, _, dns_port, _, *question = line.split()
+        reply = await dig(dns_port, " ".join(question), host.removeprefix("@"))
+    finally:
+        child.send_signal(signal.SIGINT)
+        await finished(child)
+
+    assert program == "dig"
+    assert sorted(data.split()[3] for data in reply.data) == [
+        f"node{n}.node.dc1.consul." for n in (1, 2)
+    ]
 
 
 async def test_interrupting_with_exit_flag_returns_130() -> None:

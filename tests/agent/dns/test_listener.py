@@ -67,7 +67,7 @@ async def test_equal_lookups_are_merged_bounded_and_answered_a_few_per_round(mon
         return Answer(200, b"[]")
 
     query = dns.message.make_query("web.service.consul", "A").to_wire()
-    async with running() as one:
+    async with running(server=True) as one:
         monkeypatch.setattr(one.http, "ask", slow_server)
         async with serving(one) as ask:
             with closing(await asyncio_dgram.connect(("127.0.0.1", ask.port))) as stream:
@@ -75,9 +75,11 @@ async def test_equal_lookups_are_merged_bounded_and_answered_a_few_per_round(mon
                     await stream.send(query)
                 await eventually(lambda: (ask.stats["queries"], ask.stats["dropped"]) == (100, 20))
                 may_answer.set()
-                while (before := ask.stats["nxdomain"]) < 100:
+                for _ in range(200):
+                    before = ask.stats["nxdomain"]
                     await asyncio.sleep(0)
                     assert ask.stats["nxdomain"] - before <= PER_ROUND
+                assert ask.stats["nxdomain"] == 100
     assert len(asked) == 1
 
 

@@ -25,6 +25,7 @@ COMPLAINT = re.compile(r"\[(?:WARN|ERR|ERROR)\].*")
 USUAL = re.compile(
     "bootstrap = true|starting election|No cluster leader|Failed to re-join|Refuting an? "
     "|other probes failed|i/o timeout|connection refused|received old event"
+    "|Failed fallback ping: .*connection reset"  # the target was killed, or is still loading
 )
 """What a start, a cut or a kill makes the others log, also in a pool without the event log."""
 

@@ -194,6 +194,7 @@ WALL_CLOCK = {
 }  # fmt: skip
 """The functions that read the wall clock, by module or class."""
 SHOWS_THE_TIME = {
+    "agent.dns.records": {"time"},  # the serial number of the SOA record
     "agent.pools.history": {"time"},  # dates the journal
     # Dates events and flight records, and measures the downtime of the event log, within limits.
     "gossip.system.machine": {"time"},

@@ -75,15 +75,18 @@ class UserEvents:
 
     def _judge(self, logged: SerfEvent, handled: bool) -> Receipt:  # noqa: FBT001 - as `judges`
         """Give this agent's receipt for an event. That of a repeat is the first copy's."""
+        shown: SerfEvent | None = logged
         if logged.cursor is None:
             is_for_us = False
             with suppress(WireError, EventError):
                 is_for_us = self.read(logged) is not None
             if not is_for_us:
                 return Receipt(ReceiptState.FILTERED)
+            shown = self._ids.delivered_copy(logged)
+            if shown and self.cluster.feed.withholds(shown):
+                return Receipt(ReceiptState.PENDING)
         if not handled:
             return Receipt(ReceiptState.RECEIVED)
-        shown = logged if logged.cursor else self._ids.delivered_copy(logged)
         return self.outcome_of(shown) if shown else Receipt(ReceiptState.FAILED)
 
     def _hides(self, received: SerfEvent) -> bool:

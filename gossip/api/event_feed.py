@@ -96,6 +96,10 @@ class EventFeed:
         """Yield the log's events, newest first, hidden and unwritten ones too. Do not await in between."""
         return self._log.events()
 
+    def withholds(self, event: UserEvent) -> bool:
+        """Whether `read` will return one of the `events`, but only once it is written."""
+        return event.cursor is not None and (self.position(event.cursor) or 0) > self._until
+
     async def wait(self, after: str = "", seconds: float | None = None) -> bool:
         """Wait until `read` has something. Return False after `seconds`, or if the cluster closes."""
         await self._waiters.until(None, lambda: self._closed or bool(self.read(after, 1)), seconds)
@@ -117,6 +121,7 @@ class EventFeed:
         """Begin to show a log."""
         self._entries = log.entries
         self._start = log.entries.end
+        log.withholds = self.withholds
         if self.hides is not None:
             log.hides = self._hides
         if self.judges is not None:

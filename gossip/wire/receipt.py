@@ -40,7 +40,7 @@ class ReceiptState(StrEnum):
     RUNNING = "running"
     """A handler still runs, or waits for its turn."""
     PENDING = "pending"
-    """It answers, but lacks the event so far."""
+    """It answers, but lacks the event so far, or is still writing it."""
     SILENT = "silent"
     """It has not answered."""
 

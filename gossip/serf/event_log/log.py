@@ -30,6 +30,7 @@ class EventLog:
         highest: the highest Lamport time ever logged.
         reserved: bytes of events that wait for earlier ones. They count against the size.
         hides: decides whether readers should not see an event.
+        withholds: tells whether readers cannot see an event yet, because it is being written.
         judges: gives the receipt for a logged event. Its second argument says whether the outcome
             of handlers is wanted.
     """
@@ -45,6 +46,7 @@ class EventLog:
         self.highest = 0
         self.reserved = 0
         self.hides: Callable[[UserEvent], bool] | None = None
+        self.withholds: Callable[[UserEvent], bool] | None = None
         self.judges: Callable[[UserEvent, bool], Receipt] | None = None
 
     def new_id(self) -> bytes:
@@ -82,6 +84,8 @@ class EventLog:
         if (event := next(found, None)) is None:
             is_forgotten = seq <= run.expired
             return Receipt(ReceiptState.FAILED if is_forgotten else ReceiptState.MISSED)
+        if self.withholds is not None and self.withholds(event):
+            return Receipt(ReceiptState.PENDING)
         if self.judges is not None:
             return self.judges(event, handled)
         is_filtered = event.cursor is None and self.hides is not None

@@ -24,6 +24,7 @@ from gossip import (
     SyncCluster,
     UserEvent,
 )
+from gossip.driver import event_log_file
 from gossip.serf.event_log import stored
 from gossip.system import locked_file
 from gossip.system.machine import Machine
@@ -256,6 +257,23 @@ async def test_an_event_waits_for_its_write_but_not_for_a_hung_disk(file, disk, 
         await fire(member, [1])
         await until(lambda: any("disk is slow" in message for message in caplog.messages))
         disk.may_write.set()
+
+
+async def test_a_receipt_waits_until_readers_can_see_the_event(file, disk, monkeypatch):
+    monkeypatch.setattr(event_log_file, "MAX_DELAY", 60)
+    async with Cluster(config("pool")) as pool, Cluster(config("member"), event_log=file) as member:
+        await member.join([address(pool)])
+        await until(lambda: len(pool.members()) == 2)
+        disk.may_write.clear()
+        delivery = asyncio.create_task(pool.deliver("0", timeout=60))
+        await until(lambda: member.feed.size)
+        asked = pool.node.stats["receipt_questions"]
+        await until(lambda: delivery.done() or pool.node.stats["receipt_questions"] > asked + 2)
+
+        assert (delivery.done(), member.feed.read()) == (False, [])
+        disk.may_write.set()
+        assert (await delivery).complete
+        assert shown(member.feed.read()) == [0]
 
 
 async def test_an_unusable_or_newer_file_is_left_alone(file, caplog, monkeypatch):

@@ -25,7 +25,6 @@ from gossip.api.subscriptions import Subscription
 from gossip.arguments import checked_names, checked_payload, checked_tags, checked_text
 from gossip.config import Config
 from gossip.driver.driver import Driver
-from gossip.driver.event_log_file import EventLogWriter
 from gossip.driver.history import JoinHistory
 from gossip.driver.keyring_file import KeyringFile
 from gossip.driver.notices import NoticeLog
@@ -48,7 +47,6 @@ if TYPE_CHECKING:
 
     from gossip.api.queries import QueryHandler
     from gossip.events import Admit, Event
-    from gossip.serf.event_log.entries import Mark
     from gossip.serf.event_log.receipts import Receipts
     from gossip.serf.key_queries import KeyChange
 
@@ -105,7 +103,6 @@ class Cluster(PoolInsight):
         self._snapshot: SnapshotWriter | None = None
         self._history = JoinHistory()
         self._event_log_path = None if event_log is None else Path(event_log)
-        self._event_log: EventLogWriter | None = None
         self._publisher = Publisher(self.feed, self._subscriptions)
         self._keyring_file = (
             KeyringFile(Path(keyring_file), self._clock, self._driver.wake)
@@ -168,7 +165,9 @@ class Cluster(PoolInsight):
                 )
                 self._snapshot.meter = self._meter
                 self._history = self._snapshot.history
-            event_log = await self._open_event_log()
+            event_log = EventLog(self.config, machine.nonce())
+            if self._event_log_path is not None:
+                await self._publisher.open(self._event_log_path, event_log, self._stats, machine)
             port = await self._driver.bind(machine, normal_ip(self.config.bind), self.config.port)
             if self._closed:
                 raise GossipError("the cluster was closed while it started")
@@ -222,10 +221,7 @@ class Cluster(PoolInsight):
             self._node.close_queries(self._clock())
             self._publish_events(self._node)
             self._history.look(self._node)  # or the next start would repeat those events
-        if self._event_log is not None:
-            await self._event_log.close()
-        self._publisher.close()
-        self.feed.close()
+        await self._publisher.close()
         for subscription in list(self._subscriptions):
             subscription.close()
         self._close_changes()
@@ -554,27 +550,12 @@ class Cluster(PoolInsight):
             self.config.replace(keys=keys)  # validates the keys against the other settings
         return Keyring(keys) if keys else None
 
-    async def _open_event_log(self) -> EventLog:
-        log = EventLog(self.config, self._machine.nonce())
-        if (path := self._event_log_path) is not None:
-            writer = EventLogWriter(path, log, self._stats, self._machine, self._release_events)
-            self._event_log = writer if await writer.open() else None
-        return log
-
     async def _reserve_time(self) -> None:
         if self._snapshot is not None:
             await self._snapshot.reserve()
 
     async def _stored(self) -> None:
-        mark = self.node.event_log.entries.mark
-        if self._event_log is None:
-            self.feed.release(mark)
-        else:
-            await self.feed.released(mark)
-
-    def _release_events(self, mark: Mark) -> None:
-        self.feed.release(mark)
-        self._publisher.look()
+        await self._publisher.stored(self.node.event_log.entries.mark)
 
     def _publish_events(self, node: Node) -> None:
         for event in node.take_events():
@@ -582,11 +563,7 @@ class Cluster(PoolInsight):
                 self._publisher.add(event, node.event_log.entries.mark)
             else:
                 self._publish_event(event)
-        if self._event_log is None:
-            self.feed.release(node.event_log.entries.mark)
-        else:
-            self._event_log.look(node)
-        self._publisher.look()
+        self._publisher.look(node)
 
     def _publish_event(self, event: Event) -> None:
         if change := getattr(event, "change", None):

@@ -1,4 +1,4 @@
-"""Passes user events to the subscriptions, once the log has released them.
+"""Has user events written to the log's file, and then shows them to the feed and the subscriptions.
 
 A member that returns may get thousands of events at once. They are published in slices, so that
 they do not overflow the queues, which would also drop member events.
@@ -11,13 +11,20 @@ import logging
 from collections import deque
 from typing import TYPE_CHECKING, Any
 
+from gossip.driver.event_log_file import EventLogWriter
 from gossip.events import EventsMissed
 
 if TYPE_CHECKING:
+    from collections import Counter
+    from pathlib import Path
+
     from gossip.api.event_feed import EventFeed
     from gossip.api.subscriptions import Subscription
     from gossip.events import UserEvent
     from gossip.serf.event_log.entries import Mark
+    from gossip.serf.event_log.log import EventLog
+    from gossip.serf.node import Node
+    from gossip.system.machine import Machine
 
 __all__ = ["Publisher"]
 
@@ -39,28 +46,56 @@ class Publisher:
     def __init__(self, feed: EventFeed, subscriptions: list[Subscription[Any]]) -> None:
         self._feed = feed
         self._subscriptions = subscriptions
+        self._writer: EventLogWriter | None = None
         self._backlog: deque[tuple[Mark, UserEvent | EventsMissed]] = deque()
         self._next: asyncio.Handle | None = None
         self._stuck: list[Subscription[Any]] = []
         self._second_ends = 0.0
         self._lines = 0
 
+    async def open(self, path: Path, log: EventLog, stats: Counter[str], machine: Machine) -> None:
+        """Fill a new log from its file, and keep the file up to date if it is usable."""
+        writer = EventLogWriter(path, log, stats, machine, self._release)
+        self._writer = writer if await writer.open() else None
+
     def add(self, event: UserEvent | EventsMissed, mark: Mark) -> None:
         """Queue an event until the feed has released this mark."""
         self._backlog.append((mark, event))
 
-    def look(self) -> None:
+    def look(self, node: Node) -> None:
+        """Write the node's new entries, and publish those that need no more waiting."""
+        if self._writer is None:
+            self._feed.release(node.event_log.entries.mark)
+        else:
+            self._writer.look(node)
+        self._publish_slice()
+
+    async def stored(self, mark: Mark) -> None:
+        """Wait until the entries up to a mark are written and shown."""
+        if self._writer is None:
+            self._feed.release(mark)
+        else:
+            await self._feed.released(mark)
+
+    async def close(self) -> None:
+        """Write and publish the rest at once, and end the feed."""
+        if self._writer is not None:
+            await self._writer.close()
+        if self._next is not None:
+            self._next.cancel()
+        self._publish(len(self._backlog))
+        self._feed.close()
+
+    def _release(self, mark: Mark) -> None:
+        self._feed.release(mark)
+        self._publish_slice()
+
+    def _publish_slice(self) -> None:
         """Publish a slice of the released events, unless the last one is still being read."""
         if self._backlog and self._next is None and self._publish(SLICE) == SLICE:
             loop = asyncio.get_running_loop()
             self._stuck = [one for one in self._stuck if one.is_filling]
             self._next = loop.call_soon(self._after_slice, loop.time() + MAX_WAIT)
-
-    def close(self) -> None:
-        """Publish the rest at once."""
-        if self._next is not None:
-            self._next.cancel()
-        self._publish(len(self._backlog))
 
     def _after_slice(self, deadline: float) -> None:
         loop = asyncio.get_running_loop()
@@ -71,7 +106,7 @@ class Publisher:
                 return
             self._stuck += (one for one in filling if one.is_full)  # it has lost events anyway
         self._next = None
-        self.look()
+        self._publish_slice()
 
     def _publish(self, limit: int) -> int:
         backlog = self._backlog

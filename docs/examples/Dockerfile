@@ -18,7 +18,7 @@ RUN install -d -o 10001 -g 10001 -m 0700 /var/lib/gossip
 VOLUME /var/lib/gossip
 # Numeric, so that Kubernetes can verify runAsNonRoot.
 USER 10001:10001
-EXPOSE 8300 8301 8301/udp 8302 8302/udp 8500
+EXPOSE 8300 8301 8301/udp 8302 8302/udp 8500 8600 8600/udp
 HEALTHCHECK --interval=10s CMD ["python", "-c", "import http.client as h; c = h.HTTPConnection('127.0.0.1', 8500); c.request('GET', '/v1/status/leader'); assert c.getresponse().status == 200"]
 # Without a shell in between, the agent receives SIGTERM.
 ENTRYPOINT ["gossip"]

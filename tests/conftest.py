@@ -1,5 +1,6 @@
 """The order of the whole suite, its Hypothesis profile, its network guard and its skips."""
 
+import gc
 import os
 
 import pytest
@@ -19,6 +20,12 @@ settings.load_profile("busy")
 def pytest_collection_modifyitems(items):
     """Start tests with a timeout of their own first. At the end, they would leave workers idle."""
     items.sort(key=lambda item: item.get_closest_marker("timeout") is None)
+
+
+def pytest_collection_finish():
+    """Walking the collected tests would stop the agents of a test for longer than their timeouts."""
+    gc.collect()
+    gc.freeze()
 
 
 def pytest_runtest_setup(item):

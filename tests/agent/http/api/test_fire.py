@@ -192,8 +192,8 @@ async def test_retries_at_once_and_at_other_agents_deliver_one_event(tmp_path):
 
 async def test_an_id_that_the_agent_chose_is_known_after_thousands_of_events(one):
     ident = (await fire(one, "x", b"first"))["ID"]
-    for _ in range(3000):
-        await one.agent.user_events.sender.fire("x")
+    for _ in range(30):
+        await asyncio.gather(*(one.agent.user_events.sender.fire("x") for _ in range(100)))
 
     assert base64.b64decode((await fire(one, f"x?id={ident}", b"again"))["Payload"]) == b"first"
     assert one.agent.cluster.feed.size == 3001

@@ -155,19 +155,14 @@ def _steps(above: Any, axes: Any, plan: Sequence[Timed]) -> None:
             axes.axvspan(step.at, step.until, color=colour, alpha=0.1, linewidth=0, zorder=0)
         above.plot([step.at], [row], "|", color=colour, markersize=8, markeredgewidth=2)
         axes.axvline(step.at, color=colour, linewidth=0.8, alpha=0.6, zorder=3)
-        end = max(step.at, step.until)
+        end = min(max(step.at, step.until), high)
         later = [other.at for other in plan if other.what == step.what and other.at > step.at]
-        room = (min([high, *later]) - end) / (high - low)
         text = f"{close[step.what] + 1} times" if close[step.what] else step.whom
-        gap, side = 0.008 * (high - low), "left"
-        if (len(text) + 2) * LETTER > room:
+        if later and (len(text) + 2) * LETTER > (min(later) - end) / (high - low):
             close[step.what] += 1
-            if later or close[step.what] > 1:
-                continue
-            end, gap, side = step.at, -gap, "right"  # the last one, close to the edge
-        else:
-            close[step.what] = 0
-        above.text(end + gap, row, text, fontsize="x-small", va="center_baseline", ha=side)
+            continue
+        close[step.what] = 0  # the last label may reach beyond the axes, which make room for it
+        above.text(end + 0.008 * (high - low), row, text, fontsize="x-small", va="center_baseline")
     above.set_yticks(range(len(rows)), rows, fontsize="small")
     above.set_ylim(len(rows) - 0.4, -0.6)
     above.tick_params(length=0, labelbottom=False)

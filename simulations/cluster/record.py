@@ -22,6 +22,7 @@ _STARTS = frozenset({"restart", "join"})
 _CUTS = frozenset({"partition", "cut"})
 _UNTIL_HEALED = _CUTS | {"loss", "duplicate", "reorder", "delay", "slow", "disk_full", "seed_name"}
 """Faults that last until a heal if they have no duration."""
+_MESSAGES = frozenset({"fire", "ask", "tags", "plaintext", "rotate_key"})
 _STEP = 1.0
 """A process start or exit within this many seconds of a step is attributed to that step."""
 
@@ -43,6 +44,11 @@ class Deed:
     def on_pool(self) -> bool:
         """False for a step that affects only a program, such as ``kill app``."""
         return " " not in self.what
+
+    @property
+    def affects_members(self) -> bool:
+        """Whether it can change who is seen alive. A fired event, for example, cannot."""
+        return self.on_pool and self.what not in _MESSAGES
 
 
 @dataclass(slots=True)
@@ -242,7 +248,7 @@ class Record:
         """Return the seconds from the end of each step until all views were correct.
 
         A view is correct if it shows exactly the running nodes alive. The value is None if the next
-        step came first.
+        step that affects members came first.
         """
         right = self._right_spans()
         ends = [end for _, end in right]
@@ -250,7 +256,7 @@ class Record:
         deeds = sorted(self.deeds, key=lambda deed: deed.at)
         for deed in deeds:
             since = self._done_at(deed)
-            limit = min((o.at for o in deeds if o.at > since and o.on_pool), default=_NEVER)
+            limit = min((o.at for o in deeds if o.at > since and o.affects_members), default=_NEVER)
             at = bisect_right(ends, since)
             took = max(0.0, right[at][0] - since) if at < len(right) else _NEVER
             found.append((deed, took if since + took < limit or not took else None))

@@ -108,11 +108,11 @@ def _names(names: Sequence[str]) -> str:
 
 def _after(record: Record, deed: Deed, took: float | None) -> str:
     """Say how long the pool took to recover from a step."""
-    if deed.what in MESSAGES or not deed.on_pool:
+    if not deed.affects_members:
         return ""
     if took is not None:
         return f"all agreed {took:.2f} s later"
-    if any(other.at > deed.until and other.on_pool for other in record.deeds):
+    if any(other.at > deed.until and other.affects_members for other in record.deeds):
         return "no agreement before the next step"
     return "no agreement"
 
@@ -173,8 +173,6 @@ def _document(data: dict[str, Any], drawn: Sequence[Plot], text: Iterable[str]) 
     return Document(found, files, data)
 
 
-MESSAGES: Final = frozenset({"fire", "ask", "tags", "plaintext", "rotate_key"})
-"""Steps that do not affect membership."""
 _ON_ALL: Final = frozenset(name for name, (needs, _) in ACTIONS.items() if "nodes" not in needs)
 PLOTS = "<plots>"
 """The placeholder line that is replaced by the plots."""

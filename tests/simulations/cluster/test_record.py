@@ -105,7 +105,7 @@ def test_recovery_ends_when_the_last_view_is_correct() -> None:
 
 def test_recovery_is_none_if_the_next_step_comes_first() -> None:
     record = killed(three(), noticed={"a": 4.0, "b": 5.0})
-    record.did(12.0, 12.0, "fire", ["a"])
+    record.did(12.0, 12.0, "loss", ["a"])
     assert [took for _, took in record.recoveries()] == [None, pytest.approx(3.0)]
 
 
@@ -206,14 +206,18 @@ def test_events_fired_together_are_all_counted() -> None:
     assert len(events.curves) == 3
 
 
-def test_fire_step_has_no_recovery_time() -> None:
+@pytest.mark.parametrize(
+    ("step", "followed"),
+    [("fire", "all agreed 5.00 s later"), ("loss", "no agreement before the next step")],
+)
+def test_a_fired_event_has_no_recovery_time_and_ends_none(step: str, followed: str) -> None:
     record = killed(three(), noticed={"a": 4.0, "b": 5.0})
-    record.did(12.0, 12.0, "fire", ["a"])
+    record.did(12.0, 12.0, step, ["a"])
 
     report = record_document(Plan(name="mine"), record, "the command").lines
 
-    assert "| 10.0 | kill | c | no agreement before the next step |" in report
-    assert "| 12.0 | fire | a |  |" in report
+    assert f"| 10.0 | kill | c | {followed} |" in report
+    assert ("| 12.0 | fire | a |  |" in report) is (step == "fire")
 
 
 def test_one_table_gives_each_figure_with_its_unit() -> None:

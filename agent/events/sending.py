@@ -76,6 +76,7 @@ class EventSender:
             while earlier := self._named.get(key):
                 await earlier.wait()
             if ident and (found := self._logged(name, event.id)):
+                await self._cluster.firing.stored()  # it may have arrived just now
                 return found
             self._named[key] = asyncio.Event()
             try:

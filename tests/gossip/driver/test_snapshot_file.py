@@ -448,7 +448,7 @@ async def test_a_restarted_node_finds_its_pool_and_gets_only_what_it_has_missed(
     assert again.node.event_clock.time == ltime + 1
     await until_alive([one, again], {"one", "two"})
     await one.fire("new")
-    await soon(lambda: int(again.stats()["event_time"]) >= ltime + 3)
+    await soon(lambda: any(entry.name == "new" for entry in again.feed.read()))
     subscription.close()
 
     assert [e.name async for e in subscription if isinstance(e, UserEvent)] == ["missed", "new"]

@@ -70,6 +70,7 @@ class UserEvents:
         """Tells how the handlers fared with an event. The watches replace it."""
         cluster.feed.hides, cluster.feed.judges = self._hides, self._judge
         self._newest = 0
+        self._after = ""  # the cursor up to which the log has been read
         self._held: list[tuple[UserEvent, SerfEvent]] = []
         self._decoded: dict[tuple[int, str, bytes], UserEvent] = {}  # by `_hides`, for `_receive`
 
@@ -111,8 +112,10 @@ class UserEvents:
 
     async def fill_list(self) -> None:
         """Copy the log's entries of this start to the list, until the cluster closes."""
-        async with self.cluster.subscribe(after=self.cluster.feed.start) as entries:
+        self._after = self.cluster.feed.start
+        async with self.cluster.subscribe(after=self._after) as entries:
             async for entry in entries:
+                self._after = entry.cursor or ""
                 if isinstance(entry, SerfEvent) and not entry.large:
                     self._receive(entry)
                 elif isinstance(entry, EventsMissed | Gap):
@@ -142,21 +145,24 @@ class UserEvents:
             self._held.append((event, received))
         elif event.ltime - max(self._newest, self.cluster.first_event_time) > RING_SIZE:
             self._held.append((event, received))
-            self._release(asyncio.get_running_loop().time() + HOLD_TIMEOUT, complete=False)
+            self._release(asyncio.get_running_loop().time() + HOLD_TIMEOUT, until=None)
         return bool(self._held)
 
     def _is_far_ahead(self, event: UserEvent) -> bool:
         return self.cluster.missing_events(self._newest + 1, event.ltime) >= RING_SIZE
 
-    def _release(self, deadline: float, *, complete: bool) -> None:
-        loop = asyncio.get_running_loop()
-        if complete or loop.time() >= deadline:
+    def _release(self, deadline: float, *, until: int | None) -> None:
+        """List the held events once the log has been read `until` the missed ones' end."""
+        loop, feed = asyncio.get_running_loop(), self.cluster.feed
+        is_complete = until is not None and (feed.position(self._after) or 0) >= until
+        if is_complete or loop.time() >= deadline:
             held, self._held = self._held, []
             for event, received in sorted(held, key=lambda pair: pair[0].ltime):
                 self._append(event, received)
-        else:  # events that are in the ring now reach `_receive` before the next check
-            complete = not self._is_far_ahead(self._held[0][0])
-            loop.call_later(HOLD_INTERVAL, partial(self._release, deadline, complete=complete))
+        else:
+            if until is None and not self._is_far_ahead(self._held[0][0]):
+                until = feed.logged
+            loop.call_later(HOLD_INTERVAL, partial(self._release, deadline, until=until))
 
     def _append(self, event: UserEvent, received: SerfEvent) -> None:
         self._newest = max(self._newest, event.ltime)

@@ -67,6 +67,11 @@ class EventFeed:
         """The cursor after the newest entry."""
         return self._log.cursor(self._until)
 
+    @property
+    def logged(self) -> int:
+        """The position after the newest entry, even if that is still being written."""
+        return self._log.end
+
     def cursor(self, position: int) -> str:
         """Return the cursor after this many entries."""
         return self._log.cursor(position)

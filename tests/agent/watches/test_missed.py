@@ -4,23 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import re
 import signal
 import sys
+import threading
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 import pytest
 
+from agent.events import user_events
 from agent.watches import event_watch, handler_queue
-from gossip import UserEvent
 from gossip.serf.event_log import entries
 from tests.agent.daemon.test_run import client, started
 from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_watches import receiving, shell, told, watching
-from tests.support import internals
 from tests.support.agents import eventually, running
-from tests.support.event_logs import miss
+from tests.support.event_logs import miss, receive_plain
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -172,16 +173,23 @@ async def test_a_watch_gets_only_what_its_token_may_read(tmp_path: Path) -> None
     assert names == [[["a", "b"]], [["a"]], [[]], []]
 
 
-async def test_the_list_ends_with_an_event_that_overtook_the_missed_ones(one: TestAgent) -> None:
+async def test_the_list_ends_with_an_event_that_overtook_the_missed_ones(
+    one: TestAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def hang(file: int, data: bytes) -> int:
+        if threading.current_thread().name == "event log":
+            mended.wait(60)
+        return write(file, data)
+
+    mended, write = threading.Event(), os.write
+    monkeypatch.setattr(user_events, "HOLD_TIMEOUT", 60)
     async with running("two") as two:
         await fire(two, *["missed"] * 400)
-        newest = UserEvent(await two.agent.cluster.fire("newest"), "newest", b"", coalesce=True)
-        node = one.agent.cluster.node
-        node.user_events.receive(
-            newest, newest.encode(), None, node.enter(internals.clock(one.agent.cluster)())
-        )
+        await receive_plain(one, await two.agent.cluster.fire("newest", coalesce=False), "newest")
+        monkeypatch.setattr(os, "write", hang)  # the missed ones reach the list after the ring
         await two.agent.join(one.gossip)
         await eventually(lambda: one.agent.events.count == 401)
+        mended.set()
 
     assert [event.ltime for event in one.agent.events.recent()] == list(range(146, 402))
 

@@ -66,7 +66,7 @@ async def cli(agent: TestAgent, *argv: str, stdin: str = "") -> tuple[int, str, 
 async def pair(tmp_path: Path, **settings: Any) -> AsyncIterator[tuple[TestAgent, TestAgent]]:
     """A server and a client with one key."""
     folders = {name: str(tmp_path / name) for name in ("server", "client")}
-    keys = {"encrypt": OLD} | settings
+    keys = {"encrypt": OLD, "pool": {"query_timeout_mult": 100}} | settings  # 2 s to save a key
     async with (
         running("server", data_dir=folders["server"], **WAN, **keys) as server,
         running("client", data_dir=folders["client"], **keys) as client,

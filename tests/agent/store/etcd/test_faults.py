@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import shutil
-from contextlib import aclosing
+from contextlib import aclosing, closing
 
 import pytest
 
@@ -160,14 +160,17 @@ async def test_a_faulty_watch_misses_nothing_and_wakes_only_what_changed(
 
 
 @pytest.mark.parametrize("cut_after", [400, 1_000_000, 2_900_000])
-async def test_a_watch_cut_inside_a_line_resumes(etcd, a, cut_after):
+async def test_a_watch_cut_inside_a_line_resumes(etcd, a, monkeypatch, cut_after):
+    # The watch is held back until the writes are done, however long they take.
+    monkeypatch.setattr("agent.store.etcd.client.SETUP_TIMEOUT", 60)
+    monkeypatch.setattr("agent.store.etcd.follower.STUCK_TIMEOUT", 60)
     cuts, written = [cut_after], asyncio.Event()
 
     async def pump(reader, writer, budget):
-        while budget > 0 and (data := await reader.read(min(budget, 65536))):
-            budget -= len(data)
-            writer.write(data)
-        writer.close()
+        with closing(writer):
+            while budget > 0 and (data := await reader.read(min(budget, 65536))):
+                budget -= len(data)
+                writer.write(data)
 
     async def relay(reader, writer):
         line = await reader.readline()
@@ -177,8 +180,6 @@ async def test_a_watch_cut_inside_a_line_resumes(etcd, a, cut_after):
         await asyncio.gather(
             pump(reader, requests, 2**40), pump(answers, writer, budget), return_exceptions=True
         )
-        requests.close()
-        writer.close()
 
     relays = []
     async with (

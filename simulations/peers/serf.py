@@ -136,6 +136,7 @@ class SerfAgent:
         Serf holds member events back for 1 to 3 s to merge them; user events come at once.
         """
         await self.rpc.subscribe("stream", {"Type": kinds}, self.events.append)
+        await self.rpc.stats()  # Serf starts a stream after its answer, but before the next request
 
     def user_events(self, name: str | None = None) -> list[Record]:
         """The collected user events, of one name or all."""

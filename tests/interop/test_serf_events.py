@@ -51,10 +51,9 @@ async def test_serf_handlers_run_only_for_events_fired_in_serfs_format(
         )
 
         assert file.read_text() == "v2\ndeploy\n"
-        await eventually(
-            lambda: (
-                [event["Name"] for event in serf.user_events()] == ["consul:event:deploy", "deploy"]
-            ),
+        both = ["consul:event:deploy", "deploy"]
+        await eventually(  # of the messages that wait, memberlist takes the newest first
+            lambda: sorted(event["Name"] for event in serf.user_events()) == both,
             within=10,
             what="the stream shows both",
         )

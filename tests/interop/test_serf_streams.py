@@ -54,6 +54,7 @@ async def test_a_stream_shows_the_same_merged_events_as_a_genuine_agents(
         try:
             async with SerfRpc((host, int(port))) as client:
                 await go.rpc.subscribe("stream", {"Type": "*"}, theirs.append)
+                await go.rpc.stats()  # only now is the stream sure to be open
                 await client.subscribe("stream", {"Type": "*"}, ours.append)
                 await go.join([py.agent.cluster.local_address])
                 nodes = [await start_ours(name, **LAN) for name in ("a", "b")]

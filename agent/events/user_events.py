@@ -152,7 +152,10 @@ class UserEvents:
         return self.cluster.missing_events(self._newest + 1, event.ltime) >= RING_SIZE
 
     def _release(self, deadline: float, *, until: int | None) -> None:
-        """List the held events once the log has been read `until` the missed ones' end."""
+        """List the held events after the missed ones, or at the deadline.
+
+        `until` is the log's position after the missed events, or None while they are still missing.
+        """
         loop, feed = asyncio.get_running_loop(), self.cluster.feed
         is_complete = until is not None and (feed.position(self._after) or 0) >= until
         if is_complete or loop.time() >= deadline:

@@ -102,7 +102,7 @@ class EventFeed:
         return self._log.events()
 
     def withholds(self, event: UserEvent) -> bool:
-        """Whether `read` will return one of the `events`, but only once it is written."""
+        """Whether a logged event is still being written, so that `read` does not return it yet."""
         return event.cursor is not None and (self.position(event.cursor) or 0) > self._until
 
     async def wait(self, after: str = "", seconds: float | None = None) -> bool:

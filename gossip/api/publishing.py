@@ -1,4 +1,4 @@
-"""Has user events written to the log's file, and then shows them to the feed and the subscriptions.
+"""Writes user events to the log's file, then passes them to the feed and the subscriptions.
 
 A member that returns may get thousands of events at once. They are published in slices, so that
 they do not overflow the queues, which would also drop member events.
@@ -54,7 +54,11 @@ class Publisher:
         self._lines = 0
 
     async def open(self, path: Path, log: EventLog, stats: Counter[str], machine: Machine) -> None:
-        """Fill a new log from its file, and keep the file up to date if it is usable."""
+        """Fill a new log from its file, and keep the file up to date if it is usable.
+
+        Raises:
+            ConfigError: another node uses the file.
+        """
         writer = EventLogWriter(path, log, stats, machine, self._release)
         self._writer = writer if await writer.open() else None
 

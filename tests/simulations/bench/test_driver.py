@@ -13,7 +13,7 @@ def test_each_loop_answers_every_ping_and_takes_every_event() -> None:
         "-m",
         "simulations.bench.driver",
         "-packets",
-        "56",
+        "1120",  # the CPU clock of another process advances in ticks, and each case must span one
         "-format",
         "json",
     ]

@@ -64,6 +64,8 @@ class Streams:
         sock = machine.bind(socket.SOCK_STREAM, bind, port)
         self._machine = machine
         try:
+            # Of two processes that bind at once, one fails only here. uvloop would hide that error.
+            sock.listen(BACKLOG)
             self._server = await asyncio.start_server(
                 self._on_connection, sock=sock, backlog=ACCEPTS
             )

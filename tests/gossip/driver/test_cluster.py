@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import re
 import socket
 import subprocess
@@ -26,6 +27,7 @@ from gossip import (
     MemberStatus,
     UserEvent,
 )
+from gossip.system.machine import Machine
 from gossip.wire.address import join_host_port
 from gossip.wire.messages import Ack, Ping
 from tests.support.driver import address, alive, pool, until, until_alive
@@ -401,6 +403,25 @@ async def test_a_port_that_is_taken_is_reported(start_node: StartNode) -> None:
     with pytest.raises(OSError, match=r"[Aa]ddress already in use"):
         async with Cluster(config):
             pytest.fail("it was bound twice")
+
+
+async def test_losing_a_race_for_the_port_is_an_os_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    bind, rivals = Machine.bind, []
+
+    def bind_with_a_rival(machine, kind, ip, port):
+        """Both binds succeed, because nobody listens yet."""
+        sock = bind(machine, kind, ip, port)
+        if kind == socket.SOCK_STREAM:
+            rivals.append(bind(machine, kind, ip, sock.getsockname()[1]))
+            rivals[-1].listen()
+        return sock
+
+    monkeypatch.setattr(Machine, "bind", bind_with_a_rival)
+    with pytest.raises(OSError, match=r"[Aa]ddress already in use") as caught:
+        await Cluster(Config.local("late", bind="127.0.0.1", port=0)).start()
+    rivals.pop().close()
+
+    assert caught.value.errno == errno.EADDRINUSE
 
 
 async def test_a_cluster_is_shown_with_its_name_address_and_members(start_node: StartNode) -> None:

@@ -9,6 +9,7 @@ import shutil
 import signal
 import sys
 import tempfile
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -153,7 +154,7 @@ def test_application_and_operator_steps_need_no_namespace(scratch: Path) -> None
 @pytest.mark.usefixtures("root")
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGKILL])
 async def test_an_interrupted_or_killed_run_leaves_no_process_namespace_or_folder(
-    scratch: Path, how: signal.Signals
+    scratch: Path, how: signal.Signals, request: pytest.FixtureRequest
 ) -> None:
     steps = [{"at": 0.1, "do": "loss", "rate": 0.1}, {"at": 0.2, "do": "delay", "delay": 0.01}]
     process = await started(scratch, a_plan(*steps, nodes=3, seconds=60))
@@ -163,6 +164,8 @@ async def test_an_interrupted_or_killed_run_leaves_no_process_namespace_or_folde
     children = descendants_of(process.pid)
     inodes = {namespace_of(pid) for pid in [process.pid, *children]} - {namespace_of(os.getpid())}
     assert len(inodes) == 4, "three machines and their router"
+    for pid in [process.pid, *children]:  # or another test's namespace could get a freed number
+        request.addfinalizer(partial(os.close, os.open(f"/proc/{pid}/ns/net", os.O_RDONLY)))
     assert len(list((scratch / "tmp").iterdir())) == 1
 
     process.send_signal(how)

@@ -1,6 +1,7 @@
 # The project's entry points; `make help` lists them. The first target that needs .venv creates it from
 # constraints.txt. It is updated when that file or pyproject.toml changes. `make run` installs only
 # the agent's dependencies, about 40 MB; other targets add the tools for tests, plots and types.
+# Only `make test-system` adds the browser's driver.
 
 VENV   ?= .venv
 # The first of these that can create the environment is used. A distribution's Python is built with
@@ -11,6 +12,9 @@ PY      = $(if $(RUNS),$(VENV)/bin/python,$(PYTHON))
 PIP     = $(PY) -m pip install --disable-pip-version-check -c constraints.txt
 RUNS    = $(VENV)/.runs
 READY   = $(VENV)/.ready
+BROWSER = $(VENV)/.browser
+CACHED  = $(VENV)/.cached
+TESTS   = $(VENV)/bin/pytest -n 4 --dist worksteal
 DATACENTERS ?= 1
 SERVERS ?= 1
 KEEP   ?= .run
@@ -18,12 +22,12 @@ HTTP_PORT ?= 8500
 BENCH  ?= -n 10
 
 .DEFAULT_GOAL = help
-.PHONY: help run lint check test lowest newest bench simulate clean
+.PHONY: help run lint check test test-system lowest newest bench simulate clean
 
 help:  ## This list
 	@echo "usage: make TARGET"
-	@sed -n 's/^\([a-z]*\):.*## \(.*\)/  \1|\2/p' $(MAKEFILE_LIST) | while IFS='|' read -r name text; do \
-	  printf '  %-8s %s\n' $$name "$$text"; done
+	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  \1|\2/p' $(MAKEFILE_LIST) | while IFS='|' read -r name text; do \
+	  printf '  %-12s %s\n' $$name "$$text"; done
 	@echo "examples:"
 	@echo "  make run                    five agents on loopback, HTTP at 127.0.0.1:$(HTTP_PORT), until Ctrl-C"
 	@echo "  make run SERVERS=3          three servers on three etcd members, and two clients; needs etcd"
@@ -36,7 +40,8 @@ help:  ## This list
 	@echo "  make simulate SIMULATE='--nodes 30 --plan partition-and-heal'"
 	@echo "  make bench BENCH='-n 30 -figures event,burst -format json'"
 
-run simulate: export PYTHONDONTWRITEBYTECODE =
+# Without cached bytecode, every agent and every pytest process would compile the source again.
+run simulate test test-system $(CACHED): export PYTHONDONTWRITEBYTECODE =
 
 run: $(RUNS)  ## Start N agents on this machine, join them and follow them (EXIT=1: stop when shown; SERVERS=3; DATACENTERS=2)
 	@$(PY) -m simulations agents $(if $(N),-n $(N)) --datacenters $(DATACENTERS) --http-port $(HTTP_PORT) --servers $(SERVERS) --keep "$(KEEP)" $(if $(EXIT),--exit)
@@ -49,10 +54,12 @@ lint: $(READY)  ## Lint, formatting and types
 check: lint  ## Lint, types and the core's tests, in half a minute
 	$(VENV)/bin/pytest -q -n 2 tests/gossip/wire tests/gossip/swim tests/gossip/serf $(PYTEST)
 
-# Tests start hundreds of agents. With PYTHONDONTWRITEBYTECODE, each would compile the source again.
-test: lint  ## Lint, types and all tests
-	$(PY) -m compileall -q gossip agent simulations
-	$(VENV)/bin/pytest -n 4 --dist worksteal $(PYTEST)
+test: $(READY)  ## Lint, types and the tests that are quick and need nothing special
+	@$(MAKE) --no-print-directory -j 2 lint $(CACHED)
+	$(TESTS) --tier=quick $(PYTEST)
+
+test-system: $(BROWSER) $(CACHED)  ## All other tests: the slow ones, and those with peers, a browser or namespaces
+	$(TESTS) --tier=system $(PYTEST)
 
 lowest: $(READY)  ## Test with the lowest allowed versions of the dependencies
 	@$(PY) .ci/lowest.py
@@ -83,5 +90,16 @@ $(RUNS): pyproject.toml constraints.txt | $(VENV)/bin/pip
 
 $(READY): $(RUNS)
 	@echo "installing tools for tests, plots and types, once" >&2
-	@$(PIP) -e '.[dev]'
+	@$(PIP) -e '.[test]'
 	@touch $(READY)
+
+$(BROWSER): $(READY)
+	@echo "installing the browser's driver, once" >&2
+	@$(PIP) -e '.[dev]'
+	@touch $(BROWSER)
+
+# Compile once what each worker of pytest would compile at the same time. The real run reports errors.
+$(CACHED): | $(READY)
+	@$(PY) -m compileall -q gossip agent simulations
+	@$(VENV)/bin/pytest -q --collect-only >/dev/null || true
+	@touch $(CACHED)

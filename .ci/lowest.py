@@ -16,7 +16,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
 ENVIRONMENT = ROOT / ".venv-lowest"
-LEFT_OUT = {"matplotlib", "mypy", "numpy", "playwright", "py-consul", "pyyaml", "ruff", "uvicorn"}
+LEFT_OUT = {"matplotlib", "mypy", "numpy", "py-consul", "pyyaml", "ruff", "uvicorn"}
 """Packages that the selected tests do not need."""
 TESTS = (
     "tests/gossip/driver/test_cluster.py",
@@ -36,7 +36,7 @@ def lowest_versions() -> list[str]:
     extras = project["optional-dependencies"]
     found = [
         re.fullmatch(r"([\w-]+)>=([\w.]+)(?:,<[\w.]+)?", requirement)
-        for requirement in [*project["dependencies"], *extras["speed"], *extras["dev"]]
+        for requirement in [*project["dependencies"], *extras["speed"], *extras["test"]]
         if not requirement.startswith("gossip-agent[")
     ]
     return [f"{match[1]}=={match[2]}" for match in found if match and match[1] not in LEFT_OUT]

@@ -8,6 +8,8 @@ from hypothesis import HealthCheck, settings
 
 from tests.support.loopback_only import OWN_NETWORK, loopback_guard, loopback_only  # noqa: F401
 
+pytest_plugins = ["tests.support.tiers"]
+
 REQUIRED = os.environ.get("INTEROP") == "required"
 
 # The deadline and this check measure real time, so they fail at random on a busy machine.

@@ -39,15 +39,16 @@ def query(data: bytes) -> bool:
 ENTRIES = [*targets(), Target("query", QUERIES, query)]
 
 
+@pytest.mark.parametrize("inputs", [3_000, pytest.param(INPUTS, marks=pytest.mark.slow)])
 @pytest.mark.parametrize(
     "target", ENTRIES, ids=[f"f{rule}_{target.name}" for rule, target in enumerate(ENTRIES, 1)]
 )
-def test_g03_no_input_causes_an_exception_stall_or_memory_growth(target: Target) -> None:
-    report = fuzz(target, INPUTS)
+def test_g03_no_input_causes_an_exception_stall_or_memory_growth(target: Target, inputs) -> None:
+    report = fuzz(target, inputs)
 
     assert report.findings == []
-    assert report.inputs == INPUTS
-    assert INPUTS // 10 < report.refused < INPUTS, "all refused, or none: nothing was tried"
+    assert report.inputs == inputs
+    assert inputs // 10 < report.refused < inputs, "all refused, or none: nothing was tried"
 
 
 @pytest.mark.parametrize("target", ENTRIES, ids=lambda target: target.name)

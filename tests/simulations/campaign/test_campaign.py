@@ -43,6 +43,15 @@ def test_g01_twenty_pools_keep_every_invariant_and_recover_from_faults(
     assert any({"E2", "L1", "L3", "L4", "L5", "L7", "L8", "L9"} <= r.times.keys() for r in results)
 
 
+@pytest.mark.parametrize("seed", [20, 21, 22, 23])
+def test_g01_a_pool_keeps_every_invariant_for_a_minute(seed):
+    """The quick tier's sample."""
+    result = run_seed(seed, 1.0)
+
+    assert result.violations == [], result.replay
+    assert result.node_seconds > 60
+
+
 @pytest.mark.parametrize("bug", PLANTED, ids=lambda bug: bug.name)
 def test_g02_every_planted_bug_is_caught(bug: Planted) -> None:
     seeds, violation = hunt(bug, seeds=10)

@@ -1,0 +1,73 @@
+"""Each test is in one tier, and the quick one takes none that needs something special."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests import ROOT
+
+TIERS = """
+import pytest
+
+def test_quick(): ...
+
+@pytest.mark.slow
+def test_slow(): ...
+
+@pytest.mark.system
+def test_system(): ...
+
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+def test_loops(loop): ...
+"""
+UNMARKED = """
+import ctypes, subprocess
+import pytest
+from tests.support.prerequisites import require, require_namespaces
+
+@pytest.fixture(scope="module")
+def peer(): require("serf")
+
+def test_asks_for_a_peer(peer): ...
+def test_asks_for_a_namespace(): require_namespaces()
+def test_starts_a_peer(): subprocess.run(["/nowhere/consul"])
+def test_makes_a_namespace(): ctypes.CDLL(None).unshare
+
+@pytest.mark.system
+def test_marked(): ctypes.CDLL(None).unshare
+"""
+
+
+def lines_of(tests, folder, *options):
+    (folder / "test_some.py").write_text(tests)
+    changed = {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "COLUMNS": "200"}
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", "-q", "-p", "tests.conftest", *options],
+        cwd=folder, env=os.environ | changed, capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    return done.stdout.splitlines()
+
+
+@pytest.mark.parametrize(
+    ("options", "passed", "last"),
+    [
+        ("--tier=quick -p xdist.plugin -n 1", 2, "3 more tests are left to `make test-system`."),
+        ("--tier=system", 3, "2 more tests are left to `make test`."),
+    ],
+)
+def test_a_tier_runs_its_tests_and_counts_the_others(options, passed, last, tmp_path):
+    lines = lines_of(TIERS, tmp_path, *options.split())
+
+    assert lines[-2].startswith(f"{passed} passed")
+    assert lines[-1] == last
+
+
+def test_a_test_that_needs_something_special_fails_without_the_marker(tmp_path):
+    lines = lines_of(UNMARKED, tmp_path, "--tier=quick", "-rfE")
+
+    refused = [line for line in lines if line.startswith(("FAILED", "ERROR"))]
+    assert len(refused) == 4
+    assert all(line.endswith("so mark it with pytest.mark.system") for line in refused)
+    assert lines[-1].startswith("1 more test")

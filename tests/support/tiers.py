@@ -1,0 +1,89 @@
+"""Divides the tests between ``make test`` (``--tier=quick``) and ``make test-system``.
+
+A test is in the system tier if it is marked `system` or `slow`, or runs on uvloop. Without
+``--tier``, pytest runs both tiers.
+
+A test that uses a peer, a browser, root or a namespace fails unless it is marked `system`. It fails
+on every machine, so its author notices it, and not a user who lacks these.
+"""
+
+import os
+import sys
+from pathlib import Path
+
+import pytest
+
+SPECIAL_PROGRAMS = {
+    *("chromium", "chromium-headless-shell", "consul", "dig", "dnsmasq", "etcd", "node"),
+    *("prometheus", "promtool", "serf"),
+    *("ip", "mount", "nft", "nsenter", "sudo", "unshare"),
+}
+_COMMANDS = {"quick": "make test", "system": "make test-system"}
+_LEFT = pytest.StashKey[int]()
+_running = []
+"""The test that is being set up, called or torn down."""
+
+
+def system_only(what):
+    """Fail the current test unless it is marked `system`. `what` names the thing that it needs."""
+    if _running and not _running[-1].get_closest_marker("system"):
+        pytest.fail(f"this test needs {what}, so mark it with pytest.mark.system", pytrace=False)
+
+
+def _audit(event, arguments):
+    """Notice tests that use something special without asking for it first."""
+    if event == "subprocess.Popen":
+        if (name := Path(os.fsdecode(arguments[0])).name) in SPECIAL_PROGRAMS:
+            system_only(f"the program {name}")
+    elif event == "ctypes.dlsym" and arguments[1] in {"unshare", "setns"}:
+        system_only("a namespace")
+
+
+def _tier(item):
+    special = any(mark.name in {"system", "slow", "as_root"} for mark in item.iter_markers())
+    on_uvloop = hasattr(item, "callspec") and "uvloop" in item.callspec.id.split("-")
+    return "system" if special or on_uvloop else "quick"
+
+
+def pytest_addoption(parser):
+    parser.addoption("--tier", choices=list(_COMMANDS), help="run only the tests of this tier")
+
+
+def pytest_configure(config):
+    config.addinivalue_line("markers", "system: needs a peer, a browser, root or a namespace")
+    config.addinivalue_line("markers", "slow: takes more than about a second")
+    sys.addaudithook(_audit)
+
+
+@pytest.hookimpl(trylast=True)  # after -k, so that the count is of the tests that were asked for
+def pytest_collection_modifyitems(config, items):
+    if tier := config.getoption("tier"):
+        left = [item for item in items if _tier(item) != tier]
+        items[:] = [item for item in items if _tier(item) == tier]
+        config.hook.pytest_deselected(items=left)
+        config.stash[_LEFT] = len(left)
+        if hasattr(config, "workeroutput"):  # with xdist, only the workers collect
+            config.workeroutput["left"] = len(left)
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(node):
+    if "left" in getattr(node, "workeroutput", {}):
+        node.config.stash[_LEFT] = node.workeroutput["left"]
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item):
+    _running.append(item)
+    try:
+        return (yield)
+    finally:
+        _running.pop()
+
+
+def pytest_unconfigure(config):
+    """Name the other command in the last line, below pytest's own summary."""
+    reporter = config.pluginmanager.get_plugin("terminalreporter")
+    if reporter and _LEFT in config.stash and not hasattr(config, "workeroutput"):
+        other = next(text for tier, text in _COMMANDS.items() if tier != config.getoption("tier"))
+        reporter.write_line(f"{config.stash[_LEFT]:,} more tests are left to `{other}`.")

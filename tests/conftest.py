@@ -7,6 +7,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.support.loopback_only import OWN_NETWORK, loopback_guard, loopback_only  # noqa: F401
+from tests.support.loops import pytest_generate_tests  # noqa: F401
 
 REQUIRED = os.environ.get("INTEROP") == "required"
 

@@ -23,11 +23,13 @@ from agent.logs.lines import Value
 from gossip.errors import CursorError
 from gossip.serf.event_log.entries import check_cursor
 from gossip.system.files import make_private_folder
-from gossip.system.worker import Worker
+from gossip.system.machine import machine_of
 
 if TYPE_CHECKING:
     from collections.abc import Collection
     from pathlib import Path
+
+    from gossip.system.worker import Worker
 
 __all__ = ["Cursor", "Cursors", "Place"]
 
@@ -203,7 +205,7 @@ class Cursors:
 
     def _add(self, name: str, place: Place | None) -> Cursor:
         if self._folder is not None and self._worker is None:
-            self._worker = Worker("cursors")
+            self._worker = machine_of().worker("cursors")
         self._cursors[name] = Cursor(self._folder and self._folder / name, self._worker, place)
         return self._cursors[name]
 

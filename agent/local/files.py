@@ -36,15 +36,16 @@ from agent.model.definitions import (
 from agent.model.registrations import service_fields
 from gossip.errors import GossipError
 from gossip.system.files import remove_private, write_private
+from gossip.system.machine import machine_of
 from gossip.system.ownership import problem_with
 from gossip.system.tasks import Tasks
-from gossip.system.worker import Worker
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from agent.model.definitions import CheckDefinition, ServiceDefinition
     from agent.model.entries import Status
+    from gossip.system.worker import Worker
 
 __all__ = ["Folder", "LocalFiles", "SavedStatus", "Stored", "check_data", "service_data"]
 
@@ -279,7 +280,7 @@ class LocalFiles:
     async def _write_in_thread(self, batch: Mapping[Key, bytes | None]) -> dict[Key, str]:
         """Attempt every write on the worker thread, and return the errors."""
         if self._worker is None:
-            self._worker = Worker("local-files")
+            self._worker = machine_of().worker("local-files")
         errors: dict[Key, str] = {}
         done = asyncio.Event()
 

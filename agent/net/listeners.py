@@ -7,7 +7,8 @@ import os
 import socket
 from typing import TYPE_CHECKING
 
-from gossip.system.sockets import ACCEPTS, bound_socket
+from gossip.system.machine import machine_of
+from gossip.system.sockets import ACCEPTS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -28,7 +29,7 @@ def listen_tcp(ip: str, port: int, *, v6_only: bool = False) -> socket.socket:
     Raises:
         OSError: binding failed. The message names the address.
     """
-    sock = bound_socket(socket.SOCK_STREAM, ip, port, v6_only=v6_only)
+    sock = machine_of().bind(socket.SOCK_STREAM, ip, port, v6_only=v6_only)
     try:
         sock.listen(BACKLOG)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER)

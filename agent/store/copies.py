@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
 from agent.store.catalog_file import INDEX_GAP, check, remove_leftovers, replacing
-from gossip.system.worker import Worker
+from gossip.system.machine import machine_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -85,7 +85,7 @@ class Copies:
         self._index = index
         self._checkpoint = checkpoint
         self._is_failing = False
-        self._worker = Worker("catalog-copies")
+        self._worker = machine_of().worker("catalog-copies")
         self._worker.submit(self._look, lambda _: None)
         self._task = asyncio.create_task(self._run())
 

@@ -43,9 +43,11 @@ class Machine:
         """Return a random 12-byte nonce."""
         return os.urandom(12)
 
-    def bind(self, kind: socket.SocketKind, ip: str, port: int) -> socket.socket:
+    def bind(
+        self, kind: socket.SocketKind, ip: str, port: int, *, v6_only: bool = False
+    ) -> socket.socket:
         """A bound socket, as `gossip.system.sockets.bound_socket` makes it."""
-        return bound_socket(kind, ip, port)
+        return bound_socket(kind, ip, port, v6_only=v6_only)
 
     async def connect(
         self, ip: str, port: int
@@ -78,11 +80,11 @@ class SimulatesMachines(Protocol):
     """An event loop under which every cluster has a machine of its own."""
 
     def machine(self, name: str) -> Machine:
-        """The machine for the member of this name, which is about to start."""
+        """The machine for the member of this name, which is about to start, or the caller's for ""."""
         ...
 
 
-def machine_of(name: str) -> Machine:
-    """Return the machine for a member: a simulated one if the running loop provides it."""
+def machine_of(name: str = "") -> Machine:
+    """Return a member's machine, or the caller's: a simulated one if the running loop provides it."""
     loop = asyncio.get_running_loop()
     return loop.machine(name) if isinstance(loop, SimulatesMachines) else Machine()

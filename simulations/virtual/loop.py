@@ -142,7 +142,7 @@ class VirtualLoop(SocketMethods):
 
     def machine(self, name: str) -> VirtualMachine:
         """Return the current machine or, outside `on_machine`, the one called `name`."""
-        return _machine.get() or self.machine_called(name)
+        return (_machine.get() or self.machine_called(name)) if name else self.here()
 
     def machine_called(self, name: str) -> VirtualMachine:
         """The machine of this name, made if there is none."""

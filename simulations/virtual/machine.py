@@ -164,12 +164,15 @@ class VirtualMachine(Machine):
         """Twelve bytes that follow from the seed."""
         return self._rng.randbytes(12)
 
-    def bind(self, kind: socket.SocketKind, ip: str, port: int) -> socket.socket:
+    def bind(
+        self, kind: socket.SocketKind, ip: str, port: int, *, v6_only: bool = False
+    ) -> socket.socket:
         """A socket on the simulated network; port 0 chooses a free one.
 
         Raises:
             OSError: the address is taken.
         """
+        del v6_only  # a wildcard stands for one address
         wires = self._loop.wires
         host = self.ip if ip in WILDCARDS else ip.partition("%")[0]
         if port == 0:

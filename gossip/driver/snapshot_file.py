@@ -20,7 +20,7 @@ from gossip.driver.history import JoinHistory
 from gossip.serf.snapshot import OPENED, Snapshot
 from gossip.swim.meter import Meter
 from gossip.system.locked_file import LockedFile
-from gossip.system.machine import Machine
+from gossip.system.machine import machine_of
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from pathlib import Path
     from typing import Self
 
+    from gossip.system.machine import Machine
     from gossip.system.worker import Worker
 
 __all__ = ["SnapshotWriter"]
@@ -121,7 +122,7 @@ class SnapshotWriter:
                 "snapshot %s is damaged: events may repeat or be missed, and a join may be needed",
                 path,
             )
-        return cls(file, snapshot, history, stats, (machine or Machine()).worker("snapshot"))
+        return cls(file, snapshot, history, stats, (machine or machine_of()).worker("snapshot"))
 
     def look(self) -> None:
         """Schedule a write if there are unsaved changes."""

@@ -14,8 +14,8 @@ from tests.support.forwarding import join
 pytestmark = pytest.mark.virtual_time
 
 
-async def test_a_server_expires_a_session_and_copies_its_catalog_without_threads(leader):
-    threads, started = set(threading.enumerate()), time.monotonic()
+async def test_a_server_expires_a_session_and_copies_its_catalog(leader):
+    started = time.monotonic()
     async with running("web") as web:
         await join(web, leader)
         await web.put("/v1/agent/service/register", b'{"Name": "db"}')
@@ -30,9 +30,13 @@ async def test_a_server_expires_a_session_and_copies_its_catalog_without_threads
 
     await asyncio.sleep(started + INTERVAL + 0.1 - time.monotonic())
     assert leader.store.engine.copies.copied >= leader.store.keys.get("lock").modify_index
-    assert set(threading.enumerate()) <= threads
 
 
 async def test_a_real_socket_is_refused(one):
     with socket.socket() as real, pytest.raises(OSError, match="is simulated"):
         real.connect(("127.0.0.1", one.port))
+
+
+async def test_a_real_thread_is_refused():
+    with pytest.raises(pytest.fail.Exception, match="would not wait for the thread"):
+        threading.Thread().start()

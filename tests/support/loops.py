@@ -5,6 +5,7 @@ In any folder, a test with the marker `virtual_time` runs in virtual time instea
 """
 
 import asyncio
+import threading
 import time
 from types import SimpleNamespace
 
@@ -28,8 +29,12 @@ class _FreshPorts(Wires):
         return super().is_free(address, kind) and (kind is not None or address not in self.used)
 
 
+def _refuse_thread(thread):
+    pytest.fail(f"virtual time would not wait for the thread {thread.name}")
+
+
 class _LoopbackLoop(VirtualLoop):
-    """Virtual time for tests that use loopback. It refuses real sockets there."""
+    """Virtual time for tests that use loopback. It refuses real sockets there, and threads."""
 
     def __init__(self):
         super().__init__()
@@ -41,6 +46,7 @@ class _LoopbackLoop(VirtualLoop):
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(time, "monotonic", self.time)
             patch.setattr(clock, "time", SimpleNamespace(clock_gettime=lambda _: self.time()))
+            patch.setattr(threading.Thread, "start", _refuse_thread)
             super().run_forever()
 
 

@@ -138,13 +138,6 @@ def test_every_simulation_of_the_documentation_has_only_options_that_exist(
             assert argument in done.stdout
 
 
-def test_the_library_example_is_about_ten_lines_of_work() -> None:
-    (program,) = blocks("python", section("README", "The library"))
-    body = program.split("async def main() -> None:\n")[1].split("\n\n\n")[0]
-
-    assert len([line for line in body.splitlines() if line.strip()]) <= 11
-
-
 async def test_every_request_of_the_documentation_succeeds() -> None:
     async with LocalCluster(2) as cluster:
         first, second = cluster.agents

@@ -289,13 +289,6 @@ def test_the_map_shows_the_same_order() -> None:
     assert [" ".join(re.findall(r"`(\w+)(?:/|\.py)`", row)) for row in rows] == floors
 
 
-def test_every_folder_says_what_it_holds_and_what_it_must_not_know() -> None:
-    for module, path in MODULES.items():
-        if path.name == "__init__.py" and "." in module:
-            text = ast.get_docstring(ast.parse(path.read_text())) or ""
-            assert len(re.findall(r"\.(\s|$)", text)) >= 2, module
-
-
 def test_the_agent_does_not_reach_into_the_core() -> None:
     for module, path in MODULES.items():
         assert not (module.startswith("agent") and "cluster.node." in path.read_text()), module

@@ -246,22 +246,32 @@ def test_environment_values_are_stripped(
 
 
 @pytest.mark.parametrize(
-    "argv",
+    ("command", "sent"),
     [
-        ["event", "x", "-node={}"],
-        ["events", "-name={}"],
-        ["catalog", "nodes", "-near={}"],
-        ["catalog", "nodes", "-node-meta={}=a"],
-        ["maint", "-enable", "-reason={}"],
-        ["query", "x", "-tag=a={}"],
+        ("events -name={}", "/v1/event/list name {}"),
+        ("catalog nodes -near={}", "/v1/catalog/nodes near {}"),
+        ("catalog nodes -node-meta={}=a", "/v1/catalog/nodes node-meta {}:a"),
+        ("maint -enable -reason={}", "/v1/agent/maintenance reason {}"),
+        ("query x -tag=a={}", "/v1/agent/query/x tag a={}"),
     ],
-    ids=" ".join,
 )
-def test_invalid_utf8_arguments_cause_no_traceback(
-    fake: FakeAgent, gossip: Any, argv: list[str]
-) -> None:
-    for text in ("w\udcff", "\udced\udca0\udc80"):
-        gossip(*(argument.format(text) for argument in argv))
+@pytest.mark.parametrize("data", [b"w\xff", b"\xed\xa0\x80"])
+def test_invalid_utf8_arguments_reach_the_agent(fake, gossip, command, sent, data):
+    path, key, value = sent.format(data.decode(errors="replace")).split()
+    fake.answer(path, Answer.of({"Replies": []} if "query" in path else [], index=1))
+
+    code, _, err = gossip(*command.format(data.decode(errors="surrogateescape")).split())
+
+    assert code == 0, err
+    (request,) = fake.requests
+    assert (request.path, request.query[key]) == (path, value)
+
+
+def test_an_event_filter_with_invalid_utf8_is_refused(fake: FakeAgent, gossip: Any) -> None:
+    code, out, err = gossip("event", "x", "-node=w\udcff")
+
+    assert (code, out, fake.requests) == (1, "", [])
+    assert err == "Failed to compile node filter regexp: error parsing regexp: invalid UTF-8\n"
 
 
 def test_a_reload_that_fails_shows_every_mistake(fake: FakeAgent, gossip: Any) -> None:

@@ -15,7 +15,7 @@ from simulations.local.http_requests import HttpError
 from simulations.local.wait import eventually
 from simulations.peers import find_peer
 from tests.interop.test_cli import run
-from tests.support.agents import WAN, TestAgent, running
+from tests.support.agents import HASTY, WAN, TestAgent, running
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
@@ -150,7 +150,7 @@ async def test_a_leave_is_seen_as_left_and_a_death_as_failed(start_consul: Any, 
 async def test_a_genuine_server_that_leaves_or_dies_is_seen_by_ours(start_consul: Any) -> None:
     leaves = await start_consul("leaves", arguments=[HURRY])
     dies = await start_consul("dies", datacenter="dc3", arguments=[HURRY])
-    async with ours() as agent:
+    async with ours(pool=HASTY) as agent:
         for genuine in (leaves, dies):
             assert await we_join(agent, address(genuine, wan=True), wan=True) == ""
         everybody = {"leaves.dc1": ALIVE, "dies.dc3": ALIVE, "ours.dc2": ALIVE}

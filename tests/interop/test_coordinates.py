@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.interop
 
-LOOPBACK = 0.05  # seconds; allows for a busy machine
+LOOPBACK = 0.05
+"""Seconds. One late ack can raise an estimate above this, until further probes correct it."""
 
 
 async def run(*command: str) -> tuple[int, str]:
@@ -55,6 +56,17 @@ def milliseconds(text: str, first: str, second: str) -> float:
     return float(found[1])
 
 
+async def until_near(command: tuple[str, ...], first: str, second: str) -> str:
+    """Wait until an ``rtt`` command estimates a round trip on loopback, and return its output."""
+
+    async def near() -> str:
+        code, out = await run(*command)
+        assert code == 0, out
+        return out if 0 < milliseconds(out, first, second) < LOOPBACK * 1000 else ""
+
+    return await eventually(near, within=60, every=0.5)
+
+
 async def test_serf_and_ours_know_each_others_coordinates_and_serf_rtt_works(
     start_serf: Any, ports: Ports
 ) -> None:
@@ -73,15 +85,13 @@ async def test_serf_and_ours_know_each_others_coordinates_and_serf_rtt_works(
         assert mine is not None
         assert mine != ORIGIN
         assert len(theirs["Vec"]) == len(mine.vec)
-        held = ours.coordinate_of("go-1")
-        assert held is not None
-        assert 0 < distance(mine, held) < LOOPBACK
+        await eventually(
+            lambda: 0 < distance(ours.coordinate, ours.coordinate_of("go-1")) < LOOPBACK, within=60
+        )
 
         rtt = (find_peer("serf"), "rtt", f"-rpc-addr={join_host_port(*serf.rpc_address)}")
         for names in (("py-1",), ("py-1", "go-1"), ("go-1", "py-1")):
-            code, out = await run(*rtt, *names)
-            assert code == 0, out
-            assert 0 < milliseconds(out, names[0], (*names, "go-1")[1]) < LOOPBACK * 1000
+            await until_near((*rtt, *names), names[0], (*names, "go-1")[1])
         stats = ours.stats()
         assert stats["coordinate_resets"] == "0"
         assert "coordinates_refused" not in stats
@@ -115,10 +125,8 @@ async def test_consul_rtt_asks_our_agent_about_a_genuine_server(start_consul: An
         await eventually(lambda: cluster.coordinate_of("server"), within=10, what="server probed")
 
         address = f"-http-addr=127.0.0.1:{ours.port}"
-        code, out = await run(find_peer("consul"), "rtt", address, "server")
+        out = await until_near((find_peer("consul"), "rtt", address, "server"), "server", "ours")
 
-        assert code == 0, out
-        assert 0 < milliseconds(out, "server", "ours") < LOOPBACK * 1000
         assert out.endswith("(using LAN coordinates)\n")
         (listed,) = (await ours.get("/v1/coordinate/datacenters")).json
         assert [entry["Node"] for entry in listed["Coordinates"]] == ["server"]

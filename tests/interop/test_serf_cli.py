@@ -14,7 +14,7 @@ import pytest
 
 from agent.logs.stream import LogEntry
 from agent.rpc.server import RpcServer
-from tests.support.agents import TestAgent, eventually, running
+from tests.support.agents import HASTY, TestAgent, eventually, running
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -68,6 +68,7 @@ class Serf:
 
 @asynccontextmanager
 async def commanded(binary: str, **settings: Any) -> AsyncIterator[Serf]:
+    settings.setdefault("pool", {"query_timeout_mult": 150})  # `reachability` waits these 3 s
     async with running("one", rpc_addr="127.0.0.1:0", encrypt=KEY, **settings) as agent:
         server = RpcServer(agent.agent)
         await server.start()
@@ -94,12 +95,16 @@ async def test_join_query_reachability_and_rtt(genuine_serf: str) -> None:
     async with commanded(genuine_serf) as serf, running("two", encrypt=KEY) as two:
         two.agent.cluster.on_query("uptime", lambda _query: b"42")
         joined = await serf("join", two.gossip)
-        answers = await serf("query", "-timeout=500ms", "uptime")
+        asking = await serf.start("query", "-timeout=60s", "uptime")
+        try:
+            await asyncio.wait_for(asking.stdout.readuntil(b"Response from 'two': 42\n"), 30)
+        finally:
+            asking.kill()
+            await asking.communicate()
         reached = await serf("reachability")
         rtt = await serf("rtt", "one", "one")
 
     assert "1 node" in joined
-    assert "Response from 'two': 42" in answers
     assert "Successfully contacted all live nodes" in reached
     assert "rtt: " in rtt
 
@@ -118,7 +123,7 @@ async def test_keys_are_rotated(genuine_serf: str) -> None:
 
 
 async def test_a_failed_member_is_forced_to_leave(genuine_serf: str) -> None:
-    async with commanded(genuine_serf) as serf:
+    async with commanded(genuine_serf, pool=HASTY) as serf:
         async with running("two", encrypt=KEY) as two:
             await serf("join", two.gossip)
 

@@ -26,7 +26,6 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 expect.set_options(timeout=45_000)
 
 AXE = ROOT / "tests/clients/node_modules/axe-core/axe.min.js"
-PATIENT = {"suspicion_mult": 100}
 OVERFLOWS = "document.documentElement.scrollWidth > innerWidth"
 
 
@@ -77,7 +76,7 @@ async def enter(page, selector, text):
 @asynccontextmanager
 async def handling(name, command):
     """An agent that runs a command for each user event."""
-    async with running(name, pool=PATIENT, event_handlers=(f"user={command}",)) as one:
+    async with running(name, event_handlers=(f"user={command}",)) as one:
         watches = Watches(one.http.ask, one.agent.user_events)
         try:
             await watches.open()
@@ -174,7 +173,7 @@ async def test_receipts_are_counted_and_then_listed_with_the_failure_first(page,
     async with (
         handling("one", "true") as agent,
         handling(hostile, slow) as failing,
-        running("__proto__", pool=PATIENT) as idle,
+        running("__proto__") as idle,
     ):
         await join(agent, failing, idle)
         await open_events(page, url_of(agent))
@@ -224,7 +223,7 @@ async def test_a_failure_at_a_member_that_the_token_may_not_read_is_reported(pag
     rules = 'agent "" { policy = "read" } node "one" { policy = "read" }'
     token = {"ID": "secret", "Rules": rules + ' event "" { policy = "write" }'}
     async with (
-        running(bootstrap=True, pool=PATIENT, **SERVER, **acl) as agent,
+        running(bootstrap=True, **SERVER, **acl) as agent,
         handling("concealed", "false") as other,
     ):
         await join(other, agent)
@@ -280,8 +279,8 @@ async def test_with_acls_the_page_asks_for_a_token_and_shows_what_it_may_read(pa
     acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "root"}
     rules = 'agent "" { policy = "read" } node "one" { policy = "read" }'
     async with (
-        running(bootstrap=True, pool=PATIENT, **SERVER, **acl) as agent,
-        running("concealed", pool=PATIENT) as other,
+        running(bootstrap=True, **SERVER, **acl) as agent,
+        running("concealed") as other,
     ):
         await other.put(f"/v1/agent/join/{agent.gossip}")
         token = json.dumps({"ID": "secret", "Rules": rules}).encode()

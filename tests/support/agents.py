@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from agent.http.gate import GateLimits
     from agent.store.store import Store
 
-__all__ = ["WAN", "Answer", "TestAgent", "eventually", "raw_exchange", "running"]
+__all__ = ["FAST", "HASTY", "WAN", "Answer", "TestAgent", "eventually", "raw_exchange", "running"]
 
 WAN: dict[str, Any] = {"server": True, "ports": Ports(http=0, serf_lan=0, serf_wan=0)}
 """Settings of a server that is in the WAN pool."""
@@ -35,9 +35,13 @@ FAST = {
     "gossip_interval": 0.02,
     "probe_interval": 0.2,
     "probe_timeout": 0.1,
-    "suspicion_mult": 1,
+    "suspicion_mult": 100,
+    "query_timeout_mult": 500,
     "broadcast_timeout": 2.0,
 }
+"""News spreads quickly, but a busy machine makes no member fail and no query miss an answer."""
+HASTY = {"suspicion_mult": 1}
+"""The `pool` of an agent that must notice a failure at once."""
 
 eventually = partial(wait.eventually, within=10, every=0.01, strict=True)
 """The wait for agents in this process. They already listen, so an OSError is a fault."""

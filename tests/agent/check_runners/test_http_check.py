@@ -206,6 +206,7 @@ async def test_the_status_decides_however_sloppy_the_rest_is(data: bytes, output
         assert found.output.partition(" Output: ")[2] == output
 
 
+@pytest.mark.virtual_time
 async def test_the_status_decides_though_the_body_never_ends() -> None:
     async with site(slow=b"HTTP/1.1 200 OK\r\n\r\nmore to come") as web:
         found = await ask(f"{web.url}slow", within=0.3)

@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack
 import pytest
 
 from gossip import Cluster, Config
-from tests.support.agents import FAST, eventually, running
+from tests.support.agents import FAST, HASTY, eventually, running
 from tests.support.dig import instance, register, serving
 from tests.support.forwarding import KEY, encrypted, join, join_wan, server
 from tests.support.tls import PROVED, Certificates
@@ -126,7 +126,7 @@ async def test_answers_are_trimmed_to_what_the_client_takes(ask):
 
 async def test_members_are_found_in_a_pool_without_servers():
     config = Config.lan("Plain", bind="127.0.0.1", port=0, tags={"Role": "web"}, **FAST)
-    async with running("client") as client, serving(client) as ask:
+    async with running("client", pool=HASTY) as client, serving(client) as ask:
         async with Cluster(config) as plain:
             await plain.join([client.gossip])
             await eventually(lambda: client.agent.cluster.member("Plain"))
@@ -144,11 +144,17 @@ async def test_members_are_found_in_a_pool_without_servers():
 
 
 async def test_answers_outlive_the_server_without_the_nodes_that_are_gone():
-    async with running("client") as client, serving(client) as ask, AsyncExitStack() as stack:
+    async with (
+        running("client", pool=HASTY) as client,
+        serving(client) as ask,
+        AsyncExitStack() as stack,
+    ):
         stops = {
             name: await stack.enter_async_context(AsyncExitStack()) for name in ("one", "a", "b")
         }
-        one = await stops["one"].enter_async_context(server("one", "dc1", bootstrap=True))
+        one = await stops["one"].enter_async_context(
+            server("one", "dc1", bootstrap=True, pool=HASTY)
+        )
         await join(client, one)
         for port, name in enumerate("ab", 1):
             member = await stops[name].enter_async_context(running(name))

@@ -91,6 +91,7 @@ async def rig(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Rig]:
     await rig.close()
 
 
+@pytest.mark.virtual_time
 async def test_members_are_shown_together_after_a_quiet_second(rig: Rig) -> None:
     await rig.publish(MemberJoined(ANN))
     early = await rig.pass_on(QUIET * 0.9)
@@ -101,6 +102,7 @@ async def test_members_are_shown_together_after_a_quiet_second(rig: Rig) -> None
     assert await rig.pass_on(QUIET * 0.2) == [MemberChange(MemberJoined, (ANN, BOB))]
 
 
+@pytest.mark.virtual_time
 async def test_continuous_member_changes_are_flushed_after_three_seconds(rig: Rig) -> None:
     shown = []
     for _ in range(5):
@@ -111,6 +113,7 @@ async def test_continuous_member_changes_are_flushed_after_three_seconds(rig: Ri
     assert shown == [[], [], [], [change], []]
 
 
+@pytest.mark.virtual_time
 async def test_member_changes_do_not_delay_user_events(rig: Rig) -> None:
     await rig.publish(user(1, coalesce=True), user(2, coalesce=True), MemberJoined(ANN))
     await rig.pass_on(QUIET * 0.9)

@@ -4,10 +4,12 @@ import asyncio
 import uuid
 from unittest.mock import Mock
 
+import pytest
+
 from agent.events.recent import UserEvent
 from gossip import consul_events
 from gossip.consul_events import EVENT_PREFIX, encode_event
-from tests.support.agents import eventually, running
+from tests.support.agents import HASTY, eventually, running
 from tests.support.event_logs import miss, receive_plain
 
 
@@ -15,8 +17,9 @@ def ltimes(agent):
     return [event.ltime for event in agent.agent.events.recent()]
 
 
+@pytest.mark.virtual_time
 async def test_a_restart_lists_only_the_newest_of_what_it_caught_up(tmp_path):
-    async with running("one") as one:
+    async with running("one", pool=HASTY) as one:
         async with running("two", data_dir=str(tmp_path)) as two:
             await two.agent.join(one.gossip)
             await one.agent.user_events.sender.fire("before")

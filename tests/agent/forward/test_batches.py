@@ -24,7 +24,7 @@ WRITE = encode_request(Request("PUT", "/v1/kv/k", {}, b"", 1))
 async def pair(folder, blocked=(), **settings):
     """Yield the leader, a follower, and a spy on the follower's posts."""
     async with etcd_cluster(folder) as etcd:
-        settings |= {"store": etcd.url(), "pool": {"suspicion_mult": 10}}
+        settings |= {"store": etcd.url()}
         async with server("a", "dc1", http_config={"block_endpoints": blocked}, **settings) as a:
             await eventually(lambda: a.agent.leads)
             async with server("b", "dc1", **settings) as b:

@@ -246,6 +246,7 @@ async def test_an_answer_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
         assert answer.text.endswith("the answer exceeds the limit of 1000 bytes")
 
 
+@pytest.mark.virtual_time
 async def test_a_request_has_a_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agent.http.dispatcher.FORWARD_TIMEOUT", 0.2)
     ended = asyncio.Event()
@@ -260,9 +261,11 @@ async def test_a_request_has_a_deadline(monkeypatch: pytest.MonkeyPatch) -> None
     async with server("one", "dc1") as one, running("web") as web:
         await join(web, one)
         serve(slow, one, web)
+        started = asyncio.get_running_loop().time()
         answer = await web.get("/x")
+        assert asyncio.get_running_loop().time() - started == pytest.approx(0.2, abs=0.005)
         assert (answer.status, answer.text) == (500, "rpc error making call: no answer in time")
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(0.005):
             await ended.wait()
 
 
@@ -304,6 +307,7 @@ async def test_a_forwarded_blocking_query_waits_at_the_server_and_returns() -> N
         assert (answer.json, answer.index) == ("7", 8)
 
 
+@pytest.mark.virtual_time
 async def test_the_wait_of_a_blocking_query_extends_the_deadline(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from agent.forward.messages import Answer
 from agent.http.query import parse_parameters
-from tests.support.agents import eventually, running
+from tests.support.agents import HASTY, eventually, running
 from tests.support.forwarding import join, server
 
 if TYPE_CHECKING:
@@ -19,6 +19,7 @@ pytestmark = pytest.mark.usefixtures("no_sync")
 
 
 @pytest.mark.parametrize("change", ["failed", "replaced"])
+@pytest.mark.virtual_time
 async def test_only_reads_and_renewals_move_to_another_server(change: str) -> None:
     held: list[Call] = []
     served: list[Call] = []
@@ -36,7 +37,7 @@ async def test_only_reads_and_renewals_move_to_another_server(change: str) -> No
     async with (
         server("old", "dc1", bootstrap=True) as old,
         server("new", "dc1") as new,
-        running("web") as web,
+        running("web", pool=HASTY) as web,
     ):
         old.listener.dispatcher.dispatch, new.listener.dispatcher.dispatch = hang, answer
         await join(new, old)

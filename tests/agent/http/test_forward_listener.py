@@ -269,6 +269,7 @@ async def test_strangers_cannot_use_the_slots_reserved_for_members() -> None:
 
 
 @pytest.mark.parametrize("length", [None, 2**40])
+@pytest.mark.virtual_time
 async def test_an_envelope_needs_a_content_length(length: int | None) -> None:
     header = "Transfer-Encoding: chunked" if length is None else f"Content-Length: {length}"
     async with server("one", "dc1", KEY) as one:

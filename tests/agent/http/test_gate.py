@@ -11,6 +11,7 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
+from unittest.mock import create_autospec
 
 import pytest
 
@@ -18,10 +19,11 @@ from agent.config.schema import Ports
 from agent.http import listener
 from agent.http.access import OPEN
 from agent.http.endpoint import Call, Methods, Reply, Route
-from agent.http.gate import GateLimits, client_of
+from agent.http.gate import Connection, GateLimits, client_of
 from agent.http.routing import Router
 from tests.support import internals
 from tests.support.agents import TestAgent, eventually, running
+from tests.support.pages import section
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -30,6 +32,7 @@ SHORT = GateLimits(
     header_timeout=0.3, body_timeout=0.3, idle_timeout=0.6, write_timeout=0.3, silence=0.05
 )
 REQUEST = b"GET /v1/agent/members HTTP/1.1\r\nHost: localhost\r\n\r\n"
+BIG_REQUEST = b"GET /big HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 
 
 class Client:
@@ -74,16 +77,26 @@ class Client:
                 await asyncio.sleep(interval)
 
 
+def after(started: float, seconds: float) -> bool:
+    """Whether this much virtual time has passed, apart from the network's latency."""
+    return time.monotonic() - started == pytest.approx(seconds, abs=0.005)
+
+
 @pytest.fixture
 async def short() -> AsyncIterator[TestAgent]:
     async with running(limits=SHORT) as agent:
         yield agent
 
 
-def test_h10_the_defaults_are_the_documented_ones() -> None:
+def test_h10_the_manual_gives_the_default_limits() -> None:
+    limits, text = GateLimits(), section("http-api", "Limits")
+    assert f"| {limits.per_client}, besides its {limits.per_client} other connections |" in text
+    assert f"| blocking queries on one port | {limits.blocking:,} |" in text
+
+
+def test_h10_the_other_default_limits_are_unchanged() -> None:
     limits = GateLimits()
-    assert (limits.per_client, limits.total, limits.blocking) == (200, 4096, 65_536)
-    assert (limits.header_timeout, limits.body_timeout) == (5, 10)
+    assert (limits.total, limits.header_timeout, limits.body_timeout) == (4096, 5, 10)
     assert (limits.idle_timeout, limits.write_timeout, limits.min_rate) == (75, 10, 1024)
 
 
@@ -91,27 +104,35 @@ def test_h10_the_defaults_are_the_documented_ones() -> None:
 
 
 async def test_h10_slowloris_s1_silent_connections_are_closed(short: TestAgent) -> None:
-    started = time.monotonic()
     async with AsyncExitStack() as stack:
         clients = [
             await stack.enter_async_context(await Client.connect(short.port)) for _ in range(50)
         ]
         assert await asyncio.gather(*(client.closed() for client in clients)) == [b""] * 50
-    assert 0.2 < time.monotonic() - started < 3
     assert short.http.gate.timed_out == 50
     assert len(short.http.gate) == 0
 
 
+@pytest.mark.virtual_time
+async def test_h10_slowloris_s1_silence_may_last_for_the_header_timeout(short: TestAgent) -> None:
+    async with await Client.connect(short.port) as client:
+        started = time.monotonic()
+        assert await client.closed() == b""
+        assert after(started, SHORT.header_timeout)
+
+
+@pytest.mark.virtual_time
 async def test_h10_slowloris_s2_dripped_headers_are_cut_off(short: TestAgent) -> None:
     async with await Client.connect(short.port) as client:
         started = time.monotonic()
         drip = asyncio.ensure_future(client.drip(REQUEST * 100, 0.02))
         assert await client.closed() == b""
-        assert 0.2 < time.monotonic() - started < 3
+        assert after(started, SHORT.header_timeout)
         drip.cancel()
     assert short.http.gate.timed_out == 1
 
 
+@pytest.mark.virtual_time
 async def test_h10_slowloris_s2_dripped_headers_of_a_later_request_are_cut_off() -> None:
     limits = replace(SHORT, idle_timeout=600)  # so only the header timeout can close it
     async with running(limits=limits) as agent, await Client.connect(agent.port) as client:
@@ -120,11 +141,12 @@ async def test_h10_slowloris_s2_dripped_headers_of_a_later_request_are_cut_off()
         started = time.monotonic()
         drip = asyncio.ensure_future(client.drip(REQUEST * 100, 0.02))
         assert await client.closed() == b""
-        assert time.monotonic() - started > 0.2
+        assert after(started, SHORT.header_timeout)
         assert agent.http.gate.timed_out == 1
         drip.cancel()
 
 
+@pytest.mark.virtual_time
 async def test_h10_slowloris_s3_a_dripped_body_is_answered_408_and_cut_off(
     short: TestAgent,
 ) -> None:
@@ -135,13 +157,15 @@ async def test_h10_slowloris_s3_a_dripped_body_is_answered_408_and_cut_off(
         )
         drip = asyncio.ensure_future(client.drip(b"x" * 400, 0.02))
         assert b" 408 " in (await client.answer()).split(b"\r\n")[0]
+        assert after(started, SHORT.body_timeout + 16 / SHORT.min_rate)  # 16 bytes have come
         assert await client.closed() == b""
-        assert 0.2 < time.monotonic() - started < 3
+        assert time.monotonic() - started < 1
         drip.cancel()
     assert short.http.gate.timed_out == 1
     assert short.agent.events.recent() == []
 
 
+@pytest.mark.virtual_time
 async def test_h10_slowloris_s3_a_body_nobody_reads_is_cut_off(short: TestAgent) -> None:
     async with await Client.connect(short.port) as client:
         client.writer.write(
@@ -151,10 +175,11 @@ async def test_h10_slowloris_s3_a_body_nobody_reads_is_cut_off(short: TestAgent)
         drip = asyncio.ensure_future(client.drip(b"x" * 400, 0.02))
         started = time.monotonic()
         assert await client.closed() == b""
-        assert time.monotonic() - started < 3
+        assert after(started, SHORT.body_timeout)
         drip.cancel()
 
 
+@pytest.mark.virtual_time
 async def test_h10_a_body_that_keeps_the_minimum_rate_may_take_longer() -> None:
     limits = GateLimits(body_timeout=0.2, min_rate=200)
     async with running(limits=limits) as agent, await Client.connect(agent.port) as client:
@@ -168,14 +193,14 @@ async def test_h10_a_body_that_keeps_the_minimum_rate_may_take_longer() -> None:
 
 
 @pytest.fixture
-async def big(short: TestAgent) -> TestAgent:
+async def big(one: TestAgent) -> TestAgent:
     """An agent with an 8 MiB response, more than the kernel buffers."""
 
     async def megabytes(_call: Call) -> Reply:
         return Reply("x" * (8 << 20), version=1)
 
-    short.http.dispatcher.router = Router([Route("/big", Methods.READ, megabytes, OPEN)])
-    return short
+    one.http.dispatcher.router = Router([Route("/big", Methods.READ, megabytes, OPEN)])
+    return one
 
 
 async def slow_socket(port: int) -> Client:
@@ -191,37 +216,82 @@ async def slow_socket(port: int) -> Client:
 async def test_h10_slowloris_s4_a_client_that_does_not_read_is_cut_off(
     big: TestAgent, keep_alive: bool
 ) -> None:
+    big.http.gate.limits = GateLimits(write_timeout=0.3)
     connection = b"" if keep_alive else b"Connection: close\r\n"
     async with await slow_socket(big.port) as client:
         client.writer.write(b"GET /big HTTP/1.1\r\nHost: localhost\r\n" + connection + b"\r\n")
-        await eventually(lambda: len(big.http.gate) == 1)
         await eventually(lambda: big.http.gate.timed_out == 1, within=5)
         await eventually(lambda: len(big.http.gate) == 0)
 
 
-async def test_h10_slowloris_s4_a_client_that_reads_on_gets_everything(big: TestAgent) -> None:
+async def test_h10_slowloris_s4_the_kernel_does_not_hide_that_a_client_reads(
+    big: TestAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    spy = create_autospec(Connection.pause_writing, side_effect=Connection.pause_writing)
+    monkeypatch.setattr(Connection, "pause_writing", spy)  # each call starts a new write timeout
     async with await slow_socket(big.port) as client:
-        client.writer.write(b"GET /big HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
-        started, received = time.monotonic(), 0
-        while chunk := await client.reader.read(1 << 16):
-            received += len(chunk)
-            if time.monotonic() - started < 1.5:  # several windows of 0.3 s
-                await asyncio.sleep(0.01)
-        assert received > 8 << 20
+        client.writer.write(BIG_REQUEST)
+        await client.reader.readuntil(b"\r\n\r\n")
+        for _ in range(4):
+            before = await eventually(lambda: spy.call_count)
+            await client.reader.readexactly(128 << 10)
+            await eventually(lambda before=before: spy.call_count > before)
+        assert len(await client.closed(60)) > (8 << 20) - 4 * (128 << 10)
     assert big.http.gate.timed_out == 0
 
 
+class SlowReader(asyncio.BufferedProtocol):
+    """Reads no more than `allow` has permitted."""
+
+    received = allowed = 0
+
+    def connection_made(self, transport: asyncio.Transport) -> None:
+        self.transport = transport
+        transport.pause_reading()
+
+    def allow(self, size: int) -> None:
+        self.allowed += size
+        self.transport.resume_reading()
+
+    def get_buffer(self, hint: int) -> bytearray:
+        return bytearray(min(hint, self.allowed - self.received))
+
+    def buffer_updated(self, size: int) -> None:
+        self.received += size
+        if self.received == self.allowed:
+            self.transport.pause_reading()
+
+
+@pytest.mark.parametrize(("rate", "is_enough"), [(1200, True), (900, False)])
+@pytest.mark.virtual_time
+async def test_h10_slowloris_s4_a_client_that_reads_at_the_minimum_rate_gets_everything(
+    big: TestAgent, rate: int, is_enough: bool
+) -> None:
+    connect = asyncio.get_running_loop().create_connection
+    transport, client = await connect(SlowReader, "127.0.0.1", big.port)
+    transport.write(BIG_REQUEST)
+    for second in range(1, 40):  # several windows of 10 s
+        await asyncio.sleep(1)
+        client.allow(rate)
+        assert big.http.gate.timed_out == (not is_enough and second > 10)
+    client.allow(9 << 20)
+    await eventually(transport.is_closing)
+    assert (client.received > 8 << 20) == is_enough
+
+
+@pytest.mark.virtual_time
 async def test_h10_an_idle_connection_is_kept_for_the_idle_timeout(short: TestAgent) -> None:
     async with await Client.connect(short.port) as client:
         for _ in range(2):
             client.writer.write(REQUEST)
             assert b"200 OK" in await client.answer()
+            answered = time.monotonic()
             await asyncio.sleep(0.4)  # more than the header timeout
-        started = time.monotonic()
         assert await client.closed() == b""
-        assert time.monotonic() - started < 3
+        assert after(answered, SHORT.idle_timeout)
 
 
+@pytest.mark.virtual_time
 async def test_h10_a_blocking_query_outlives_every_deadline(short: TestAgent) -> None:
     async with await Client.connect(short.port) as client:
         client.writer.write(
@@ -229,12 +299,12 @@ async def test_h10_a_blocking_query_outlives_every_deadline(short: TestAgent) ->
         )
         started = time.monotonic()
         assert b"200 OK" in await client.answer()
-        assert time.monotonic() - started > 0.9
+        assert 1 <= time.monotonic() - started < 1.07  # a sixteenth is added at random
     assert short.http.gate.timed_out == 0
 
 
-async def test_h10_pipelined_requests_are_answered_in_order(short: TestAgent) -> None:
-    async with await Client.connect(short.port) as client:
+async def test_h10_pipelined_requests_are_answered_in_order(one: TestAgent) -> None:
+    async with await Client.connect(one.port) as client:
         client.writer.write(
             REQUEST + REQUEST.replace(b"/agent/members", b"/status/peers") + REQUEST
         )

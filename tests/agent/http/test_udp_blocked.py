@@ -7,6 +7,8 @@ import contextlib
 import time
 from typing import TYPE_CHECKING
 
+import pytest
+
 from gossip import Cluster, Config, MemberFailed
 from simulations.local.ports import Ports
 from tests.support.agents import FAST, TestAgent, eventually, running
@@ -14,10 +16,7 @@ from tests.support.agents import FAST, TestAgent, eventually, running
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    import pytest
-
 HOST = "127.0.0.1"
-PATIENT = {"suspicion_mult": 100}
 """On a busy machine a late TCP ping causes a suspicion, which the member cannot learn about
 without UDP."""
 WATCHED = 3.0  # seconds: fifteen probes
@@ -87,14 +86,15 @@ async def lan_stats(agent: TestAgent) -> dict[str, str]:
     return stats
 
 
+@pytest.mark.virtual_time
 async def test_r04_a_member_without_udp_stays_alive_and_shows_as_degraded_until_udp_is_open(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     with Ports() as ports:
         front, behind = ports.take(), ports.take()
         firewall = Firewall(front, behind)
-        config = Config.lan("two", bind=HOST, port=behind, advertise_port=front, **(FAST | PATIENT))
-        async with firewall.open(), running("one", pool=PATIENT) as one, Cluster(config) as two:
+        config = Config.lan("two", bind=HOST, port=behind, advertise_port=front, **FAST)
+        async with firewall.open(), running("one") as one, Cluster(config) as two:
             assert (await lan_stats(one))["degraded"] == ""
             events = one.agent.cluster.subscribe()
             await two.join([one.gossip])

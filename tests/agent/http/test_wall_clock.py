@@ -12,7 +12,7 @@ from agent.config.schema import Ports
 from agent.logs.lines import LogHandler
 from gossip.events import MemberStatus
 from simulations.local.ports import Ports as LeasedPorts
-from tests.support.agents import TestAgent, eventually, running
+from tests.support.agents import HASTY, TestAgent, eventually, running
 from tests.support.forwarding import KEY, two_datacenters
 from tests.support.wall_clock import TEN_YEARS, jumps, set_wall_clock
 
@@ -30,7 +30,7 @@ def status(agent: TestAgent, name: str) -> MemberStatus | None:
 
 
 async def test_r10_a_pool_goes_on_while_the_clock_jumps(monkeypatch: pytest.MonkeyPatch) -> None:
-    async with running("one") as one, running("two") as two:
+    async with running("one", pool=HASTY) as one, running("two") as two:
         assert (await two.put(f"/v1/agent/join/{one.gossip}")).status == 200
         await eventually(lambda: len(one.agent.cluster.members()) == 2)
         before = await members_index(one)
@@ -77,7 +77,7 @@ async def test_r10_an_agent_rejoins_after_a_restart_with_the_clock_set_back(
 ) -> None:
     with LeasedPorts() as leased:
         ports = Ports(http=0, serf_lan=leased.take())
-        async with running("one") as one:
+        async with running("one", pool=HASTY) as one:
             async with running("two", ports=ports) as two:
                 assert (await two.put(f"/v1/agent/join/{one.gossip}")).status == 200
                 old = await members_index(two)

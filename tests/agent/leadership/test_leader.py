@@ -15,7 +15,7 @@ from agent.config.schema import Ports
 from gossip.errors import ConfigError
 from gossip.events import MemberStatus
 from tests.support import internals
-from tests.support.agents import TestAgent, eventually, running
+from tests.support.agents import HASTY, TestAgent, eventually, running
 from tests.support.forwarding import KEY, encrypted, join, join_wan, know, server, servers_at, stats
 
 if TYPE_CHECKING:
@@ -186,8 +186,9 @@ def status(lead: TestAgent, node: str) -> list[str]:
     return [str(check.status) for check in lead.store.catalog.node_checks(node)]
 
 
+@pytest.mark.virtual_time
 async def test_a_member_that_fails_is_critical_comes_back_passing_and_leaves_for_good() -> None:
-    async with leading("lead", "dc1") as lead:
+    async with leading("lead", "dc1", pool=HASTY) as lead:
         async with running("web", datacenter="dc1") as web:
             await join(web, lead)
             await eventually(lambda: status(lead, "web") == ["passing"])
@@ -211,8 +212,12 @@ async def test_a_member_that_fails_is_critical_comes_back_passing_and_leaves_for
             await eventually(lambda: lead.store.catalog.counts() == GONE)
 
 
+@pytest.mark.virtual_time
 async def test_force_leave_removes_a_failed_member_but_not_a_live_one() -> None:
-    async with leading("lead", "dc1") as lead, running("alive", datacenter="dc1") as alive:
+    async with (
+        leading("lead", "dc1", pool=HASTY) as lead,
+        running("alive", datacenter="dc1") as alive,
+    ):
         async with running("web", datacenter="dc1") as web:
             await join(web, lead)
             await join(alive, lead)

@@ -515,6 +515,7 @@ async def in_background(reconciler: Reconciler) -> AsyncIterator[None]:
         await asyncio.gather(running, return_exceptions=True)
 
 
+@pytest.mark.virtual_time
 async def test_a_member_that_refutes_its_leave_passes_without_an_event() -> None:
     async with reconciling(member("a", MemberStatus.LEAVING), member("b")) as (pool, store, one):
         await follow(store, member("a"))
@@ -525,6 +526,7 @@ async def test_a_member_that_refutes_its_leave_passes_without_an_event() -> None
             await eventually(lambda: serf_check(store, "a") == ("passing", ALIVE))
 
 
+@pytest.mark.virtual_time
 async def test_only_nodes_that_stay_unknown_become_critical(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -542,6 +544,7 @@ async def test_only_nodes_that_stay_unknown_become_critical(
         assert store.catalog.check("late", "serfHealth").modify_index == index
 
 
+@pytest.mark.virtual_time
 async def test_an_agent_with_a_custom_role_gets_serf_health_once_it_has_registered() -> None:
     tags = HOLDER | {"role": "web"}
     async with reconciling(member("lead"), member(tags=tags)) as (pool, store, reconciler):

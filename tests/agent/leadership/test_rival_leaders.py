@@ -15,13 +15,15 @@ import pytest
 from agent.config.schema import Ports
 from agent.leadership.record import load_record
 from gossip.events import MemberStatus
-from tests.support.agents import TestAgent, eventually, running
+from tests.support.agents import HASTY, TestAgent, eventually, running
 from tests.support.forwarding import SERVER, join
 
 if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from agent.model.tags import Claim
+
+pytestmark = pytest.mark.virtual_time
 
 FAILED = MemberStatus.FAILED
 SOON = 2.0
@@ -31,7 +33,7 @@ WEB = {"Node": "ext", "Address": "10.0.0.9", "Service": {"Service": "web"}}
 
 def leading(name: str, folder: Path, **settings: Any) -> AbstractAsyncContextManager[TestAgent]:
     """A bootstrap server whose files survive a restart."""
-    own = {"datacenter": "dc1", "bootstrap": True, "data_dir": str(folder / name)}
+    own = {"datacenter": "dc1", "bootstrap": True, "pool": HASTY, "data_dir": str(folder / name)}
     return running(name, **SERVER | own | settings)
 
 

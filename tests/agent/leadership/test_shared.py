@@ -15,7 +15,6 @@ from tests.support.etcd import etcd_cluster
 from tests.support.forwarding import KEY, SERVER, join, server
 
 HEALTH = "/v1/operator/autopilot/health"
-STEADY = {"suspicion_mult": 10}
 
 
 @pytest.fixture
@@ -34,7 +33,7 @@ async def start(etcd):
             for name in names:
                 servers.append(
                     await stack.enter_async_context(
-                        server(name, "dc1", store=etcd.url(), pool=STEADY, **settings)
+                        server(name, "dc1", store=etcd.url(), **settings)
                     )
                 )
                 await join(servers[-1], servers[0])
@@ -77,7 +76,7 @@ async def test_two_servers_write_by_themselves_while_the_leader_is_unreachable(s
 
 
 async def test_the_next_leader_ends_the_sessions_of_the_failed_one(start):
-    a, b, c = await start()
+    a, b, c = await start(pool={"suspicion_mult": 10})
     for one in (a, c):
         session = (await one.put("/v1/session/create")).json["ID"]
         assert (await one.put(f"/v1/kv/{one.name}?acquire={session}")).json
@@ -96,7 +95,7 @@ async def test_a_leader_outside_the_pool_of_the_others_resigns(start, etcd):
 async def test_a_server_without_etcd_serves_stale_reads_and_clients_use_another(start):
     a, b = await start("ab")
     await a.put("/v1/kv/k", b"1")
-    async with running("client", pool=STEADY) as client:
+    async with running("client") as client:
         await join(client, b)
         await eventually(lambda: len(b.store.catalog.nodes()) == 3)
         a.store.engine.client.members[:] = ["/nonexistent"]

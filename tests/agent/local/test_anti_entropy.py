@@ -15,7 +15,7 @@ from agent.local.anti_entropy import schedule
 from agent.model.entries import SERF_CHECK
 from gossip import Cluster, Config
 from gossip.wire.address import join_host_port
-from tests.support.agents import TestAgent, agent_config, eventually, running
+from tests.support.agents import HASTY, TestAgent, agent_config, eventually, running
 from tests.support.forwarding import KEY, encrypted, server
 
 if TYPE_CHECKING:
@@ -242,8 +242,9 @@ async def test_an_invalid_token_does_not_block_other_writes(
         assert token not in caplog.text
 
 
+@pytest.mark.virtual_time
 async def test_all_agents_resync_when_the_leader_loses_its_catalog() -> None:
-    async with running("web", datacenter="dc1") as web:
+    async with running("web", datacenter="dc1", pool=HASTY) as web:
         await register(web, "db")
         for life in (1, 2):
             async with server(f"lead-{life}", "dc1", bootstrap=True) as lead:

@@ -433,6 +433,7 @@ async def test_the_status_given_at_registration_is_not_restored(tmp_path: Path) 
         assert found == ["critical", "passing", "critical"]
 
 
+@pytest.mark.virtual_time
 async def test_a_restart_does_not_extend_a_ttl(tmp_path: Path) -> None:
     async with started(folder=tmp_path) as state:
         await state.register_check(check(TTL="1h"))

@@ -41,6 +41,7 @@ async def test_changes_block_and_resume():
             assert (await one.get(f"/v1/agent/members/{path}")).status == 404
 
 
+@pytest.mark.virtual_time
 async def test_a_bystander_asks_the_accuser():
     async with running(pool=PASSIVE) as one, running("two", pool=STEADY) as two:
         cluster = one.agent.cluster

@@ -56,6 +56,7 @@ def as_earlier_release(agent):
 
 
 @pytest.mark.parametrize("is_earlier", [False, True])
+@pytest.mark.virtual_time
 async def test_every_problem_is_named_at_server_and_client(is_earlier):
     async with (
         server("one", "dc1", dev=True, pool=STEADY) as one,
@@ -108,6 +109,7 @@ async def test_servers_that_never_elect_and_a_server_that_is_gone_mean_no_leader
         assert (await overview(web))["State"] == "leaderless"
 
 
+@pytest.mark.virtual_time
 async def test_a_server_that_hangs_makes_health_unknown(monkeypatch):
     async def hang(_call):
         await asyncio.Event().wait()
@@ -135,6 +137,7 @@ async def test_many_checks_are_bounded_and_readers_share_requests():
     assert len(seen["Checks"][0]["Output"]) == MAX_OUTPUT
 
 
+@pytest.mark.virtual_time
 async def test_a_stream_at_a_client_pushes_a_critical_check():
     async with server("one", "dc1", dev=True, pool=CALM) as one, running("web", pool=CALM) as web:
         await join(web, one)

@@ -119,6 +119,7 @@ async def test_a_failure_ends_a_comparison_even_if_the_member_returns():
         assert (await overview(agent))["Agreement"] is None
 
 
+@pytest.mark.virtual_time
 async def test_silent_members_are_named_and_other_software_is_counted(monkeypatch):
     monkeypatch.setattr(agreement, "MAX_TIMEOUT", 0.05)
     async with invented("serf") as (one, _), invented(name="two") as (two, _):

@@ -11,6 +11,7 @@ WARNING = "-dev timings now judge other members"
 
 
 @pytest.mark.parametrize("joins", [True, False])
+@pytest.mark.virtual_time
 async def test_a_dev_agent_warns_once_when_it_has_other_members(joins, caplog):
     async with server("dev", "dc1", dev=True) as dev, running("a") as a, running("b") as b:
         assert WARNING not in caplog.text

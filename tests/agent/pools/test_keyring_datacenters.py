@@ -180,6 +180,7 @@ async def test_genuine_servers_are_not_asked_and_the_error_says_whom_to_ask() ->
         assert stats(two).get("served", 0) == 0
 
 
+@pytest.mark.virtual_time
 async def test_members_that_failed_in_another_datacenter_are_listed() -> None:
     async with two_datacenters(KEY) as (_, one, two, web2):
         await web2.agent.stop()

@@ -6,16 +6,17 @@ import pytest
 
 from gossip.errors import JoinError
 from simulations.__main__ import main
-from tests.support.agents import eventually, running
+from tests.support.agents import HASTY, eventually, running
 from tests.support.driver import address
 from tests.support.forwarding import server
 
 
+@pytest.mark.virtual_time
 async def test_a_copy_is_refused_and_explained_and_takes_over_when_the_holder_is_gone(
     tmp_path, capsys
 ):
     async with (
-        server("one", "dc1", bootstrap=True) as one,
+        server("one", "dc1", bootstrap=True, pool=HASTY) as one,
         running("web") as old,
         running("web") as new,
     ):

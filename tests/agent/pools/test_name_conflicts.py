@@ -14,7 +14,7 @@ from agent.local.anti_entropy import schedule
 from agent.pools.names import Identities
 from gossip.events import MemberStatus
 from simulations.local.ports import Ports as LeasedPorts
-from tests.support.agents import TestAgent, eventually, running
+from tests.support.agents import HASTY, TestAgent, eventually, running
 from tests.support.forwarding import server
 
 if TYPE_CHECKING:
@@ -170,6 +170,7 @@ async def test_a_name_is_free_after_its_holder_left() -> None:
         ("web2", False, True),
     ],
 )
+@pytest.mark.virtual_time
 async def test_a_returning_agent_gets_its_name_without_its_old_entries(
     name: str, *, is_reinstalled: bool, has_failed: bool
 ) -> None:
@@ -178,7 +179,7 @@ async def test_a_returning_agent_gets_its_name_without_its_old_entries(
     now_id = new_id if is_reinstalled else old_id
     with LeasedPorts() as leased:
         ports = Ports(http=0, serf_lan=leased.take())
-        async with server("lead", "dc1", bootstrap=True) as lead:
+        async with server("lead", "dc1", bootstrap=True, pool=HASTY) as lead:
             async with running("web1", datacenter="dc1", node_id=old_id, ports=ports) as web1:
                 await web1.agent.join(lead.gossip)
                 await has_db(web1, lead)
@@ -192,6 +193,7 @@ async def test_a_returning_agent_gets_its_name_without_its_old_entries(
                 await eventually(lambda: status(lead, name) == "passing")
 
 
+@pytest.mark.virtual_time
 async def test_two_members_of_one_name_in_one_pool_do_not_take_turns_in_the_catalog(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config.schema import Ports
-from tests.support.agents import TestAgent, eventually, running
+from tests.support.agents import HASTY, TestAgent, eventually, running
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -19,13 +19,14 @@ async def isolated(agent: TestAgent) -> str:
     return str((await agent.get("/v1/agent/self")).json["Stats"]["agent"]["isolated"])
 
 
+@pytest.mark.virtual_time
 async def test_r17_an_isolated_node_reports_it_and_rejoins_through_its_seeds(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with AsyncExitStack() as stack:
         async with running("a") as a:
             port = a.agent.cluster.local_address[1]
-            b = await stack.enter_async_context(running("b", retry_join=(a.gossip,)))
+            b = await stack.enter_async_context(running("b", retry_join=(a.gossip,), pool=HASTY))
             await b.agent.join_configured()
             await eventually(lambda: len(b.agent.cluster.members()) == 2)
             assert await isolated(b) == "false"
@@ -60,10 +61,11 @@ async def test_r17_an_unreachable_seed_means_isolation_but_our_own_address_does_
         assert not b.agent.seeds.isolated
 
 
+@pytest.mark.virtual_time
 async def test_r17_a_restarted_agent_that_finds_nobody_of_its_last_run_is_isolated(
     tmp_path: Path,
 ) -> None:
-    async with running("a") as a:
+    async with running("a", pool=HASTY) as a:
         async with running("b", data_dir=str(tmp_path)) as b:
             await b.agent.join(a.gossip)
             await eventually(lambda: b"alive: a " in snapshot_of(tmp_path))
@@ -88,6 +90,7 @@ async def test_r16_seeds_and_the_members_of_the_last_run_are_both_tried(tmp_path
         assert known.agent.cluster.node.members.get("seed") is not None
 
 
+@pytest.mark.virtual_time
 async def test_r16_clients_with_another_live_seed_promptly_find_a_server_that_returns() -> None:
     async with AsyncExitStack() as stack:
         other = await stack.enter_async_context(running("other"))
@@ -107,6 +110,7 @@ async def test_r16_clients_with_another_live_seed_promptly_find_a_server_that_re
             await eventually(lambda: not joiner.is_wanting())
 
 
+@pytest.mark.virtual_time
 async def test_r17_a_late_seed_is_joined_between_the_attempts_of_the_default_interval(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -16,7 +16,7 @@ from gossip.api.retry import Joiner
 from gossip.events import Member, MemberStatus
 from gossip.wire.address import join_host_port
 from tests.support import internals
-from tests.support.agents import WAN, TestAgent, eventually, running
+from tests.support.agents import HASTY, WAN, TestAgent, eventually, running
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -163,12 +163,13 @@ async def test_datacenters_are_ours_first_and_the_others_by_name() -> None:
         assert shown["known_datacenters"] == "3"
 
 
+@pytest.mark.virtual_time
 async def test_a_datacenter_whose_servers_left_is_forgotten_and_a_failed_one_is_not() -> None:
     async with two_datacenters() as (a, b):
         await b.agent.leave()
         await seen(a, {"a.dc1": 1, "b.dc2": 3})
         assert (await a.get("/v1/catalog/datacenters")).json == ["dc1"]
-    async with server("a") as a:
+    async with server("a", pool=HASTY) as a:
         async with server("b", "dc2") as b:
             await b.put(f"/v1/agent/join/{a.wan_gossip}?wan=1")
             await seen(a, {"a.dc1": 1, "b.dc2": 1})
@@ -392,7 +393,7 @@ async def test_only_live_servers_of_our_datacenter_are_joined_to_the_wan(
 @asynccontextmanager
 async def failed_server() -> AsyncIterator[TestAgent]:
     """A server whose only peer has failed in both pools."""
-    async with server("a") as a:
+    async with server("a", pool=HASTY) as a:
         async with server("b") as b:
             assert (await b.put(f"/v1/agent/join/{a.gossip}")).status == 200
             await seen(a, {"a.dc1": 1, "b.dc1": 1})
@@ -401,6 +402,7 @@ async def failed_server() -> AsyncIterator[TestAgent]:
         yield a
 
 
+@pytest.mark.virtual_time
 async def test_force_leave_acts_on_the_lan_pool_and_then_on_the_wan_pool(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -417,6 +419,7 @@ async def test_force_leave_acts_on_the_lan_pool_and_then_on_the_wan_pool(
 
 
 @pytest.mark.parametrize("query", ["?wan", "?wan=", "?wan=1"])
+@pytest.mark.virtual_time
 async def test_force_leave_with_wan_acts_on_that_pool_alone_and_takes_the_full_name(
     query: str, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from gossip import UserEvent
 from simulations.peers import RpcError
-from tests.support.agents import eventually
+from tests.support.agents import HASTY, eventually
 from tests.support.wire import vectors
 
 if TYPE_CHECKING:
@@ -140,9 +140,9 @@ async def test_an_event_that_is_too_large_is_refused(one: RpcAgent) -> None:
             await client.fire("x", bytes(600))
 
 
-async def test_force_leave_marks_a_failed_member_left_or_prunes_it(
-    one: RpcAgent, start_agent: StartAgent
-) -> None:
+@pytest.mark.virtual_time
+async def test_force_leave_marks_a_failed_member_left_or_prunes_it(start_agent: StartAgent) -> None:
+    one = await start_agent(pool=HASTY)
     two = await start_agent("two")
     async with one.client() as client:
         await client.join([two.gossip])

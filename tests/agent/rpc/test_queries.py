@@ -150,6 +150,7 @@ async def test_a_query_that_cannot_be_sent_is_an_error(
             await client.subscribe("query", body, lambda _: None)
 
 
+@pytest.mark.virtual_time
 async def test_the_ping_of_serfs_reachability_is_let_through(one: RpcAgent) -> None:
     records: list[Any] = []
     async with one.client() as client:

@@ -227,6 +227,7 @@ async def test_unknown_fields_are_skipped_and_missing_ones_empty(one: RpcAgent) 
 # Bounds
 
 
+@pytest.mark.virtual_time
 async def test_h10_a_client_without_a_handshake_is_disconnected(start_agent: StartAgent) -> None:
     one = await start_agent(limits=RpcLimits(admission=0.1), rpc_auth=KEY)
     silent, greeting = await one.raw(), await one.raw()
@@ -238,6 +239,7 @@ async def test_h10_a_client_without_a_handshake_is_disconnected(start_agent: Sta
     assert one.rpc.stats["rpc_timed_out"] == 2
 
 
+@pytest.mark.virtual_time
 async def test_h10_an_incomplete_request_times_out(start_agent: StartAgent) -> None:
     one = await start_agent(limits=RpcLimits(request=0.1))
     raw = await one.raw()
@@ -249,6 +251,7 @@ async def test_h10_an_incomplete_request_times_out(start_agent: StartAgent) -> N
     assert one.rpc.stats["rpc_timed_out"] == 1
 
 
+@pytest.mark.virtual_time
 async def test_an_idle_client_stays_connected(start_agent: StartAgent) -> None:
     one = await start_agent(limits=RpcLimits(admission=0.05, request=0.05))
     async with one.client() as client:

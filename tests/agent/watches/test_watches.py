@@ -209,6 +209,7 @@ async def test_an_http_handler_receives_the_result_as_a_request() -> None:
     assert (headers["content-type"], headers["x-a"]) == ("text/plain", "c")
 
 
+@pytest.mark.virtual_time
 async def test_an_http_handler_fails_on_errors_redirects_and_timeouts(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -155,6 +155,7 @@ async def test_leave_returns_and_peers_see_the_node_as_left(
     assert event.member.name == "n2"
 
 
+@pytest.mark.virtual_time
 async def test_r22_leave_returns_although_nobody_answers(start_node: StartNode) -> None:
     clusters = await pool(start_node, 2, broadcast_timeout=0.2, leave_propagate_delay=0.05)
     await clusters[0].close()
@@ -330,6 +331,7 @@ async def test_a_node_joins_while_silent_connections_fill_the_port(start_node: S
             writer.transport.abort()
 
 
+@pytest.mark.virtual_time
 async def test_r51_stalled_streams_end_at_their_deadline(start_node: StartNode) -> None:
     cluster = await start_node("one", tcp_timeout=0.2)
     connections = [await asyncio.open_connection(*cluster.local_address) for _ in range(50)]

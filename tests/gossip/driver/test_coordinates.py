@@ -1,9 +1,11 @@
-"""Coordinates through the driver: real round trips on loopback."""
+"""Coordinates through the driver."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING
+
+import pytest
 
 from gossip import distance
 from tests.support import internals
@@ -28,7 +30,8 @@ async def until_known(cluster: Cluster, name: str) -> None:
             await cluster.coordinates_changed(cluster.coordinates_version)
 
 
-async def test_probed_members_have_coordinates_and_loopback_is_near(start_node: StartNode) -> None:
+@pytest.mark.virtual_time
+async def test_probed_members_have_coordinates_that_are_near(start_node: StartNode) -> None:
     one, two = await pair(start_node)
     assert (await start_node("alone")).coordinate is not None
 
@@ -39,11 +42,12 @@ async def test_probed_members_have_coordinates_and_loopback_is_near(start_node: 
     assert one.coordinates().keys() == {"one", "two"}
     theirs = one.coordinates()["two"]
     assert theirs == one.coordinate_of("two")
-    assert 0 < distance(one.coordinates()["one"], theirs) < 0.05
+    assert 0 < distance(one.coordinates()["one"], theirs) < 0.002  # a round trip takes 1 ms
     assert one.coordinate_of("three") is None
     assert one.stats()["coordinate_resets"] == "0"
 
 
+@pytest.mark.virtual_time
 async def test_members_work_with_coordinates_disabled(
     start_node: StartNode,
 ) -> None:

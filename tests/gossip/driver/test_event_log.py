@@ -107,6 +107,7 @@ async def test_what_has_expired_everywhere_is_told(file, caplog):
     assert "events missed origin=pool count=6" in caplog.messages
 
 
+@pytest.mark.virtual_time
 async def test_a_catch_up_waits_for_a_reader_but_not_for_a_forgotten_subscription():
     async with Cluster(config("pool")) as pool, Cluster(config("member")) as member:
         async with Cluster(config("friend")) as friend:
@@ -229,6 +230,7 @@ def disk(monkeypatch):
 
 
 @pytest.mark.parametrize("from_the_start", [False, True])
+@pytest.mark.virtual_time
 async def test_events_go_on_while_the_disk_is_full(file, disk, caplog, from_the_start):
     caplog.set_level(logging.INFO)
     disk.full = from_the_start

@@ -134,6 +134,7 @@ async def test_a_pool_without_encryption_has_no_keys(start: Start, tmp_path: Pat
     assert files(tmp_path) == []
 
 
+@pytest.mark.virtual_time
 async def test_unresponsive_member_is_awaited_and_reported(start: Start) -> None:
     clusters = await pool(start, 3)
     internals.datagrams(clusters[2]).close()  # unreachable, but not yet suspected

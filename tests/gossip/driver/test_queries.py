@@ -22,6 +22,7 @@ from gossip import (
     QueryReceived,
 )
 from gossip.api.queries import HANDLER_THREADS, MAX_BUFFERED_BYTES, MAX_HANDLING, QueryReplies
+from simulations.local.wait import eventually
 from tests.support import internals
 
 if TYPE_CHECKING:
@@ -90,6 +91,7 @@ async def test_filters_choose_who_is_asked(start_node: StartNode) -> None:
     assert [reply async for reply in nobody] == []
 
 
+@pytest.mark.virtual_time
 async def test_a_relayed_answer_counts_once(start_node: StartNode) -> None:
     clusters = await pool(start_node, 4)
     clusters[2].on_query("who", lambda _query: b"me")
@@ -101,6 +103,7 @@ async def test_a_relayed_answer_counts_once(start_node: StartNode) -> None:
     assert clusters[0].node.stats["query_duplicate_responses"] >= 1
 
 
+@pytest.mark.virtual_time
 async def test_replies_end_at_the_deadline(start_node: StartNode) -> None:
     cluster = await start_node("one")
     cluster.on_query("who", lambda _query: b"me")
@@ -110,10 +113,11 @@ async def test_replies_end_at_the_deadline(start_node: StartNode) -> None:
     got = [reply async for reply in replies]
 
     assert got == [QueryAnswer("one", b"me")]
-    assert replies.deadline - start == pytest.approx(0.2, abs=0.1)
-    assert time.monotonic() >= replies.deadline
+    assert replies.deadline - start == pytest.approx(0.2)
+    assert 0 <= time.monotonic() - replies.deadline < 0.002
 
 
+@pytest.mark.virtual_time
 async def test_a_subscriber_may_answer_itself_once_and_in_time(start_node: StartNode) -> None:
     clusters = await pool(start_node, 2)
     events = clusters[1].subscribe()
@@ -220,6 +224,7 @@ def returns_a_coroutine(query: QueryReceived) -> Awaitable[bytes | None]:
         (lambda _query: bytes(2000), "exceeds, encoded, the limit"),
     ],
 )
+@pytest.mark.virtual_time
 async def test_a_handler_that_fails_or_has_nothing_to_say_answers_nothing(
     start_node: StartNode, handler: QueryHandler, logged: str, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -234,6 +239,17 @@ async def test_a_handler_that_fails_or_has_nothing_to_say_answers_nothing(
     assert logged in "".join(lines)
 
 
+async def test_a_handler_that_fails_on_its_thread_is_logged(
+    start_node: StartNode, caplog: pytest.LogCaptureFixture
+) -> None:
+    cluster = await start_node("one")
+    cluster.on_query("ask", broken_too)
+
+    async with cluster.query("ask", timeout=60):
+        await eventually(lambda: "its handler failed" in caplog.text, within=10)
+
+
+@pytest.mark.virtual_time
 async def test_a_handler_that_is_too_slow_is_ended_at_the_deadline(
     start_node: StartNode, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -275,6 +291,7 @@ async def test_h8_blocking_handler_does_not_block_the_cluster(start_node: StartN
     assert await replies_of(slow, 1) == [QueryAnswer("n0", b"slow")]
 
 
+@pytest.mark.virtual_time
 async def test_s13_concurrent_handlers_are_bounded(start_node: StartNode) -> None:
     cluster = await start_node("one")
     go = asyncio.Event()
@@ -326,6 +343,7 @@ async def test_a_handler_may_close_its_cluster(start_node: StartNode) -> None:
 # A lost name
 
 
+@pytest.mark.virtual_time
 async def test_r14_name_conflict_loser_shuts_down_when_pools_merge(
     start_node: StartNode,
 ) -> None:

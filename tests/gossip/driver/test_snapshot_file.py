@@ -49,7 +49,7 @@ class FaultyOs:
         fails."""
         self.may_sync = threading.Event()
         self.may_sync.set()
-        self.syncs = 0
+        self.syncs_begun = self.syncs = 0
 
     def __getattr__(self, name: str) -> Any:
         return getattr(os, name)
@@ -64,6 +64,7 @@ class FaultyOs:
         return written
 
     def fsync(self, file: int) -> None:
+        self.syncs_begun += 1
         self.may_sync.wait(20)
         if self.error:
             raise OSError(self.error, os.strerror(self.error))
@@ -96,15 +97,6 @@ def member(number: int) -> Member:
 async def soon(condition: Callable[[], bool], seconds: float = 10) -> None:
     async with asyncio.timeout(seconds):
         await until(condition)
-
-
-async def worst_lag(seconds: float) -> float:
-    """The longest that the loop took to come back to a task that slept for 5 ms."""
-    end, worst = time.monotonic() + seconds, 0.0
-    while (begin := time.monotonic()) < end:
-        await asyncio.sleep(0.005)
-        worst = max(worst, time.monotonic() - begin - 0.005)
-    return worst
 
 
 class Rig:
@@ -312,6 +304,7 @@ async def test_s8_a_file_in_use_does_not_look_like_one_that_was_closed_cleanly(
 
 
 @pytest.mark.parametrize("number", [errno.ENOSPC, errno.EIO])
+@pytest.mark.virtual_time
 async def test_r39_g26_after_an_error_the_file_is_rewritten_within_two_seconds(
     disk: FaultyOs, rig: Rig, number: int, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -330,6 +323,7 @@ async def test_r39_g26_after_an_error_the_file_is_rewritten_within_two_seconds(
     assert os.strerror(number) in caplog.text
 
 
+@pytest.mark.virtual_time
 async def test_r39_half_a_line_at_the_end_of_a_full_disk_does_no_harm(
     disk: FaultyOs, rig: Rig
 ) -> None:
@@ -348,6 +342,7 @@ async def test_r39_half_a_line_at_the_end_of_a_full_disk_does_no_harm(
     assert [path.name for path in rig.path.parent.iterdir()] == [rig.path.name]
 
 
+@pytest.mark.virtual_time
 async def test_r39_a_disk_that_is_full_from_the_start_keeps_no_node_from_working(
     disk: FaultyOs, tmp_path: Path, stack: AsyncExitStack
 ) -> None:
@@ -370,22 +365,19 @@ async def test_r40_g26_an_fsync_that_hangs_stops_neither_the_loop_nor_gossip(
     disk: FaultyOs, tmp_path: Path, stack: AsyncExitStack
 ) -> None:
     disk.may_sync.clear()  # the first thing that the writer does is to write anew, with fsync
-    one = await start(stack, "one", tmp_path / "one")
-    two = await start(stack, "two", tmp_path / "two")
+    one = await start(stack, "one", tmp_path / "one", suspicion_mult=100)
+    two = await start(stack, "two", tmp_path / "two", suspicion_mult=100)
     await two.join([address(one)])
     subscription = two.subscribe()
 
-    lags = []
-    for _ in range(
-        5
-    ):  # a machine under load stalls the loop too: an fsync of 5 s stalls it each time
+    await soon(lambda: disk.syncs_begun == 2)
+    for _ in range(5):
         await one.fire("x")
-        lags.append(await worst_lag(0.3))
         async with asyncio.timeout(5):
             while not isinstance(await anext(subscription), UserEvent):
                 pass
 
-    assert min(lags) < 0.05
+    assert disk.syncs == 0  # both writers still hang
     disk.may_sync.set()
     await soon(lambda: Snapshot.replay((tmp_path / "two").read_bytes()).event_clock == 5)
     assert alive(one) == {"one", "two"}

@@ -18,7 +18,7 @@ from agent.version import REVISION, VERSION
 from gossip.events import NameConflictLost
 from gossip.serf.leave import Lifecycle
 from tests.support import internals
-from tests.support.agents import TestAgent, eventually, running
+from tests.support.agents import HASTY, TestAgent, eventually, running
 
 if TYPE_CHECKING:
     from gossip.events import MemberStatus
@@ -161,24 +161,26 @@ async def test_s16_l10_a_change_of_the_members_wakes_a_waiting_query() -> None:
             assert {member["Name"] for member in answer.json} == {"a", "b"}
 
 
+@pytest.mark.virtual_time
 async def test_s16_a_query_without_a_change_is_answered_when_the_wait_is_over(
     one: TestAgent,
 ) -> None:
     before = await one.get("/v1/agent/members")
     started = time.monotonic()
     after = await one.get(f"/v1/agent/members?index={before.index}&wait=300ms")
-    assert 0.25 < time.monotonic() - started < 5
+    assert time.monotonic() - started == pytest.approx(0.3, abs=0.03)
     assert (after.body, after.index) == (before.body, before.index)
 
 
+@pytest.mark.virtual_time
 async def test_s16_an_older_index_is_answered_at_once_and_wait_alone_never_blocks(
     one: TestAgent,
 ) -> None:
-    index = (await one.get("/v1/agent/members")).index
-    async with asyncio.timeout(5):
-        await one.get(f"/v1/agent/members?index={index - 1}&wait=60s")
-        await one.get("/v1/agent/members?wait=60s")
-        await one.get("/v1/agent/members?index=0&wait=60s")
+    now = await one.get("/v1/agent/members")
+    for query in (f"index={now.index - 1}&wait=60s", "wait=60s", "index=0&wait=60s"):
+        async with asyncio.timeout(0.01):
+            answer = await one.get(f"/v1/agent/members?{query}")
+        assert (answer.status, answer.index, answer.body) == (200, now.index, now.body)
 
 
 async def test_s16_the_index_of_a_later_process_is_higher() -> None:
@@ -378,16 +380,18 @@ async def fail_b(a: TestAgent, stack: AsyncExitStack) -> None:
     await eventually(failed, within=20)
 
 
+@pytest.mark.virtual_time
 async def test_force_leave_makes_a_failed_node_left() -> None:
-    async with running("a") as a, AsyncExitStack() as stack:
+    async with running("a", pool=HASTY) as a, AsyncExitStack() as stack:
         await fail_b(a, stack)
         assert (await a.put("/v1/agent/force-leave/b")).status == 200
         assert await statuses(a) == {"a": 1, "b": 3}
 
 
 @pytest.mark.parametrize("query", ["?prune", "?prune="])
+@pytest.mark.virtual_time
 async def test_force_leave_with_prune_forgets_a_failed_node(query: str) -> None:
-    async with running("a") as a, AsyncExitStack() as stack:
+    async with running("a", pool=HASTY) as a, AsyncExitStack() as stack:
         await fail_b(a, stack)
         assert (await a.put(f"/v1/agent/force-leave/b{query}")).status == 200
         assert await statuses(a) == {"a": 1}
@@ -461,6 +465,7 @@ async def test_start_join_and_retry_join_reach_the_others() -> None:
                 await eventually(lambda b=b: len(b.agent.cluster.members()) >= 2)
 
 
+@pytest.mark.virtual_time
 async def test_retry_join_continues_until_a_peer_answers(caplog: pytest.LogCaptureFixture) -> None:
     async with running("a") as a:
         port = a.agent.cluster.local_address[1]

@@ -170,6 +170,7 @@ async def test_an_event_beyond_the_limit_is_500_and_leaves_the_clock_alone(
 
 
 @pytest.mark.parametrize("chunked", [False, True])
+@pytest.mark.virtual_time
 async def test_cve_2025_11375_a_body_beyond_the_limit_is_413(chunked: bool) -> None:
     async with running(limits=GateLimits(body_timeout=0.2)) as agent:
         body, headers = b"a" * 513, {}
@@ -277,12 +278,13 @@ async def test_an_index_of_one_blocks_on_an_empty_ring_until_an_event(one: TestA
     assert answer.index == index_of(fired["ID"])
 
 
+@pytest.mark.virtual_time
 async def test_an_unchanged_list_is_answered_when_the_wait_is_over(one: TestAgent) -> None:
     await one.put("/v1/event/fire/x")
     current = await listed(one)
     started = time.monotonic()
     answer = await one.get(f"/v1/event/list?index={current.index}&wait=300ms")
-    assert 0.25 < time.monotonic() - started < 5
+    assert 0.3 <= time.monotonic() - started < 0.33
     assert (answer.status, answer.body, answer.index) == (200, current.body, current.index)
 
 
@@ -295,6 +297,7 @@ async def test_another_index_is_answered_at_once(one: TestAgent) -> None:
         assert answer.index == current.index
 
 
+@pytest.mark.virtual_time
 async def test_a_foreign_event_neither_releases_nor_extends_a_named_query(
     one: TestAgent,
 ) -> None:
@@ -303,8 +306,8 @@ async def test_a_foreign_event_neither_releases_nor_extends_a_named_query(
     await eventually(lambda: one.agent.events.waiting == 1)
     while not waiting.done():
         await one.put("/v1/event/fire/other")
-        assert time.monotonic() - started < 5
-    assert time.monotonic() - started > 0.35
+        assert time.monotonic() - started < 0.44
+    assert time.monotonic() - started >= 0.4
     assert (waiting.result().json, waiting.result().index) == ([], 1)
 
 

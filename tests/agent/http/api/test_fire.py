@@ -19,15 +19,14 @@ from tests.support.forwarding import KEY, server, two_datacenters
 
 ID = "0c9a0f11-5fae-4f56-8edf-3ef68c7cd0d4"
 BIG = random.Random(1).randbytes(1 << 20)
-PATIENT = {"suspicion_mult": 100}
 
 
 @asynccontextmanager
 async def trio(**settings):
     async with (
-        running("a", pool=PATIENT, **settings) as a,
-        running("b", pool=PATIENT, **settings) as b,
-        running("c", pool=PATIENT, **settings) as c,
+        running("a", **settings) as a,
+        running("b", **settings) as b,
+        running("c", **settings) as c,
     ):
         await b.agent.join(a.gossip)
         await c.agent.join(a.gossip)
@@ -247,6 +246,7 @@ async def test_a_large_event_arrives_in_order_and_stays_out_of_the_list(form):
         await eventually(lambda: [e.name for e in c.agent.events.recent()] == ["before", "after"])
 
 
+@pytest.mark.virtual_time
 async def test_a_payload_beyond_a_mebibyte_is_refused_before_it_is_read(one):
     head = f"PUT /v1/event/fire/x?large HTTP/1.0\r\nContent-Length: {len(BIG) + 1}\r\n\r\n"
 

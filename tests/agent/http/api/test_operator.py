@@ -18,7 +18,7 @@ from gossip.api.keys import KeyResult
 from gossip.events import MemberStatus
 from gossip.wire.keyring import decode_key, encode_key, fingerprint
 from tests import ROOT
-from tests.support.agents import WAN, Answer, TestAgent, eventually, running
+from tests.support.agents import HASTY, WAN, Answer, TestAgent, eventually, running
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -66,7 +66,7 @@ async def cli(agent: TestAgent, *argv: str, stdin: str = "") -> tuple[int, str, 
 async def pair(tmp_path: Path, **settings: Any) -> AsyncIterator[tuple[TestAgent, TestAgent]]:
     """A server and a client with one key."""
     folders = {name: str(tmp_path / name) for name in ("server", "client")}
-    keys = {"encrypt": OLD, "pool": {"query_timeout_mult": 100}} | settings  # 2 s to save a key
+    keys = {"encrypt": OLD} | settings
     async with (
         running("server", data_dir=folders["server"], **WAN, **keys) as server,
         running("client", data_dir=folders["client"], **keys) as client,
@@ -269,7 +269,7 @@ async def test_keyring_without_encryption_says_how_to_turn_it_on(operation: str)
 
 
 async def test_r47_rotate_keeps_the_old_key_while_a_member_is_down(tmp_path: Path) -> None:
-    async with pair(tmp_path) as (server, client):
+    async with pair(tmp_path, pool=HASTY) as (server, client):
         await client.agent.stop()
 
         def failed() -> bool:
@@ -290,11 +290,12 @@ async def test_r47_rotate_keeps_the_old_key_while_a_member_is_down(tmp_path: Pat
 
 
 async def test_reachability_and_queries_from_the_command_line(tmp_path: Path) -> None:
-    async with pair(tmp_path) as (server, client):
+    pool = {"query_timeout_mult": 100}  # `reachability` waits these 2 s
+    async with pair(tmp_path, pool=pool) as (server, client):
         client.agent.cluster.on_query("load", lambda query: b"load of " + query.payload)
         reach, query = await asyncio.gather(
             cli(client, "reachability", "-format=json"),
-            cli(server, "query", "-timeout=1s", "load", "now"),
+            cli(server, "query", "-timeout=10s", "load", "now"),
         )
     assert json.loads(reach[1]) == {
         "OK": True,
@@ -315,6 +316,7 @@ async def test_reachability_and_queries_from_the_command_line(tmp_path: Path) ->
 # Queries
 
 
+@pytest.mark.virtual_time
 async def test_a_query_collects_acks_and_answers(one: TestAgent) -> None:
     one.agent.cluster.on_query("load", lambda _query: b"\x00\xff")
     answer = await one.put("/v1/agent/query/load?ack&timeout=300ms&node=one&tag=dc=dc1")

@@ -66,21 +66,23 @@ async def test_a_query_ends_when_all_have_answered(
     assert (senders(answer, "ack"), senders(answer, "response")) == (acks, answers)
 
 
+@pytest.mark.virtual_time
 async def test_a_query_waits_for_members_that_may_answer(pool: list[TestAgent]) -> None:
     started = asyncio.get_running_loop().time()
 
     answer = await pool[1].put("/v1/agent/query/load?ack&timeout=500ms")
 
-    assert asyncio.get_running_loop().time() - started >= 0.5
+    assert 0.5 <= asyncio.get_running_loop().time() - started < 0.505
     assert senders(answer, "response") == ["three", "two"]
 
 
+@pytest.mark.virtual_time
 async def test_a_ping_waits_for_members_that_are_not_known(one: TestAgent) -> None:
     started = asyncio.get_running_loop().time()
 
     answer = await one.put("/v1/agent/query/_serf_ping?ack&timeout=300ms")
 
-    assert asyncio.get_running_loop().time() - started >= 0.3
+    assert 0.3 <= asyncio.get_running_loop().time() - started < 0.305
     assert senders(answer, "ack") == ["one"]
 
 

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from agent.monitoring.metrics import reporter
-from tests.support.agents import eventually
+from tests.support.agents import HASTY, eventually
 from tests.support.forwarding import join, server
 from tests.support.metrics import JSON, TEXT, scrape
 
@@ -115,19 +115,20 @@ async def test_consul_exporter(leader):
     assert [member["Status"] for member in lan + wan] == [1, 1]
 
 
-async def test_a_failed_server_resets_only_its_own_stable_since_and_lowers_the_gauge(leader):
+async def test_a_failed_server_resets_only_its_own_stable_since_and_lowers_the_gauge():
     async def stable_since():
         return [one["StableSince"] for one in (await leader.get(HEALTH)).json["Servers"]]
 
-    async with server("other", "dc1") as other:
-        await join(other, leader)
-        await eventually(lambda: leader.agent.cluster.member("other"))
-        before = await stable_since()
-        second = int(time.time())
-        await eventually(lambda: time.time() > second + 1.1)
-    await eventually(lambda: leader.agent.cluster.telemetry().members["failed"], within=30)
-    after = await stable_since()
+    async with server("lead", "dc1", bootstrap=True, pool=HASTY) as leader:
+        async with server("other", "dc1") as other:
+            await join(other, leader)
+            await eventually(lambda: leader.agent.cluster.member("other"))
+            before = await stable_since()
+            second = int(time.time())
+            await eventually(lambda: time.time() > second + 1.1)
+        await eventually(lambda: leader.agent.cluster.telemetry().members["failed"], within=30)
+        after = await stable_since()
 
-    assert after[0] == before[0]
-    assert after[1] > before[1]
-    assert (await scrape(leader))["consul_autopilot_healthy"] == 0
+        assert after[0] == before[0]
+        assert after[1] > before[1]
+        assert (await scrape(leader))["consul_autopilot_healthy"] == 0

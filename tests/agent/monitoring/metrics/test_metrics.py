@@ -11,7 +11,7 @@ import pytest
 from agent.config.blocks import TelemetrySettings
 from agent.config.parse import parse
 from agent.monitoring.metrics import reporter, sources
-from tests.support.agents import eventually, running
+from tests.support.agents import HASTY, eventually, running
 from tests.support.forwarding import KEY, encrypted, server
 from tests.support.metrics import ALERTS, DASHBOARD, JSON, ODD_NAMES, hear_of, scrape
 from tests.support.pages import page
@@ -35,12 +35,14 @@ async def reaches(agent, series):
     return await scrape(agent)
 
 
-async def test_a_failure_moves_series_that_existed_from_the_start(one):
-    before = await scrape(one)
-    async with running("two") as two:
-        await two.agent.join(one.gossip)
-        await reaches(one, 'gossip_probes_total{pool="lan",path="direct"}')
-    after = await reaches(one, 'gossip_members{pool="lan",status="failed"}')
+@pytest.mark.virtual_time
+async def test_a_failure_moves_series_that_existed_from_the_start():
+    async with running(pool=HASTY) as one:
+        before = await scrape(one)
+        async with running("two") as two:
+            await two.agent.join(one.gossip)
+            await reaches(one, 'gossip_probes_total{pool="lan",path="direct"}')
+        after = await reaches(one, 'gossip_members{pool="lan",status="failed"}')
 
     for series in (
         "consul_serf_member_failed",

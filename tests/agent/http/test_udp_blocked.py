@@ -17,8 +17,6 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
 HOST = "127.0.0.1"
-"""On a busy machine a late TCP ping causes a suspicion, which the member cannot learn about
-without UDP."""
 WATCHED = 3.0  # seconds: fifteen probes
 
 

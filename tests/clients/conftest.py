@@ -11,7 +11,7 @@ from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from simulations.peers import ConsulAgent
 from tests.support.clients import ID, MASTER, SETTINGS, WEB, Pool, complete, ours, settings
-from tests.support.peers import require
+from tests.support.prerequisites import require
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -17,7 +17,7 @@ from gossip.wire.keyring import encode_key
 from simulations.local.agent import FAILED, LEFT
 from simulations.local.wait import eventually
 from tests.support.clients import KEY
-from tests.support.peers import require
+from tests.support.prerequisites import require
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

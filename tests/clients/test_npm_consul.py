@@ -14,7 +14,7 @@ import pytest_asyncio
 
 from simulations.local.agent import ALIVE, FAILED, LEFT
 from tests.support.clients import MASTER, RULES
-from tests.support.peers import missing
+from tests.support.prerequisites import missing
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -11,7 +11,7 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from tests.support.pages import ROOT
-from tests.support.peers import missing
+from tests.support.prerequisites import missing
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ import pytest
 from simulations.local.process import Process
 from tests.support.howto import script
 from tests.support.pages import ROOT, blocks, section
-from tests.support.peers import missing, require
+from tests.support.prerequisites import missing, require
 
 LIMIT = 200
 """Timeout of one how-to, in seconds. Most take ten."""

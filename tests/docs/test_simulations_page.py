@@ -11,7 +11,7 @@ import pytest
 from simulations.__main__ import main
 from simulations.campaign.plan import ACTIONS
 from tests.support.pages import blocks, page
-from tests.support.peers import missing
+from tests.support.prerequisites import missing
 
 
 def test_the_example_plan_runs(tmp_path):

@@ -15,7 +15,7 @@ from simulations.peers import ConsulAgent, PeerMissingError, SerfAgent
 from simulations.peers.release import release_command
 from tests import ROOT
 from tests.support.forwarding import no_sync  # noqa: F401 - a fixture
-from tests.support.peers import missing, require
+from tests.support.prerequisites import missing, require
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from gossip import DeclaredFailed
-from tests.support.peers import require
+from tests.support.prerequisites import require
 
 pytestmark = pytest.mark.interop
 

@@ -10,7 +10,7 @@ import pytest
 
 from agent.config.parse import parse
 from agent.config.schema import AgentConfigError
-from tests.support.peers import require
+from tests.support.prerequisites import require
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -12,7 +12,7 @@ import pytest
 from agent.config.blocks import TlsSettings
 from agent.config.schema import AgentConfig
 from agent.tls.contexts import load_tls
-from tests.support.peers import require
+from tests.support.prerequisites import require
 
 if TYPE_CHECKING:
     from pathlib import Path

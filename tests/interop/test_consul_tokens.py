@@ -8,7 +8,7 @@ import os
 import pytest
 
 from tests.support.agents import running
-from tests.support.peers import require
+from tests.support.prerequisites import require
 
 pytestmark = pytest.mark.interop
 

@@ -10,7 +10,7 @@ from tests import ROOT
 from tests.support.agents import eventually
 from tests.support.dig import dig, instance, register, serving
 from tests.support.forwarding import server
-from tests.support.peers import require
+from tests.support.prerequisites import require
 
 pytestmark = pytest.mark.interop
 

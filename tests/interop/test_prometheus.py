@@ -13,7 +13,7 @@ from simulations.local.wait import eventually
 from tests.support.forwarding import server
 from tests.support.metrics import ALERTS, DASHBOARD, ODD_NAMES, hear_of
 from tests.support.pages import blocks, page
-from tests.support.peers import require
+from tests.support.prerequisites import require
 
 VARIABLES = {"job": "gossip", "pool": "lan", "instance": ".*", "__rate_interval": "1m"}
 TROUBLE = [

@@ -19,7 +19,7 @@ from tests.support.clients import ours
 from tests.support.event_logs import miss
 from tests.support.forwarding import SERVER
 from tests.support.invented import invented
-from tests.support.peers import missing
+from tests.support.prerequisites import missing
 from tests.support.staged_pool import staged
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 from playwright.async_api import async_playwright
 
-from tests.support.peers import missing
+from tests.support.prerequisites import missing
 
 FLAGS = [
     "--disable-background-networking",

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from agent.config.dns import DnsConfig
 from agent.dns.listener import DnsServer
-from tests.support.peers import require
+from tests.support.prerequisites import require
 
 
 @dataclass

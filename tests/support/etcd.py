@@ -11,7 +11,7 @@ from agent.store.writes import KeyOperation
 from simulations.peers.etcd import EtcdCluster
 from simulations.peers.find import find_peer
 from tests.support.agents import eventually
-from tests.support.peers import missing
+from tests.support.prerequisites import missing
 
 
 def require_etcd():

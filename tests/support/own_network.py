@@ -25,7 +25,7 @@ from simulations.local.namespace import isolate
 from tests import ROOT
 from tests.support.loopback_only import OWN_NETWORK
 from tests.support.nat import rewrite_source_ports
-from tests.support.peers import missing
+from tests.support.prerequisites import missing
 
 __all__ = ["LINK_LOCAL", "ip", "run_in_own_network"]
 

@@ -8,7 +8,7 @@ import pytest
 
 from agent.cli import main
 from agent.commands.support.client import Client
-from tests.support.peers import require
+from tests.support.prerequisites import require
 
 MAX_FLAGS = 2**64 - 1
 ODD_KEY = "a/b c+%2F?#<é>&"

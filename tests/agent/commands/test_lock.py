@@ -11,7 +11,7 @@ import pytest
 
 from tests.agent.commands.test_process import ROOT
 from tests.support.agents import eventually
-from tests.support.peers import require
+from tests.support.prerequisites import require
 from tests.support.processes import is_alive
 
 pytestmark = pytest.mark.usefixtures("server")

@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 from tests.support.pages import ROOT
-from tests.support.peers import missing
+from tests.support.prerequisites import missing
 
 LEAVES_CHILDREN = """
 import asyncio, os, pathlib

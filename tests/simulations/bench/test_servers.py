@@ -6,7 +6,7 @@ from simulations.bench import floors
 from simulations.bench.comparison import FORMATS
 from simulations.bench.report import Report
 from simulations.bench.servers import GROUPS, compare, parse
-from tests.support.peers import require
+from tests.support.prerequisites import require
 
 
 async def medians(system, *arguments):

@@ -6,7 +6,7 @@ import json
 import subprocess
 import sys
 
-from tests.support.peers import missing
+from tests.support.prerequisites import missing
 
 COUNT = """
 import asyncio, json, socket

@@ -21,7 +21,7 @@ from simulations.cluster.experiment import Row, run_processes
 from simulations.cluster.machines import Router
 from simulations.local.wait import eventually
 from tests import ROOT
-from tests.support.peers import missing
+from tests.support.prerequisites import missing
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 
-from tests.support.peers import missing
+from tests.support.prerequisites import missing
 
 SCRIPT = """
 import asyncio, socket, sys, threading

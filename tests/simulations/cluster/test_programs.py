@@ -15,7 +15,7 @@ from simulations.local.agent import ALIVE
 from simulations.local.program import LOG_LIMIT, Program, earlier_log
 from simulations.local.wait import eventually
 from tests.simulations.cluster.test_experiment import a_plan, descendants_of, root, scratch, started  # noqa: F401 - fixtures
-from tests.support.peers import require
+from tests.support.prerequisites import require
 
 GUEST = """
 import asyncio, os, gossip

@@ -18,7 +18,7 @@ from simulations.local.http_requests import request
 from simulations.local.ports import Ports
 from simulations.local.process import Process
 from simulations.local.wait import eventually
-from tests.support.peers import require
+from tests.support.prerequisites import require
 
 ROOT = Path(__file__).parents[3]
 

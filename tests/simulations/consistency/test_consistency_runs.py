@@ -8,7 +8,7 @@ import pytest
 from simulations.consistency.history import ViolationError
 from simulations.consistency.run import Run
 from simulations.local.python import python_module
-from tests.support.peers import require
+from tests.support.prerequisites import require
 
 pytestmark = pytest.mark.timeout(900)
 

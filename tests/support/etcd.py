@@ -9,16 +9,12 @@ from agent.store.etcd.engine import EtcdEngine
 from agent.store.store import Store
 from agent.store.writes import KeyOperation
 from simulations.peers.etcd import EtcdCluster
-from simulations.peers.find import find_peer
 from tests.support.agents import eventually
-from tests.support.prerequisites import missing
+from tests.support.prerequisites import require
 
 
 def require_etcd():
-    try:
-        find_peer("etcd")
-    except FileNotFoundError as error:
-        missing(str(error))
+    require("etcd")
 
 
 def etcd_cluster(folder, size=1, *arguments, **options):
@@ -28,11 +24,16 @@ def etcd_cluster(folder, size=1, *arguments, **options):
 
 
 @asynccontextmanager
-async def opened(where, **settings):
-    """A store on an etcd URL, in a file, or in memory."""
+async def opened(where, *, reachable=True, **settings):
+    """A store on an etcd URL, in a file, or in memory.
+
+    If etcd's first answer is late, a store starts in an outage. Wait for its end if `reachable`.
+    """
     store = Store(EtcdEngine(EtcdSettings(where, **settings)) if isinstance(where, str) else where)
     try:
         await store.start()
+        if reachable and isinstance(where, str):
+            await eventually(lambda: not store.engine.barrier.is_down, within=30)
         yield store
     finally:
         await store.close()

@@ -143,7 +143,10 @@ async def test_a_foreign_response_is_quoted_without_the_password(caplog):
     async def echo(request):
         return web.Response(status=502, text=f"bad\ngateway {await request.text()}")
 
-    async with RawTestServer(echo) as proxy, opened(f"etcd://127.0.0.1:{proxy.port}", **LOGIN):
+    async with (
+        RawTestServer(echo) as proxy,
+        opened(f"etcd://127.0.0.1:{proxy.port}", reachable=False, **LOGIN),
+    ):
         assert "answers 502 'bad" in caplog.text
     assert "s3cret" not in caplog.text
 

@@ -278,12 +278,24 @@ async def test_an_outage_leaves_stale_reads_and_one_log_line_each_way(etcd, a, c
 
 async def test_a_store_starts_without_etcd_and_loads_later(etcd):
     await etcd.members[0].process.kill()
-    async with opened(etcd.url()) as store:
+    async with opened(etcd.url(), reachable=False) as store:
         with pytest.raises(NoLeaderError):
             await store.confirm("stale")
         await etcd.members[0].process.start()
         await eventually(lambda: not store.engine.barrier.is_down, within=30)
         assert (await store.write(put("k"))).index == 2
+
+
+async def test_a_store_recovers_when_the_first_answer_is_late(etcd, caplog):
+    async def resume():
+        await eventually(lambda: "timed out" in caplog.text)
+        etcd.members[0].process.resume()
+
+    etcd.members[0].process.pause()
+    resuming = asyncio.create_task(resume())
+    async with opened(etcd.url()) as store:
+        assert (await store.write(put("k"))).index == 2
+    await resuming
 
 
 async def test_a_newer_format_stops_the_start(etcd):

@@ -7,6 +7,8 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.support.loopback_only import OWN_NETWORK, loopback_guard, loopback_only  # noqa: F401
+from tests.support.prerequisites import can_give_files_away
+from tests.support.signals import children_receive_signals  # noqa: F401
 
 REQUIRED = os.environ.get("INTEROP") == "required"
 
@@ -49,7 +51,7 @@ def pytest_make_collect_report():
 
 
 def _lacks_root(item):
-    return item.get_closest_marker("as_root") is not None and os.geteuid() != 0
+    return item.get_closest_marker("as_root") is not None and not can_give_files_away()
 
 
 def _forbid_skip(report):

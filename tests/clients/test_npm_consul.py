@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -14,7 +13,7 @@ import pytest_asyncio
 
 from simulations.local.agent import ALIVE, FAILED, LEFT
 from tests.support.clients import MASTER, RULES
-from tests.support.prerequisites import missing
+from tests.support.prerequisites import require_npm_package, require_program
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -81,12 +80,11 @@ async def client(pool: Pool) -> AsyncIterator[Client]:
 
 @contextlib.asynccontextmanager
 async def connected(agent: LocalAgent) -> AsyncIterator[Client]:
-    node = shutil.which("node")
-    if node is None or not (FOLDER / "node_modules" / "consul-0").is_dir():
-        missing("no npm package consul: install node, and run `npm ci --prefix tests/clients`")
+    require_program("node")
+    require_npm_package("consul-0")
     host, port = agent.http
     process = await asyncio.create_subprocess_exec(
-        node,
+        "node",
         str(FOLDER / "calls.cjs"),
         host,
         str(port),

@@ -11,14 +11,13 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from tests.support.pages import ROOT
-from tests.support.prerequisites import missing
+from tests.support.prerequisites import require_machines
 
 
 @pytest.fixture
 def examples(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
-    if os.geteuid():
-        missing("the examples need root for their partitions")
+    require_machines()
     return shutil.copytree(ROOT / "docs" / "examples", tmp_path / "examples")
 
 

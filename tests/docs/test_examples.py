@@ -16,12 +16,14 @@ from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support.own_network import run_in_own_network
 from tests.support.pages import ROOT, commands, section
+from tests.support.prerequisites import require_program
 
 WORKERS = 3
 
 
 @pytest.mark.timeout(320)
 def test_the_image_compose_kubernetes_and_systemd_recipes() -> None:
+    require_program("hostname", "mount", "setpriv", "unshare")
     run_in_own_network("router", "tests/docs/deployment_cases.py", within=300)
 
 

@@ -12,7 +12,7 @@ import pytest
 from simulations.local.process import Process
 from tests.support.howto import script
 from tests.support.pages import ROOT, blocks, section
-from tests.support.prerequisites import missing, require
+from tests.support.prerequisites import require, require_namespaces, require_program
 
 LIMIT = 200
 """Timeout of one how-to, in seconds. Most take ten."""
@@ -301,6 +301,9 @@ async def test_a_how_to_does_what_it_says(how_to: HowTo, tmp_path: Path) -> None
         # Errors go there too: a follower reports the agent's end, after the script's last line.
         commands = "".join(f"{{ {line}\n}} &>followed-{number} &\n" for number, line in lines)
     commands = how_to.before + commands + how_to.after
+    require_program("bash", "curl", "ip", "mount", "nsenter", "unshare")
+    require_namespaces("ip", "link", "add", "type", "bridge", ipv6="::1" in commands)
+    require_namespaces("ip", "link", "add", "type", "veth")
     file.write_text(script(commands, how_to.shows))
     process = Process(
         "the how-to",
@@ -318,6 +321,4 @@ async def test_a_how_to_does_what_it_says(how_to: HowTo, tmp_path: Path) -> None
         status = await process.wait(LIMIT)
 
     output = (tmp_path / "output").read_text(errors="replace")
-    if "allows no network namespaces" in output:
-        missing(output.strip())
     assert (status, output.splitlines()[-1:]) == (0, ["!! done"]), output

@@ -17,6 +17,7 @@ from simulations.local.ports import Ports
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support.pages import ALL, ROOT, blocks, commands, page, section
+from tests.support.prerequisites import require_socket_filters
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -27,15 +28,18 @@ AS_MODULE = EVERYTHING.replace("gossip simulate ", "python -m simulations ")
 
 
 def output_of(program: str) -> list[str]:
-    """Run a Python program and return its output lines."""
-    done = subprocess.run(
-        [sys.executable, "-c", program],
-        capture_output=True,
-        text=True,
-        timeout=30,
-        check=False,
-        cwd=ROOT,
-    )
+    """Run a Python program with leased ports in place of its own, and return its output lines."""
+    with Ports() as ports:
+        for port in set(re.findall(r"(?<=port=)[1-9]\d*", program)):
+            program = re.sub(rf"\b{port}\b", str(ports.take()), program)
+        done = subprocess.run(
+            [sys.executable, "-c", program],
+            capture_output=True,
+            text=True,
+            timeout=30,
+            check=False,
+            cwd=ROOT,
+        )
     assert (done.returncode, done.stderr) == (0, "")
     return done.stdout.splitlines()
 
@@ -105,6 +109,8 @@ def test_the_fixture_example_passes_in_another_project(
     name: str, title: str, tmp_path: Path
 ) -> None:
     (example,) = blocks("python", section(name, title))
+    if "start_program" in example:
+        require_socket_filters()
     (tmp_path / "test_service.py").write_text(example)
 
     done = subprocess.run(

@@ -1,8 +1,6 @@
 """docs/simulations.md describes the plans that the code accepts."""
 
-import os
 import re
-import shutil
 import subprocess
 import sys
 
@@ -11,7 +9,7 @@ import pytest
 from simulations.__main__ import main
 from simulations.campaign.plan import ACTIONS
 from tests.support.pages import blocks, page
-from tests.support.prerequisites import missing
+from tests.support.prerequisites import require_machines, require_program
 
 
 def test_the_example_plan_runs(tmp_path):
@@ -23,8 +21,8 @@ def test_the_example_plan_runs(tmp_path):
 
 @pytest.mark.parametrize(("fall_back", "status"), [(False, 1), (True, 0)])
 def test_the_example_program_fails_until_it_falls_back(tmp_path, fall_back, status):
-    if os.geteuid() or not shutil.which("curl"):
-        missing("the example needs curl, and root for its partition")
+    require_program("curl")
+    require_machines()
     (app,) = blocks("python", page("simulations"))
     (tmp_path / "app.py").write_text(app.replace("FALL_BACK = False", f"FALL_BACK = {fall_back}"))
     (tmp_path / "app.toml").write_text(blocks("toml", page("simulations"))[1])

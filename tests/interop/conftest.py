@@ -11,11 +11,9 @@ import pytest
 
 from gossip import Cluster, Config
 from simulations.local.ports import Ports
-from simulations.peers import ConsulAgent, PeerMissingError, SerfAgent
-from simulations.peers.release import release_command
-from tests import ROOT
+from simulations.peers import ConsulAgent, SerfAgent
 from tests.support.forwarding import no_sync  # noqa: F401 - a fixture
-from tests.support.prerequisites import missing, require
+from tests.support.prerequisites import require, require_release
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -41,10 +39,7 @@ def genuine_consul() -> str:
 def old_release(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
     """The command that starts an agent of release 0.2.0, which has no event log."""
     release = os.environ.get("OLD_GOSSIP_BIN", "37a7845")
-    try:
-        return release_command(release, tmp_path_factory.mktemp("release"), ROOT)
-    except PeerMissingError as error:
-        missing(str(error))
+    return require_release(release, tmp_path_factory.mktemp("release"))
 
 
 @pytest.fixture

@@ -18,6 +18,7 @@ from simulations.local.wait import eventually
 from simulations.peers import find_peer
 from tests.support.agents import FAST, running
 from tests.support.own_network import run_in_own_network
+from tests.support.prerequisites import require_ipv6
 from tests.support.processes import output_of
 
 if TYPE_CHECKING:
@@ -33,6 +34,11 @@ pytestmark = pytest.mark.interop
 V6 = "::1"
 ON_V6: dict[str, Any] = {"bind_addr": V6, "client_addr": V6}
 LAN = {key: value for key, value in FAST.items() if key.endswith("delay")}
+
+
+@pytest.fixture(autouse=True)
+def ipv6():
+    require_ipv6()
 
 
 def sees(cluster: Cluster, name: str, status: MemberStatus) -> Callable[[], bool]:

@@ -12,20 +12,18 @@ from playwright.async_api import expect
 from agent.watches.watcher import Watches
 from gossip.wire.receipt import ReceiptState
 from simulations.local.ports import Ports
-from tests import ROOT
 from tests.support.agents import WAN, eventually, running
 from tests.support.browser import chromium
 from tests.support.clients import ours
 from tests.support.event_logs import miss
 from tests.support.forwarding import SERVER
 from tests.support.invented import invented
-from tests.support.prerequisites import missing
+from tests.support.prerequisites import require_npm_package
 from tests.support.staged_pool import staged
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 expect.set_options(timeout=45_000)
 
-AXE = ROOT / "tests/clients/node_modules/axe-core/axe.min.js"
 PATIENT = {"suspicion_mult": 100}
 OVERFLOWS = "document.documentElement.scrollWidth > innerWidth"
 
@@ -426,8 +424,7 @@ async def test_a_hidden_tab_closes_its_stream_and_catches_up(page):
 
 @pytest.mark.parametrize(("theme", "width"), [("light", 1280), ("dark", 390)])
 async def test_axe_finds_no_violation(page, theme, width):
-    if not AXE.exists():
-        missing("axe-core is not installed: npm ci --prefix tests/clients")
+    axe = require_npm_package("axe-core") / "axe.min.js"
     violations = "axe.run().then(r => r.violations.map(v => [v.id, v.nodes[0].html]))"
     async with staged(5) as pool:
         for number, state in enumerate(["failed", "suspect", "leaving", "left"], 1):
@@ -448,7 +445,7 @@ async def test_axe_finds_no_violation(page, theme, width):
         await page.route("**/event/fire/*", lambda route: route.fulfill(body=answer))
         await fire(page, "deploy")
         await shows(page, "#receipts", "exit 3")
-        await page.evaluate(AXE.read_text())
+        await page.evaluate(axe.read_text())
         assert await page.evaluate(violations) == []
         assert not await page.evaluate(OVERFLOWS)
         await page.click(f"{row('web-1')} button")

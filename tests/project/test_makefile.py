@@ -3,9 +3,11 @@
 import subprocess
 
 from tests import ROOT
+from tests.support.prerequisites import require_program
 
 
 def create(venv, candidates):
+    require_program("make")
     command = ["make", "-C", ROOT, f"VENV={venv}", f"PYTHON={candidates}", f"{venv}/bin/pip"]
     return subprocess.run(command, capture_output=True, text=True, check=False)
 

@@ -54,7 +54,7 @@ PROGRAM, *_ = shlex.split(re.findall("^ExecStart=(.*)$", SERVICE, re.MULTILINE)[
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")
 def test_systemd_accepts_the_service(tmp_path: Path) -> None:
     unit = tmp_path / "gossip-agent.service"
-    unit.write_text(SERVICE.replace(PROGRAM, sys.executable))
+    unit.write_text(SERVICE.replace(PROGRAM, shlex.quote(sys.executable)))
 
     done = subprocess.run(
         ["systemd-analyze", "verify", "--man=no", unit],

@@ -1,12 +1,10 @@
 """Headless Chromium, kept off the network."""
 
-import os
-import shutil
 from contextlib import asynccontextmanager
 
 from playwright.async_api import async_playwright
 
-from tests.support.prerequisites import missing
+from tests.support.prerequisites import require_chromium
 
 FLAGS = [
     "--disable-background-networking",
@@ -22,10 +20,7 @@ FLAGS = [
 @asynccontextmanager
 async def chromium(host="127.0.0.1"):
     """Start the browser that CHROMIUM_BIN names, or else the one on the PATH."""
-    found = map(shutil.which, ("chromium-headless-shell", "chromium", "chromium-browser"))
-    path = os.environ.get("CHROMIUM_BIN") or next(filter(None, found), None)
-    if path is None:
-        missing("chromium is not on the PATH, and CHROMIUM_BIN is not set")
+    path = require_chromium()
     flags = [*FLAGS, f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {host}"]
     async with (
         async_playwright() as playwright,

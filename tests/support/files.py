@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
+from tests.support.prerequisites import can_give_files_away
+
 if TYPE_CHECKING:
     from pathlib import Path
 
@@ -18,7 +20,7 @@ def give_away(path: Path, monkeypatch: pytest.MonkeyPatch) -> int:
 
     Root changes the owner. Other users cannot, so the process's user ID is patched instead.
     """
-    if os.geteuid() == 0:
+    if can_give_files_away():
         os.chown(path, STRANGER, -1)
         return STRANGER
     owner = os.geteuid()

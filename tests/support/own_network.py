@@ -20,12 +20,11 @@ import sys
 from pathlib import Path
 from typing import NoReturn
 
-from simulations.cluster.nftables import replace_rules
 from simulations.local.namespace import isolate
 from tests import ROOT
 from tests.support.loopback_only import OWN_NETWORK
 from tests.support.nat import rewrite_source_ports
-from tests.support.prerequisites import missing
+from tests.support.prerequisites import missing, require_machines, require_namespaces
 
 __all__ = ["LINK_LOCAL", "ip", "run_in_own_network"]
 
@@ -37,6 +36,10 @@ _SIOCSIFADDR = 0x8916
 
 def run_in_own_network(kind: str, cases: str, *, within: float) -> None:
     """Run a test file in a namespace. Without one, skip, or fail if INTEROP=required."""
+    if kind == "router":
+        require_machines()
+    else:
+        require_namespaces(ipv6=True)  # nearly all of their tests use both families
     command = [sys.executable, "-m", "tests.support.own_network", kind, cases]
     root = ROOT
     done = subprocess.run(
@@ -71,8 +74,6 @@ def _add_link_local() -> None:
 
 def _forward() -> None:
     Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
-    replace_rules([])  # fails without nftables
-    _add_interfaces()  # fails without veth
 
 
 _KINDS = {

@@ -13,6 +13,7 @@ from agent.check_runners.tcp import connect
 from agent.model.entries import Status
 from agent.net.dial import ClientTls, Dialer
 from agent.net.names import Names
+from tests.support.prerequisites import require_ipv6
 from tests.support.tls import Certificates
 
 if TYPE_CHECKING:
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
     ],
 )
 async def test_an_open_port_is_passing(family: socket.AddressFamily, bind: str, host: str) -> None:
+    if family == socket.AF_INET6:
+        require_ipv6()
     with socket.create_server((bind, 0), family=family) as server:
         target = f"{host}:{server.getsockname()[1]}"
         assert await connect(target, 30, Dialer(Names())) == (

@@ -11,6 +11,7 @@ import pytest
 
 from agent.commands import COMMANDS
 from agent.commands.support.base import command_of
+from tests.support.prerequisites import require_program
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -38,6 +39,7 @@ TAB = (
 def test_bash_completes_commands_subcommands_and_flags(
     gossip: Any, tmp_path: Path, words: str, completed: list[str]
 ) -> None:
+    require_program("bash")
     script = tmp_path / "gossip.bash"
     script.write_text(gossip("completion", "bash").out)
     found = subprocess.run(

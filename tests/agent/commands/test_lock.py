@@ -82,7 +82,7 @@ def test_another_limit_is_rejected(lock, gossip, prefix):
 
 
 def test_a_signal_ends_the_group_before_the_lock_is_released(lock, gossip, prefix):
-    cleanup = f"{sys.executable} -m agent kv get -detailed {prefix}/.lock; exit"
+    cleanup = f'"{sys.executable}" -m agent kv get -detailed {prefix}/.lock; exit'
     holder = lock(child=f"(trap '{cleanup}' TERM; sh -c 'echo; exec sleep 60' & wait) & wait")
     holder.stdout.readline()
     (session,) = sessions(gossip, prefix)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import ssl
 import stat
 import subprocess
@@ -12,6 +11,8 @@ from typing import Any
 
 import pytest
 from cryptography import x509
+
+from tests.support.prerequisites import require_program
 
 CA, CA_KEY = "consul-agent-ca.pem", "consul-agent-ca-key.pem"
 
@@ -93,10 +94,9 @@ def test_python_loads_the_pair_and_openssl_verifies_it_strictly(gossip: Any) -> 
     gossip("tls", "cert", "create", "-server")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain("dc1-server-consul-0.pem", "dc1-server-consul-0-key.pem")
-    if (openssl := shutil.which("openssl")) is None:
-        pytest.skip("there is no openssl command")
+    require_program("openssl")
     for purpose in ("sslserver", "sslclient"):
-        argv = [openssl, "verify", "-x509_strict", "-purpose", purpose, "-CAfile", CA]
+        argv = ["openssl", "verify", "-x509_strict", "-purpose", purpose, "-CAfile", CA]
         subprocess.run([*argv, "dc1-server-consul-0.pem"], check=True, capture_output=True)
 
 

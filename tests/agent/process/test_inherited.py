@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 from tests.support.pages import ROOT
-from tests.support.prerequisites import missing
+from tests.support.prerequisites import require_process_namespace
 
 LEAVES_CHILDREN = """
 import asyncio, os, pathlib
@@ -40,9 +40,7 @@ asyncio.run(main())
 
 
 def test_process_1_leaves_no_zombies() -> None:
-    inside = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]
-    if subprocess.run([*inside, "true"], capture_output=True, check=False).returncode:
-        missing("this system allows no process namespaces")
+    inside = require_process_namespace()
     done = subprocess.run(
         [*inside, sys.executable, "-c", LEAVES_CHILDREN],
         cwd=ROOT,

@@ -10,6 +10,7 @@ import pytest
 
 from gossip import Cluster, Config
 from tests.support.loops import pytest_asyncio_loop_factories  # noqa: F401
+from tests.support.prerequisites import require_ipv6
 
 StartNode = Callable[..., Awaitable[Cluster]]
 
@@ -24,3 +25,11 @@ async def start_node() -> AsyncIterator[StartNode]:
             return await stack.enter_async_context(Cluster(config))
 
         yield start
+
+
+@pytest.fixture(params=["127.0.0.1", "::1"])
+def host(request: pytest.FixtureRequest) -> str:
+    """The loopback address of each family."""
+    if request.param == "::1":
+        require_ipv6()
+    return request.param

@@ -38,7 +38,6 @@ if TYPE_CHECKING:
     from tests.gossip.driver.conftest import StartNode
 
 KEY = bytes(range(32))
-FAMILIES = ["127.0.0.1", "::1"]
 
 
 async def test_a_pool_of_one_lists_itself(start_node: StartNode) -> None:
@@ -62,7 +61,6 @@ async def test_a_pool_of_one_lists_itself(start_node: StartNode) -> None:
     ],
     ids=["plain", "key", "label", "key-label", "compress"],
 )
-@pytest.mark.parametrize("host", FAMILIES)
 async def test_r35_members_join_and_events_reach_everybody(
     start_node: StartNode, host: str, settings: dict[str, Any]
 ) -> None:
@@ -77,7 +75,6 @@ async def test_r35_members_join_and_events_reach_everybody(
 
 
 @pytest.mark.promise("Without the key nobody joins an encrypted pool.")
-@pytest.mark.parametrize("host", FAMILIES)
 async def test_r24_pools_with_another_key_or_label_stay_apart(
     start_node: StartNode, host: str
 ) -> None:
@@ -93,7 +90,6 @@ async def test_r24_pools_with_another_key_or_label_stay_apart(
         assert alive(other) == {name}
 
 
-@pytest.mark.parametrize("host", FAMILIES)
 async def test_join_says_for_each_address_what_was_wrong(start_node: StartNode, host: str) -> None:
     one, two = await pool(start_node, 2, bind=host)
     three = await start_node("three", bind=host)
@@ -111,7 +107,6 @@ async def test_join_says_for_each_address_what_was_wrong(start_node: StartNode, 
         assert await three.join([refused, address(one), address(two)]) == 2
 
 
-@pytest.mark.parametrize("host", FAMILIES)
 async def test_join_with_a_name_that_is_alive_elsewhere_is_refused(
     start_node: StartNode, host: str
 ) -> None:
@@ -140,7 +135,6 @@ async def test_admit_refuses_a_member_with_its_reason_on_both_sides(start_node: 
         assert alive(picky) == {"picky"}
 
 
-@pytest.mark.parametrize("host", FAMILIES)
 async def test_leave_returns_and_peers_see_the_node_as_left(
     start_node: StartNode, host: str
 ) -> None:

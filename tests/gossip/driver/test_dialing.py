@@ -10,12 +10,15 @@ from gossip.system import dialing
 from gossip.system.sockets import bound_socket
 from tests.support import internals
 from tests.support.own_network import run_in_own_network
+from tests.support.prerequisites import require_tun
 
 
-@pytest.mark.parametrize("ip", ["127.0.0.1", "::1"])
-async def test_a_closed_port_is_recognised(ip):
-    with bound_socket(socket.SOCK_STREAM, ip, 0) as closed, pytest.raises(dialing.PortClosedError):
-        await dialing.connect(ip, closed.getsockname()[1])
+async def test_a_closed_port_is_recognised(host):
+    with (
+        bound_socket(socket.SOCK_STREAM, host, 0) as closed,
+        pytest.raises(dialing.PortClosedError),
+    ):
+        await dialing.connect(host, closed.getsockname()[1])
 
 
 async def test_without_an_error_queue_the_cause_stays_unknown(monkeypatch):
@@ -33,6 +36,7 @@ async def test_without_an_error_queue_the_cause_stays_unknown(monkeypatch):
 
 
 def test_a_rejecting_firewall_is_recognised():
+    require_tun()
     run_in_own_network("hosts", "tests/gossip/driver/firewall_cases.py", within=100)
 
 

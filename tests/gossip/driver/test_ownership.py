@@ -11,6 +11,7 @@ import pytest
 
 from gossip.system.ownership import exposure_of, problem_with, problem_with_file
 from tests.support.files import give_away
+from tests.support.prerequisites import can_give_files_away
 
 
 @pytest.mark.parametrize("mode", [0o700, 0o750, 0o755, 0o1755, 0o2755])
@@ -160,7 +161,7 @@ def test_file_in_a_sticky_folder_is_accepted(
         problem_with_file(file, "keyring file") or ""
     )
     tmp_path.chmod(0o1777)
-    if os.geteuid() == 0:  # otherwise the folder's owner is rejected too
+    if can_give_files_away():  # otherwise the folder's owner is rejected too
         give_away(file, monkeypatch)
         assert "belongs to" in (problem_with_file(file, "keyring file") or "")
 

@@ -6,14 +6,14 @@ import json
 import subprocess
 import sys
 
-from tests.support.prerequisites import missing
+from tests.support.prerequisites import require_namespaces
 
 COUNT = """
 import asyncio, json, socket
 from simulations.local.namespace import isolate
 from simulations.bench.traffic import TrafficCounter
 
-isolated = isolate()
+assert isolate()
 
 async def main():
     with TrafficCounter() as counter:
@@ -36,25 +36,20 @@ async def main():
                     with accepted:
                         accepted.recv(1000, socket.MSG_WAITALL)
         seen = counter.read()
-        print(json.dumps([isolated, seen.udp_packets, seen.udp_bytes, seen.tcp_bytes, seen.lost,
+        print(json.dumps([seen.udp_packets, seen.udp_bytes, seen.tcp_bytes, seen.lost,
                           got.udp_packets, got.udp_bytes]))
 
-if isolated:
-    asyncio.run(main())
-else:
-    print(json.dumps([False]))
+asyncio.run(main())
 """
 
 
 def test_udp_and_gossip_tcp_are_counted_once_udp_also_by_receiver_and_rpc_is_not() -> None:
+    require_namespaces()
     run = subprocess.run(
         [sys.executable, "-c", COUNT], capture_output=True, text=True, timeout=30, check=True
     )
-    isolated, *counts = json.loads(run.stdout)
-    if not isolated:
-        missing("this system allows no network namespace, not even in a user namespace")
 
-    packets, octets, tcp, lost, *received = counts
+    packets, octets, tcp, lost, *received = json.loads(run.stdout)
     assert (packets, octets, lost) == (503, 500 * 128 + 3 * 48, 0)
     assert received == [3, 3 * 48]
     # One connection's 1000 bytes with its headers; twice that would be both.

@@ -20,6 +20,7 @@ from simulations.local.http_requests import HttpError, request
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from tests.support.dig import dig
+from tests.support.prerequisites import require_ipv6
 
 if TYPE_CHECKING:
     from simulations.fixture.processes import ProcessCluster
@@ -40,6 +41,7 @@ async def test_agents_join_and_an_event_fired_at_one_arrives_at_all(
 
 
 async def test_r35_a_cluster_runs_on_ipv6() -> None:
+    require_ipv6()
     async with LocalCluster(2, host="::1") as cluster:
         stays, leaves = cluster.agents
         assert {member["Addr"] for member in await stays.member_table()} == {"::1"}

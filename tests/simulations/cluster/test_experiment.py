@@ -21,19 +21,12 @@ from simulations.cluster.experiment import Row, run_processes
 from simulations.cluster.machines import Router
 from simulations.local.wait import eventually
 from tests import ROOT
-from tests.support.prerequisites import missing
+from tests.support.prerequisites import require_machines, require_tun
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 FAST = {"probe_interval": 0.5, "probe_timeout": 0.25, "suspicion_mult": 2}
-
-
-@pytest.fixture
-def root() -> None:
-    """For tests whose plans make network namespaces and mount file systems."""
-    if sys.platform != "linux" or os.geteuid() != 0:
-        missing("only root makes network namespaces with an address for each agent")
 
 
 @pytest.fixture
@@ -81,10 +74,11 @@ def used_namespaces() -> set[int]:
     return found
 
 
-@pytest.mark.usefixtures("root")
 async def test_process_network_disk_and_key_faults_affect_real_agents(
     scratch: Path,
 ) -> None:
+    require_machines()
+    require_tun()
     plan = a_plan(
         {"at": 0.1, "do": "rotate_key"},  # must finish before disk faults and loss
         {"at": 3.5, "do": "loss", "rate": 0.2, "seconds": 2},
@@ -151,11 +145,12 @@ def test_application_and_operator_steps_need_no_namespace(scratch: Path) -> None
     assert rows[-1].what == "settled"
 
 
-@pytest.mark.usefixtures("root")
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGKILL])
 async def test_an_interrupted_or_killed_run_leaves_no_process_namespace_or_folder(
     scratch: Path, how: signal.Signals, request: pytest.FixtureRequest
 ) -> None:
+    require_machines()
+    require_tun()
     steps = [{"at": 0.1, "do": "loss", "rate": 0.1}, {"at": 0.2, "do": "delay", "delay": 0.01}]
     process = await started(scratch, a_plan(*steps, nodes=3, seconds=60))
     assert process.stderr is not None

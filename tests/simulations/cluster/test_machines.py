@@ -5,10 +5,10 @@ from __future__ import annotations
 import subprocess
 import sys
 
-from tests.support.prerequisites import missing
+from tests.support.prerequisites import require_machines
 
 SCRIPT = """
-import asyncio, socket, sys, threading
+import asyncio, socket, threading
 from simulations.cluster.machines import Router
 from simulations.cluster.nftables import Among, Rule, replace_rules
 
@@ -25,8 +25,6 @@ def socket_on(machine, kind):
 
 async def main():
     router = Router.open()
-    if router is None:
-        sys.exit(77)
     a, b, c = [await router.new_machine() for _ in range(3)]
     names = {"a": a, "b": b, "c": c}
     udp = {name: socket_on(machine, socket.SOCK_DGRAM) for name, machine in names.items()}
@@ -78,9 +76,8 @@ asyncio.run(main())
 
 
 def test_rules_drop_only_matching_packets() -> None:
+    require_machines()
     done = subprocess.run(
         [sys.executable, "-c", SCRIPT], capture_output=True, text=True, timeout=60, check=False
     )
-    if done.returncode == 77:
-        missing("this system makes no network namespaces")
     assert done.returncode == 0, done.stderr

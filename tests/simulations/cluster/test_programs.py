@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shlex
 import signal
 import sys
 from pathlib import Path
@@ -14,8 +15,8 @@ from simulations.cluster.logs import Logs
 from simulations.local.agent import ALIVE
 from simulations.local.program import LOG_LIMIT, Program, earlier_log
 from simulations.local.wait import eventually
-from tests.simulations.cluster.test_experiment import a_plan, descendants_of, root, scratch, started  # noqa: F401 - fixtures
-from tests.support.prerequisites import require
+from tests.simulations.cluster.test_experiment import a_plan, descendants_of, scratch, started  # noqa: F401 - a fixture
+from tests.support.prerequisites import require, require_machines
 
 GUEST = """
 import asyncio, os, gossip
@@ -102,14 +103,14 @@ def test_programs_share_the_fate_of_their_node_and_expectations_are_decided(tmp_
     assert "agent running" in record.logs["node-000", ""].read_text()
 
 
-@pytest.mark.usefixtures("root")
 @pytest.mark.parametrize(
     ("how", "servers"), [(signal.SIGINT, 0), (signal.SIGTERM, 1), (signal.SIGKILL, 3)]
 )
 async def test_no_daemon_or_etcd_outlives_a_stopped_run(scratch, how, servers):  # noqa: F811
     require("etcd")
+    require_machines()
     write = "import os, urllib.request as r; r.urlopen(r.Request(f'http://{os.environ[\"CONSUL_HTTP_ADDR\"]}/v1/kv/a', method='PUT'))"
-    uses_store = f'{sys.executable} -c "$0" || exit; ' if servers else ""
+    uses_store = f'{shlex.quote(sys.executable)} -c "$0" || exit; ' if servers else ""
     plan = a_plan(
         expect(0, "last:1", within=60, command=[*sh(uses_store + DAEMON + "sleep 600"), write]),
         {"at": 59, "do": "partition", "nodes": "last:1"},

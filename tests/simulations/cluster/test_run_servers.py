@@ -5,6 +5,7 @@ import itertools
 import json
 import os
 import re
+import shlex
 import signal
 import sys
 from collections import Counter
@@ -18,7 +19,7 @@ from simulations.local.http_requests import request
 from simulations.local.ports import Ports
 from simulations.local.process import Process
 from simulations.local.wait import eventually
-from tests.support.prerequisites import require
+from tests.support.prerequisites import require, require_program
 
 ROOT = Path(__file__).parents[3]
 
@@ -31,9 +32,11 @@ def etcd():
 @asynccontextmanager
 async def make_run(folder, *variables):
     """Run make with this Python, in a folder whose path is too long for a socket."""
+    require_program("make")
     with Ports() as ports:
         port = ports.take()
-    command = ["make", "-C", ROOT, "run", "SERVERS=3", f"PYTHON={sys.executable}", "RUNS="]
+    python = shlex.quote(sys.executable)
+    command = ["make", "-C", ROOT, "run", "SERVERS=3", f"PYTHON={python}", "RUNS="]
     command += [f"HTTP_PORT={port}", f"KEEP={folder / ('long' * 30)}", *variables]
     async with Process("make", command, log=folder / "log", environment={"MAKEFLAGS": ""}) as run:
         try:

@@ -19,6 +19,7 @@ def unable(monkeypatch: pytest.MonkeyPatch) -> None:
         return subprocess.CompletedProcess([], UNABLE, "", "no network of our own: not permitted")
 
     monkeypatch.setattr(subprocess, "run", run)
+    monkeypatch.setattr(own_network, "require_namespaces", lambda **_: None)
 
 
 @pytest.mark.usefixtures("unable")

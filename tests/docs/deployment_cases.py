@@ -255,11 +255,11 @@ async def test_the_unit_starts_with_a_key_that_others_cannot_read(start, tmp_pat
     config, state, sockets = tmp_path / "config", tmp_path / "state", tmp_path / "sockets"
     _, create_key, _ = blocks("sh", section("deployment", "systemd"))
     for theirs, ours in {
-        folders["CONFIGURATION_DIRECTORY"]: config,
+        folders["CONFIGURATION_DIRECTORY"]: shlex.quote(str(config)),
         f"-g {service['Group']}": f"-g {usable_id(user)}",
-        "/opt/gossip-agent/bin": PROGRAMS,
+        "/opt/gossip-agent/bin": shlex.quote(str(PROGRAMS)),
     }.items():
-        create_key = create_key.replace(theirs, str(ours))
+        create_key = create_key.replace(theirs, ours)
     assert await (await asyncio.create_subprocess_exec("sh", "-ec", create_key)).wait() == 0
     program, *arguments = shlex.split(service["ExecStart"])
 

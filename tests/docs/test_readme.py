@@ -240,6 +240,7 @@ async def test_the_agents_of_the_readme_find_each_other(tmp_path: Path) -> None:
             f"-http-port={ports[0]}",
             f"-serf-lan-port={ports[1]}",
             "-server-port=0",
+            "-serf-wan-port=0",
         ]
         http = ("127.0.0.1", ports[0])
         async with contextlib.AsyncExitStack() as stack:

@@ -12,6 +12,7 @@ import pytest
 from simulations.bench.delivery import figures
 from simulations.bench.http import FULL
 from tests import ROOT
+from tests.support.prerequisites import require_namespaces
 
 pytestmark = pytest.mark.interop
 
@@ -67,6 +68,7 @@ async def test_consuls_http_is_measured_beside_ours_and_goals_are_judged(
 
 
 async def test_every_figure_of_events_is_measured() -> None:
+    require_namespaces()  # to count packets
     tiny = ("-n", "3", "-seconds", "0.2", "-missed", "20", "-log-size", "4096")
     rows = await run("events", "-systems", "agent", *tiny)
 

@@ -6,7 +6,7 @@ import asyncio
 import json
 import uuid
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
@@ -166,6 +166,8 @@ async def running(
     """
     with TemporaryDirectory() as folder:
         config = agent_config(name, **({"data_dir": folder} | settings))
+        if config.ports.server == Ports().server:  # clients would forward to the machine's agent
+            config = config.replace(ports=replace(config.ports, server=1))
         node_id = config.node_id or str(uuid.uuid5(uuid.NAMESPACE_DNS, name))
         fast = FAST | (pool or {})
         agent = Agent(

@@ -10,6 +10,7 @@ import pytest
 from simulations.bench.crowd.__main__ import parse
 from simulations.bench.crowd.figures import FIGURES
 from simulations.local.python import python_module
+from tests.support.prerequisites import require_namespaces
 
 
 def crowd(*arguments):
@@ -19,6 +20,7 @@ def crowd(*arguments):
 
 @pytest.mark.timeout(240)
 def test_every_quantity_is_measured_of_our_agent():
+    require_namespaces()
     result = crowd("-systems", "agent", "-format", "json")
 
     assert result.returncode == 0, result.stderr

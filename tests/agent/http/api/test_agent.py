@@ -278,7 +278,7 @@ async def test_a_server_shows_its_leader() -> None:
     assert stats == {
         "server": "true",
         "leader": "true",
-        "leader_addr": "127.0.0.1:8300",
+        "leader_addr": "127.0.0.1:1",
         "bootstrap": "true",
         "known_datacenters": "1",
         "acl": "disabled",

@@ -8,6 +8,8 @@ from hypothesis import HealthCheck, settings
 
 from tests.support.loopback_only import OWN_NETWORK, loopback_guard, loopback_only  # noqa: F401
 from tests.support.loops import pytest_generate_tests  # noqa: F401
+from tests.support.prerequisites import can_give_files_away
+from tests.support.signals import children_receive_signals  # noqa: F401
 
 pytest_plugins = ["tests.support.tiers"]
 
@@ -52,7 +54,7 @@ def pytest_make_collect_report():
 
 
 def _lacks_root(item):
-    return item.get_closest_marker("as_root") is not None and os.geteuid() != 0
+    return item.get_closest_marker("as_root") is not None and not can_give_files_away()
 
 
 def _forbid_skip(report):

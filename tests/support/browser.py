@@ -1,12 +1,13 @@
-"""Headless Chromium, kept off the network."""
+"""Headless Chromium, kept off the network.
 
-import os
-import shutil
+`make test` collects the browser's tests without Playwright, so it is imported at its first use.
+"""
+
 from contextlib import asynccontextmanager
 
-from playwright.async_api import async_playwright
+import pytest
 
-from tests.support.peers import missing
+from tests.support.prerequisites import require_chromium
 
 FLAGS = [
     "--disable-background-networking",
@@ -19,13 +20,22 @@ FLAGS = [
 ]
 
 
+def _playwright():
+    return pytest.importorskip("playwright.async_api", reason="`make test-system` installs Playwright")
+
+
+def expect(target):
+    """Playwright's assertions, with time for a busy machine."""
+    assertions = _playwright().expect
+    assertions.set_options(timeout=45_000)
+    return assertions(target)
+
+
 @asynccontextmanager
 async def chromium(host="127.0.0.1"):
     """Start the browser that CHROMIUM_BIN names, or else the one on the PATH."""
-    found = map(shutil.which, ("chromium-headless-shell", "chromium", "chromium-browser"))
-    path = os.environ.get("CHROMIUM_BIN") or next(filter(None, found), None)
-    if path is None:
-        missing("chromium is not on the PATH, and CHROMIUM_BIN is not set")
+    path = require_chromium()
+    async_playwright = _playwright().async_playwright
     flags = [*FLAGS, f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {host}"]
     async with (
         async_playwright() as playwright,

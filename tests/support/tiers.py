@@ -5,6 +5,8 @@ A test is in the system tier if it is marked `system` or `slow`, or runs on uvlo
 
 A test that uses a peer, a browser, root or a namespace fails unless it is marked `system`. It fails
 on every machine, so its author notices it, and not a user who lacks these.
+
+PYTEST_DONT_REWRITE: the helpers import this plugin before pytest does.
 """
 
 import os
@@ -13,11 +15,15 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.loopback_only import OWN_NETWORK
+
 SPECIAL_PROGRAMS = {
     *("chromium", "chromium-headless-shell", "consul", "dig", "dnsmasq", "etcd", "node"),
     *("prometheus", "promtool", "serf"),
     *("ip", "mount", "nft", "nsenter", "sudo", "unshare"),
 }
+_SYSTEM = {"system", "interop", "as_root"}
+"""The last two markers imply the first."""
 _COMMANDS = {"quick": "make test", "system": "make test-system"}
 _LEFT = pytest.StashKey[int]()
 _running = []
@@ -26,7 +32,7 @@ _running = []
 
 def system_only(what):
     """Fail the current test unless it is marked `system`. `what` names the thing that it needs."""
-    if _running and not _running[-1].get_closest_marker("system"):
+    if _running and not _is_marked(_running[-1], _SYSTEM) and OWN_NETWORK not in os.environ:
         pytest.fail(f"this test needs {what}, so mark it with pytest.mark.system", pytrace=False)
 
 
@@ -39,10 +45,13 @@ def _audit(event, arguments):
         system_only("a namespace")
 
 
+def _is_marked(item, names):
+    return any(mark.name in names for mark in item.iter_markers())
+
+
 def _tier(item):
-    special = any(mark.name in {"system", "slow", "as_root"} for mark in item.iter_markers())
     on_uvloop = hasattr(item, "callspec") and "uvloop" in item.callspec.id.split("-")
-    return "system" if special or on_uvloop else "quick"
+    return "system" if on_uvloop or _is_marked(item, {*_SYSTEM, "slow"}) else "quick"
 
 
 def pytest_addoption(parser):

@@ -45,7 +45,7 @@ def test_sessions_are_kept_for_the_rest_of_the_suspicion(before, lasted, gone_fo
 @pytest.mark.parametrize("etcd_members", [0, 1], ids=["sqlite", "etcd"])
 async def test_a_restart_keeps_a_lock_and_a_death_frees_it(etcd_members):
     if etcd_members:
-        require_etcd()
+        require("etcd")
     options = {"etcd_members": etcd_members, "arguments": [LONG_SUSPICION]}
     async with LocalCluster(3, servers=1, bootstrap=True, **options) as cluster:
         server, _, client = cluster.agents

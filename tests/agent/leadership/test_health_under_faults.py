@@ -100,7 +100,7 @@ async def test_l11_exactly_the_running_nodes_pass_20_s_after_a_server_leads_and_
     seed, servers
 ):
     if servers > 1:
-        require_etcd()
+        require("etcd")
     dice, clock = random.Random(seed), asyncio.get_running_loop().time
     async with datacenter(servers + 3, servers, etcd_members=int(servers > 1)) as cluster:
         first, clients = cluster.agents[0], cluster.agents[servers:]

@@ -3,12 +3,11 @@
 from contextlib import AsyncExitStack, suppress
 
 import pytest
-from playwright.async_api import expect
 
 from gossip.stories import tell
 from simulations.replay.replay import Replay
 from tests.support.agents import eventually
-from tests.support.browser import chromium
+from tests.support.browser import chromium, expect
 from tests.support.playbook import PATIENCE, stage
 
 

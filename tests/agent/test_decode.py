@@ -132,6 +132,7 @@ def read_or_refused(read: Callable[[], Any]) -> None:
         read()
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=200) | JSON.map(lambda value: json.dumps(value).encode()))
 def test_arbitrary_bytes_are_parsed_or_rejected(data: bytes) -> None:
     read_or_refused(lambda: Body.parse(data))

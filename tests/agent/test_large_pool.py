@@ -72,6 +72,7 @@ async def test_the_list_renders_only_the_member_that_changed(monkeypatch, query,
         assert answer.text == text + ("\n" if query else "")
 
 
+@pytest.mark.slow
 async def test_the_log_counts_a_crowd_of_joins_and_names_every_failure(monkeypatch, caplog):
     caplog.set_level(logging.INFO)
     monkeypatch.setattr(change_log, "JOINS_INTERVAL", 600)

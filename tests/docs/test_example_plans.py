@@ -13,6 +13,8 @@ import pytest
 from tests.support.pages import ROOT
 from tests.support.prerequisites import require_machines
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture
 def examples(tmp_path, monkeypatch):

@@ -21,6 +21,7 @@ from tests.support.prerequisites import require_program
 WORKERS = 3
 
 
+@pytest.mark.system
 @pytest.mark.timeout(320)
 def test_the_image_compose_kubernetes_and_systemd_recipes() -> None:
     require_program("hostname", "mount", "setpriv", "unshare")
@@ -84,6 +85,7 @@ class Service:
         return after.values()
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 async def test_the_asgi_service_recovers_from_the_death_of_its_seed(tmp_path) -> None:
     with Ports() as ports:

@@ -290,6 +290,7 @@ before_long 60 at_least 2 127.0.0.1:8500
 ]
 
 
+@pytest.mark.system
 @pytest.mark.timeout(LIMIT + 20)
 @pytest.mark.parametrize("how_to", HOW_TOS, ids=lambda how_to: f"{how_to.section} {how_to.number}")
 async def test_a_how_to_does_what_it_says(how_to: HowTo, tmp_path: Path) -> None:

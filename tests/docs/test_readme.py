@@ -97,6 +97,7 @@ def test_programs_without_asyncio_work_as_the_documentation_says() -> None:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "title"),
     [
@@ -125,6 +126,7 @@ def test_the_fixture_example_passes_in_another_project(
     assert done.stdout.splitlines()[-1].startswith("1 passed"), done.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", commands("python -m simulations", AS_MODULE), ids=shlex.join)
 def test_every_simulation_of_the_documentation_has_only_options_that_exist(
     command: list[str],
@@ -144,6 +146,7 @@ def test_every_simulation_of_the_documentation_has_only_options_that_exist(
             assert argument in done.stdout
 
 
+@pytest.mark.slow
 async def test_every_request_of_the_documentation_succeeds() -> None:
     async with LocalCluster(2) as cluster:
         first, second = cluster.agents
@@ -184,6 +187,7 @@ def test_make_run_prints_what_the_readme_shows() -> None:
     assert without_numbers(shown) in without_numbers(done.stdout)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", commands("gossip ", AS_MODULE), ids=shlex.join)
 def test_every_command_of_the_documentation_has_only_flags_that_exist(command: list[str]) -> None:
     done = subprocess.run(
@@ -215,6 +219,7 @@ def test_the_packet_of_the_documentation_decodes() -> None:
     assert '"nackResp"' in done.stdout
 
 
+@pytest.mark.slow
 async def test_the_agents_of_the_readme_find_each_other(tmp_path: Path) -> None:
     one, two = commands("gossip agent", page("README"))
     assert "-join=127.0.0.1:8301" in two, "the agents use different ports"

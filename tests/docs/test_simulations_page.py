@@ -19,6 +19,7 @@ def test_the_example_plan_runs(tmp_path):
     assert main(["run", str(tmp_path / "faults.toml"), "--jobs", "1"]) == 0
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(("fall_back", "status"), [(False, 1), (True, 0)])
 def test_the_example_program_fails_until_it_falls_back(tmp_path, fall_back, status):
     require_program("curl")

@@ -133,6 +133,7 @@ Config.lan("one").replace(nam="two")
 """
 
 
+@pytest.mark.slow
 def test_a_type_checker_finds_the_mistakes_of_a_program(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
     root = ROOT

@@ -6,6 +6,8 @@ import subprocess
 from string import Template
 from urllib.parse import urlencode
 
+import pytest
+
 from simulations.local.http_requests import request
 from simulations.local.ports import Ports
 from simulations.local.process import Process
@@ -14,6 +16,8 @@ from tests.support.forwarding import server
 from tests.support.metrics import ALERTS, DASHBOARD, ODD_NAMES, hear_of
 from tests.support.pages import blocks, page
 from tests.support.prerequisites import require
+
+pytestmark = pytest.mark.system
 
 VARIABLES = {"job": "gossip", "pool": "lan", "instance": ".*", "__rate_interval": "1m"}
 TROUBLE = [

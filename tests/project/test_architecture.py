@@ -240,6 +240,7 @@ def wall_clock(source: str) -> set[str]:
     return found
 
 
+@pytest.mark.slow
 def test_r10_only_listed_modules_read_the_wall_clock() -> None:
     found = {
         module: functions

@@ -133,11 +133,13 @@ def test_gossip_simulate_has_every_subcommand_of_the_simulator():
         command_line().parse_args(line.split()[2:])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ALONE)
 def test_a_command_that_needs_no_agent(line, project):
     assert gossip(line, project)
 
 
+@pytest.mark.slow
 async def test_the_commands_that_need_an_agent(project):
     values = {
         "encrypt": b64encode(KEY).decode(),
@@ -191,6 +193,7 @@ async def run_in_order(agent, project, **fields):
             assert await agent.process.wait(30) == 0
 
 
+@pytest.mark.system
 async def test_store_restored(project):
     async with etcd_cluster(project) as etcd:
         async with opened(etcd.url()) as store, leading(store):

@@ -27,6 +27,7 @@ def test_the_agents_of_a_simulation_are_ours(project):
     gossip(f"simulate agents -n 2 --exit --http-port {port}", project)
 
 
+@pytest.mark.slow
 def test_the_workers_of_a_simulation_are_ours(project):
     gossip("simulate scenario load --tiny --jobs 2", project)
 

@@ -110,6 +110,7 @@ def test_agents_rejects_more_than_100_agents(
     assert "-n 60 is not between 1 and 50, 100 agents in all" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_broken_pipe_exits_quietly() -> None:
     process = subprocess.Popen(
         [sys.executable, "-m", "simulations", "plan", "17", "--minutes", "1000"],

@@ -115,6 +115,7 @@ def hoard(megabytes: int) -> tuple[int, int]:
     return os.getpid(), fuzz(Target("hoard", [b"one"], keep), 1).growth
 
 
+@pytest.mark.slow
 def test_memory_growth_is_measured_in_a_fresh_process() -> None:
     ballast = b"x" * (150 << 20)  # getrusage would report the parent's peak in the child
 
@@ -137,6 +138,7 @@ def test_mutations_are_deterministic_and_rarely_leave_input_unchanged() -> None:
     assert sum(data in corpus for data in first) < 25
 
 
+@pytest.mark.slow
 def test_the_command_reports_every_entry(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["fuzz", "--inputs", "200", "--jobs", "2", "--json"]) == 0
 

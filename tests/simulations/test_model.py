@@ -45,6 +45,7 @@ def exact_probes(pool: Pool, seed: int, seconds: float) -> int:
 # It agrees with the production core under virtual time
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("members", "seeds"), [(100, 8), (300, 3)])
 def test_events_spread_as_in_the_exact_simulator(members: int, seeds: int) -> None:
     rows = compare_spread("event", pool(members), seeds)
@@ -52,24 +53,28 @@ def test_events_spread_as_in_the_exact_simulator(members: int, seeds: int) -> No
     assert [row for row in rows if not row.holds] == []
 
 
+@pytest.mark.slow
 def test_events_spread_as_in_the_exact_simulator_at_memberlists_ticks() -> None:
     rows = compare_spread("event", pool(100, eager=False), 10)
 
     assert [row for row in rows if not row.holds] == []
 
 
+@pytest.mark.slow
 def test_events_spread_as_in_the_exact_simulator_under_loss() -> None:
     rows = compare_spread("event", pool(100, loss=0.05), 6)
 
     assert [row for row in rows[:2] if not row.holds] == []  # the last arrival varies too much
 
 
+@pytest.mark.slow
 def test_a_death_is_detected_as_in_the_exact_simulator() -> None:
     rows = compare_detection("death", pool(100), 6)
 
     assert [row for row in rows if not row.holds] == []
 
 
+@pytest.mark.slow
 def test_probes_of_living_members_fail_as_often_as_in_the_exact_simulator() -> None:
     lossy = pool(50, loss=0.15, tcp_ping=False)
 
@@ -80,6 +85,7 @@ def test_probes_of_living_members_fail_as_often_as_in_the_exact_simulator() -> N
     assert abs(failed - expected) < 4 * expected**0.5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "wrong", [{"eager": False}, {"retransmit_mult": 1}], ids=["other-rules", "fewer-copies"]
 )
@@ -114,6 +120,7 @@ def test_every_member_learns_in_time_that_grows_with_the_logarithm() -> None:
     assert times[100] < times[10_000] < 2 * times[100]
 
 
+@pytest.mark.slow
 def test_the_last_copy_is_sent_and_no_more_than_the_limit() -> None:
     settled = pool(2000)
 
@@ -141,6 +148,7 @@ def test_source_members_need_no_copy() -> None:
     assert spread(settled, everybody, dice()).known_at == pytest.approx(everybody)
 
 
+@pytest.mark.slow
 def test_loss_delays_the_last_members() -> None:
     clear, lossy = (
         [quantile(spread(p, event(p), dice(seed)).known_at, 1.0) for seed in range(5)]
@@ -150,6 +158,7 @@ def test_loss_delays_the_last_members() -> None:
     assert min(lossy) > max(clear)
 
 
+@pytest.mark.slow
 def test_the_first_suspicion_comes_after_the_same_time_in_any_pool() -> None:
     """SWIM's promise: the wait for a first probe of the dead one does not depend on the size."""
     means = {
@@ -193,10 +202,12 @@ def test_probes_fail_only_by_loss_and_rarely_with_tcp_besides() -> None:
     )
 
 
+@pytest.mark.slow
 def test_the_same_seed_gives_the_same_figures() -> None:
     assert plan(pool(200), [3]) == plan(pool(200), [3])
 
 
+@pytest.mark.slow
 def test_eager_mode_is_faster_without_more_packets() -> None:
     figures = plan(pool(300), [1]).figures
 
@@ -211,6 +222,7 @@ def test_a_pool_that_cannot_be_modelled_is_refused(wrong: dict[str, Any]) -> Non
         replace(pool(100), **wrong)
 
 
+@pytest.mark.slow
 def test_progress_messages_are_distinct() -> None:
     told: list[str] = []
 
@@ -220,6 +232,7 @@ def test_progress_messages_are_distinct() -> None:
     assert len(set(told)) == len(told)
 
 
+@pytest.mark.slow
 def test_the_curves_of_a_plan_are_shares_over_time() -> None:
     event, death = plots(pool(300), plan(pool(300), [1]), 1)
 
@@ -235,6 +248,7 @@ def test_the_curves_of_a_plan_are_shares_over_time() -> None:
 # The command
 
 
+@pytest.mark.slow
 def test_the_command_prints_and_writes_the_figures(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -247,6 +261,7 @@ def test_the_command_prints_and_writes_the_figures(
     assert "500 members, 0.5 ms" in (tmp_path / "report.md").read_text()
 
 
+@pytest.mark.slow
 def test_infinite_time_is_null_in_json(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     def no_such_number(name: str) -> None:
         pytest.fail(f"JSON has no {name}")

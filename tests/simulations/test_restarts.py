@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
+import pytest
+
 from gossip import Cluster, Config
 from simulations.restarts.cycles import Life, Report, Seen, check_life, run_cycles
 from simulations.restarts.feed import check_feed, kill_agent
@@ -16,6 +18,7 @@ CYCLES = int(os.environ.get("RESTART_CYCLES", "20"))
 """``python -m simulations.restarts -cycles 1000`` makes more of them."""
 
 
+@pytest.mark.slow
 async def test_r37_g18_kills_never_redeliver_persisted_events_or_corrupt_the_snapshot(
     tmp_path: Path,
 ) -> None:
@@ -27,6 +30,7 @@ async def test_r37_g18_kills_never_redeliver_persisted_events_or_corrupt_the_sna
     assert report.worst_rejoin <= 35
 
 
+@pytest.mark.slow
 async def test_a_killed_agent_loses_repeats_and_reorders_no_event(tmp_path: Path) -> None:
     report = await kill_agent(6, tmp_path, seed=1)
 

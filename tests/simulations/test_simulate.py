@@ -34,6 +34,7 @@ nodes = "last:1"
 """
 
 
+@pytest.mark.slow
 def test_one_report_has_both_kinds_of_experiment(tmp_path: Path) -> None:
     (tmp_path / "p.toml").write_text(PLAN)
     out = tmp_path / "reports/simulate"

@@ -21,7 +21,9 @@ FLAGS = [
 
 
 def _playwright():
-    return pytest.importorskip("playwright.async_api", reason="`make test-system` installs Playwright")
+    return pytest.importorskip(
+        "playwright.async_api", reason="`make test-system` installs Playwright"
+    )
 
 
 def expect(target):

@@ -33,6 +33,7 @@ def test_put_get_delete(gossip):
     assert gossip("kv", "get", ODD_KEY) == (1, "", f"Error! No key exists at: {ODD_KEY}\n")
 
 
+@pytest.mark.system
 @pytest.mark.interop
 def test_reads_print_the_same_as_consul(gossip, session):
     gossip("kv", "put", f"-flags={MAX_FLAGS}", ODD_KEY, "two\nlines")
@@ -148,5 +149,6 @@ def test_sessions_are_listed_shown_and_destroyed(gossip, session):
     assert "there is no session" in gossip("session", "info", session).err
 
 
+@pytest.mark.slow
 def test_disabled_acls_name_the_setting(gossip):
     assert "set acl_datacenter" in gossip("acl", "list").err

@@ -58,6 +58,7 @@ def test_a_failed_child_leaves_no_key_or_session(gossip, prefix, flag, code):
     assert not sessions(gossip, prefix)
 
 
+@pytest.mark.system
 @pytest.mark.interop
 @pytest.mark.parametrize("limit", [1, 2])
 def test_the_lock_passes_to_consul_and_back(lock, gossip, prefix, limit):
@@ -132,5 +133,6 @@ async def test_the_group_ends_during_a_pause_longer_than_the_ttl(lock, server, p
     assert "Lock lost" in holder.stderr.read()
 
 
+@pytest.mark.slow
 def test_a_child_may_run_longer_than_the_ttl(gossip, prefix):
     assert gossip("lock", "-ttl=2s", prefix, "sleep 2.5") == (0, "", "")

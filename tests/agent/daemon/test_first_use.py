@@ -41,6 +41,7 @@ def test_a_client_that_serves_members_and_events_loads_little_else(tmp_path: Pat
     assert [name for name in UNUSED if name in loaded] == []
 
 
+@pytest.mark.slow
 def test_a_client_loads_what_it_needs_to_forward(tmp_path: Path) -> None:
     with (
         started("-dev", "-node=server", code=COMMAND) as server,

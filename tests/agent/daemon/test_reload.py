@@ -9,11 +9,12 @@ import os
 import signal
 import threading
 import time
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from agent.config.schema import AgentConfig, GossipTuning, HttpConfig, Limits, Ports
+from agent.config.schema import AgentConfig, GossipTuning, HttpConfig, Limits
 from agent.daemon.reload import Reloader, take_over
 from gossip.errors import ConfigError, GossipError
 from gossip.events import MemberStatus
@@ -193,7 +194,7 @@ async def test_settings_that_need_a_restart_are_kept_and_listed_without_secrets(
             one,
             datacenter="east",
             encrypt=key,
-            ports=Ports(http=1, serf_lan=0),
+            ports=replace(before.ports, http=1),
             gossip_lan=GossipTuning(probe_interval=2.0),
             log_level="ERR",
         )
@@ -315,6 +316,7 @@ async def test_a_reload_goes_on_without_its_client() -> None:
 # A process
 
 
+@pytest.mark.slow
 def test_sighup_reloads_and_updates_the_signal_settings(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     settings.write_text('{"retry_join": ["127.0.0.1:1"], "log_level": "INFO"}')

@@ -155,6 +155,7 @@ def test_the_banner_of_a_server_shows_the_port_of_its_wan_pool() -> None:
         assert f'"SerfWan":{wan_port}' in agent.get("/v1/agent/self")[1].replace(" ", "")
 
 
+@pytest.mark.slow
 def test_a_busy_wan_port_fails_startup_and_is_named() -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
@@ -203,6 +204,7 @@ def test_a_server_stays_a_member_and_stops_with_code_0(number: signal.Signals) -
         assert out.rstrip().endswith("agent.daemon.run: stopped exit=0")
 
 
+@pytest.mark.slow
 def test_h12_stopping_with_blocked_and_idle_connections_leaves_stderr_clean(
     tmp_path: Path,
 ) -> None:
@@ -327,6 +329,7 @@ def test_a_retry_join_that_is_exhausted_ends_with_code_1(tmp_path: Path) -> None
         assert "join failed attempt=2" in out
 
 
+@pytest.mark.slow
 def test_a_busy_port_ends_with_code_1_and_its_reason(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as busy:
         port = busy.getsockname()[1]
@@ -342,6 +345,7 @@ def test_a_busy_port_ends_with_code_1_and_its_reason(tmp_path: Path) -> None:
                 assert "Traceback" not in err
 
 
+@pytest.mark.slow
 def test_the_data_directory_is_made_and_locked(tmp_path: Path) -> None:
     with started(*client(tmp_path)) as first:
         first.until("Log data")
@@ -374,6 +378,7 @@ def test_the_pid_file_is_there_while_the_agent_runs(tmp_path: Path) -> None:
     assert not path.exists()
 
 
+@pytest.mark.system
 def test_a_public_address_without_a_key_is_reported() -> None:
     run_in_own_network("empty", "tests/agent/daemon/public_address_cases.py", within=110)
 
@@ -390,6 +395,7 @@ def test_nothing_is_loaded_before_it_is_needed() -> None:
     assert found.stdout == "[]\n"
 
 
+@pytest.mark.slow
 def test_a_client_process_forwards_to_a_server_process(tmp_path: Path) -> None:
     key = "-encrypt=" + "A" * 43 + "="
     with (
@@ -466,6 +472,7 @@ class Killed:
         return gone and not isinstance(error, urllib.error.HTTPError)
 
 
+@pytest.mark.slow
 def test_a_killed_leader_has_every_registration_that_it_acknowledged(tmp_path: Path) -> None:
     leader = ["-bind=127.0.0.1", f"-data-dir={tmp_path / 'data'}", "-node=lead"]
     acknowledged: list[str] = []

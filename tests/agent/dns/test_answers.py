@@ -12,6 +12,8 @@ from tests.support.dig import instance, register, serving
 from tests.support.forwarding import KEY, encrypted, join, join_wan, server
 from tests.support.tls import PROVED, Certificates
 
+pytestmark = pytest.mark.system
+
 WEB = "web.service.consul"
 
 

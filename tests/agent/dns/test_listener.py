@@ -101,6 +101,7 @@ async def test_tcp_serves_several_queries_and_makes_room_for_new_clients(monkeyp
         assert await reader.read() == b""
 
 
+@pytest.mark.system
 async def test_a_process_loads_the_codec_at_the_first_query_and_warns_of_a_taken_port(tmp_path):
     probe = "import os, signal, sys\nsignal.signal(signal.SIGUSR1, lambda *_: os.write(1, b'codec=%r\\n' % ('dns' in sys.modules)))\n"
     with started(*client(tmp_path, "-dns-port=0"), before=probe, code=COMMAND) as first:

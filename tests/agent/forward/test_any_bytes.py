@@ -7,6 +7,7 @@ import json
 import struct
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -53,6 +54,7 @@ def test_any_bytes_open_or_are_a_wire_error(data: bytes) -> None:
             attempt()
 
 
+@pytest.mark.slow
 @given(HEADS, st.binary(max_size=20))
 def test_any_object_is_read_or_is_a_wire_error(head: object, body: bytes) -> None:
     packed = json.dumps(head).encode()

@@ -17,6 +17,8 @@ from tests.support.etcd import etcd_cluster
 from tests.support.forwarding import KEY, join, server, stats
 from tests.support.tls import PROVED, Certificates
 
+pytestmark = pytest.mark.system
+
 WRITE = encode_request(Request("PUT", "/v1/kv/k", {}, b"", 1))
 
 

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
     from tests.agent.daemon.test_run import Process
 
+pytestmark = pytest.mark.slow
+
 FEW_FILES = "import resource\nresource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024))\n"
 
 LOOPS = {

@@ -398,6 +398,7 @@ def test_a_private_key_that_every_user_may_read_is_a_warning(certificates: Certi
         assert remarks == ([expected] if warned else [])
 
 
+@pytest.mark.slow
 def test_an_agent_without_tls_imports_no_tls_modules() -> None:
     code = """
 import asyncio, sys

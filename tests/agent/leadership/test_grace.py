@@ -12,7 +12,7 @@ from simulations.cluster.cluster import LocalCluster
 from simulations.local.wait import eventually
 from tests.agent.leadership.test_health_under_faults import remembers
 from tests.agent.leadership.test_reconcile import SERVER_TAGS, member
-from tests.support.etcd import require_etcd
+from tests.support.prerequisites import require
 
 OLDER = SERVER_TAGS | {"glead": "0.1.1"}
 LONG_SUSPICION = (
@@ -42,6 +42,7 @@ def test_sessions_are_kept_for_the_rest_of_the_suspicion(before, lasted, gone_fo
     assert keeps_sessions(cluster, "web", [member("lead", tags=tags)]) is keeps
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("etcd_members", [0, 1], ids=["sqlite", "etcd"])
 async def test_a_restart_keeps_a_lock_and_a_death_frees_it(etcd_members):
     if etcd_members:

@@ -52,6 +52,7 @@ async def start(etcd):
         yield start
 
 
+@pytest.mark.system
 async def test_writes_meet_at_the_leader_and_reads_stay_local(start):
     a, b, c = await start()
     for number in range(20):
@@ -63,6 +64,7 @@ async def test_writes_meet_at_the_leader_and_reads_stay_local(start):
     assert (await c.get("/v1/status/leader")).json == f"127.0.0.1:{a.server_port}"
 
 
+@pytest.mark.system
 async def test_two_servers_write_by_themselves_while_the_leader_is_unreachable(start):
     a, b, c = await start()
     port = a.server_port
@@ -75,6 +77,7 @@ async def test_two_servers_write_by_themselves_while_the_leader_is_unreachable(s
             assert sorted(answer.json for answer in answers) == [False, True]
 
 
+@pytest.mark.system
 async def test_the_next_leader_ends_the_sessions_of_the_failed_one(start):
     a, b, c = await start(pool={"suspicion_mult": 10})
     for one in (a, c):
@@ -85,6 +88,7 @@ async def test_the_next_leader_ends_the_sessions_of_the_failed_one(start):
     assert b.store.keys.get("c").session == session
 
 
+@pytest.mark.system
 async def test_a_leader_outside_the_pool_of_the_others_resigns(start, etcd):
     (a,) = await start("a")
     async with server("b", "dc1", store=etcd.url()) as b, server("c", "dc1", store=etcd.url()) as c:
@@ -92,6 +96,7 @@ async def test_a_leader_outside_the_pool_of_the_others_resigns(start, etcd):
         await eventually(lambda: not a.agent.leads and (b.agent.leads or c.agent.leads))
 
 
+@pytest.mark.system
 async def test_a_server_without_etcd_serves_stale_reads_and_clients_use_another(start):
     a, b = await start("ab")
     await a.put("/v1/kv/k", b"1")
@@ -113,6 +118,7 @@ async def test_a_server_without_etcd_serves_stale_reads_and_clients_use_another(
     )
 
 
+@pytest.mark.system
 async def test_every_server_enforces_a_changed_token_at_once(start):
     acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
     _, b, c = await start(key=KEY, **acls)
@@ -121,6 +127,7 @@ async def test_every_server_enforces_a_changed_token_at_once(start):
         assert (await c.put("/v1/kv/k?token=t")).status == status
 
 
+@pytest.mark.system
 async def test_info_names_the_leader_and_what_is_unavailable(start, capsys):
     _, b, c = await start()
     assert (await b.get(HEALTH)).json["FailureTolerance"] == 0, "etcd has one member"
@@ -136,6 +143,7 @@ async def test_info_names_the_leader_and_what_is_unavailable(start, capsys):
         assert line in shown
 
 
+@pytest.mark.system
 async def test_a_server_with_a_catalog_is_told_how_to_migrate(etcd, tmp_path):
     data = str(tmp_path / "data")
     async with server("a", "dc1", bootstrap=True, data_dir=data) as a:

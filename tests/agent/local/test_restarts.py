@@ -9,12 +9,16 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 from tests.agent.daemon.test_run import client, started
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from tests.agent.daemon.test_run import Process
+
+pytestmark = pytest.mark.slow
 
 
 def get(agent: Process, path: str) -> Any:

@@ -19,6 +19,7 @@ PASSIVE = {"probe_interval": 3600.0}
 STEADY = {"suspicion_mult": 3, "suspicion_max_timeout_mult": 1}
 
 
+@pytest.mark.system
 @pytest.mark.timeout(450)
 def test_five_stories_on_real_agents():
     run_in_own_network("router", "tests/agent/monitoring/story_cases.py", within=420)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
 from tests.support.pages import ROOT
 from tests.support.prerequisites import require_process_namespace
 
@@ -39,6 +41,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.system
 def test_process_1_leaves_no_zombies() -> None:
     inside = require_process_namespace()
     done = subprocess.run(

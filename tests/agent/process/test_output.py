@@ -115,6 +115,7 @@ def full_pipe() -> Iterator[tuple[int, int]]:
     os.close(write)
 
 
+@pytest.mark.slow
 def test_a_stalled_pipe_stops_nothing_and_its_dropped_lines_are_counted(
     tmp_path: Path, full_pipe: tuple[int, int]
 ) -> None:
@@ -181,6 +182,7 @@ def test_a_failed_start_exits_although_the_pipe_is_full(
         assert process.wait(30) == 1
 
 
+@pytest.mark.slow
 def test_a_burst_before_a_crash_reaches_a_healthy_reader_in_order(tmp_path: Path) -> None:
     before = AFTER_THE_BANNER.format("[log.info('n=%d', n) for n in range(15_000)], 1 / 0")
     argv = (*agent_args(tmp_path), f"-log-file={tmp_path}/a.log", "-log-rotate-bytes=100000")

@@ -7,6 +7,7 @@ from functools import partial
 from operator import methodcaller
 from typing import TYPE_CHECKING, Any, TypeVar
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -35,6 +36,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from agent.model.entries import CatalogWrite
+
+pytestmark = pytest.mark.slow
 
 T = TypeVar("T")
 

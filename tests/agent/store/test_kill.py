@@ -9,6 +9,8 @@ import sys
 import time
 from typing import TYPE_CHECKING
 
+import pytest
+
 from agent.store.store import Store
 
 if TYPE_CHECKING:
@@ -82,6 +84,7 @@ def stored(path: Path) -> tuple[dict[str, NodeEntry], dict[str, int], int]:
     return asyncio.run(read())
 
 
+@pytest.mark.slow
 def test_nothing_acknowledged_is_lost_whenever_the_process_is_killed(tmp_path: Path) -> None:
     path = tmp_path / "catalog.db"
     dice = random.Random(7)

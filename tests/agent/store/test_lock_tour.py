@@ -114,6 +114,7 @@ async def test_a_killed_holder_is_replaced_and_its_late_write_is_refused(
     assert await put(two, f"kv/lock?cas={new['ModifyIndex']}", "current") is True
 
 
+@pytest.mark.slow
 async def test_a_paused_holder_learns_that_it_lost_the_lock(agents: list[LocalAgent]) -> None:
     server, one, two = agents
     async with worker(one) as first:

@@ -7,6 +7,8 @@ import signal
 import subprocess
 from typing import TYPE_CHECKING
 
+import pytest
+
 from tests.agent.daemon.test_run import Process, started
 
 if TYPE_CHECKING:
@@ -18,6 +20,7 @@ def nodes(agent: Process) -> set[str]:
     return {node["Node"] for node in json.loads(agent.get("/v1/catalog/nodes")[1])}
 
 
+@pytest.mark.slow
 def test_a_server_with_a_damaged_catalog_serves_again_after_the_command_that_it_names(
     tmp_path: Path,
 ) -> None:

@@ -213,6 +213,7 @@ async def test_a_catalog_of_version_2_opens_with_keys_sessions_and_tokens(tmp_pa
         await store.close()
 
 
+@pytest.mark.system
 async def test_etcd_records_of_format_1_open_and_accept_writes(tmp_path):
     """The sample is a copy of the version 2 catalog, plus one locked key."""
     async with etcd_cluster(tmp_path) as etcd:

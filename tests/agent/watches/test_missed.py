@@ -52,6 +52,7 @@ async def fire(one: TestAgent, *names: str) -> None:
     await eventually(lambda: one.agent.events.count == count)
 
 
+@pytest.mark.slow
 async def test_busy_watches_and_handlers_lose_none_of_400_events(
     one: TestAgent, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -228,6 +229,7 @@ async def test_an_agent_without_a_data_directory_counts_what_waits_when_it_stops
     assert counts(caplog.text) == [2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("leaves", [False, True])
 async def test_a_restarted_server_gives_the_missed_events_to_its_list_and_handlers(
     one: TestAgent, tmp_path: Path, leaves: bool

@@ -51,6 +51,7 @@ async def idle(watches: Watches, runs: int) -> None:
 # Processes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
 async def test_waiting_events_survive_the_agent_and_an_interrupted_run_is_repeated_or_told(
     tmp_path: Path, number: signal.Signals

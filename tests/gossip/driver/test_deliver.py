@@ -61,6 +61,7 @@ def test_cancelling_or_closing_ends_the_wait():
     in_pool(test)
 
 
+@pytest.mark.slow
 def test_large_events_that_together_exceed_the_log_all_arrive():
     async def test(pool):
         for number in range(20):

@@ -35,6 +35,7 @@ async def test_without_an_error_queue_the_cause_stays_unknown(monkeypatch):
     assert refusal.type is ConnectionRefusedError
 
 
+@pytest.mark.system
 def test_a_rejecting_firewall_is_recognised():
     require_tun()
     run_in_own_network("hosts", "tests/gossip/driver/firewall_cases.py", within=100)

@@ -6,6 +6,8 @@ import pytest
 
 from tests.support.own_network import run_in_own_network
 
+pytestmark = pytest.mark.system
+
 
 def test_r08_a_pool_lives_behind_a_nat_that_renumbers_source_ports() -> None:
     run_in_own_network("nat", "tests/gossip/driver/nat_cases.py", within=110)

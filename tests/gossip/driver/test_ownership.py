@@ -149,6 +149,7 @@ def test_missing_path_is_accepted(tmp_path: Path) -> None:
     assert problem_with_file(tmp_path / "new" / "keys", "keyring file") is None
 
 
+@pytest.mark.system
 def test_file_in_a_sticky_folder_is_accepted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

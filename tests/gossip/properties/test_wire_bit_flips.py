@@ -70,6 +70,7 @@ def wrongly_accepted(codec: PacketCodec, count: int, *, crc: bool) -> list[str]:
     return found
 
 
+@pytest.mark.slow
 def test_r36_flipped_bit_behind_a_checksum_is_refused() -> None:
     assert wrongly_accepted(packet_codec(), 1000, crc=True) == []
 

@@ -161,6 +161,7 @@ def content(data):
     return zlib.decompress(data[len(MAGIC) + 1 :])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "settings",
     [

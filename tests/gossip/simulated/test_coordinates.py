@@ -7,6 +7,8 @@ from itertools import combinations
 from statistics import median
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 from gossip.serf.coordinates import distance
 from tests.support.pools import Host, Pool
 
@@ -69,6 +71,7 @@ def test_estimates_approach_the_round_trips_of_the_network() -> None:
     assert max(near) < 0.008, "the same city is nearer than any other"
 
 
+@pytest.mark.slow
 def test_estimates_follow_when_the_network_changes() -> None:
     slow = 1.0
     pool = WidePool(5, lambda a, b: slow * between_cities(a, b))

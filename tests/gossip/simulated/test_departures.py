@@ -256,6 +256,7 @@ def test_r23_the_state_stays_small_while_members_come_and_go() -> None:
     assert len(hosts[0].node.intents.early) <= 30
 
 
+@pytest.mark.slow
 def test_a_prune_reaches_the_only_live_peer_among_recently_failed_members() -> None:
     for seed in range(30):
         pool = Pool(seed=seed)

@@ -153,6 +153,7 @@ def test_r04_a_member_reachable_over_tcp_only_stays_alive_with_one_notice() -> N
     assert all(not tcp_only(host) for host in hosts)
 
 
+@pytest.mark.slow
 def test_r04_where_nobody_has_udp_everybody_stays_alive_and_says_so_once_a_minute_at_most() -> None:
     pool = Pool(seed=8)
     hosts = pool.joined(12)
@@ -181,6 +182,7 @@ def test_r05_g10_loss_in_all_directions_makes_no_failures(loss: float) -> None:
     assert failures(hosts) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [2, 8])
 def test_r05_g10_refutations_reach_their_accusers_without_tcp_too(seed: int) -> None:
     pool = Pool(seed=seed, tcp_ping=False)
@@ -287,10 +289,12 @@ def accused_by_throttled(seed: int, **settings: float) -> list[tuple[str, str]]:
     return [f for f in failures(hosts) if f[1] not in names]
 
 
+@pytest.mark.slow
 def test_r01_g12_observers_without_cpu_time_accuse_no_healthy_member() -> None:
     assert [accused_by_throttled(seed) for seed in (1, 2, 3)] == [[], [], []]
 
 
+@pytest.mark.slow
 def test_r01_starved_observers_accuse_healthy_members_without_lifeguard_and_local_time(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -21,6 +21,7 @@ def announcements(pool):
     return [event for host in pool.running() for event in host.told(MemberFailed)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("nodes", "loss", "bound"), [(10, 0, 3), (30, 0, 3), (10, 0.1, 3.8)])
 def test_a_killed_process_is_announced_early_and_everywhere_at_once(nodes, loss, bound):
     runs = deaths(30, nodes=nodes, loss=loss)
@@ -71,6 +72,7 @@ def test_a_longer_restart_is_not_announced_once_it_is_over(down):
     assert all(map(pool.sees_all_alive, pool.running()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", adversaries.ADVERSARIES)
 def test_only_a_single_closed_port_leads_to_an_early_verdict(name, monkeypatch):
     monkeypatch.setattr(troubles, "LONG", 5)
@@ -81,6 +83,7 @@ def test_only_a_single_closed_port_leads_to_an_early_verdict(name, monkeypatch):
     assert bool(adversaries.run(case, 1)["early"]) is adversary.like_a_crash
 
 
+@pytest.mark.slow
 def test_the_back_off_spares_members_in_a_long_cut():
     def buried(detector):
         case = {"adversary": adversaries.HALF, "amount": 8, "detector": detector}

@@ -91,6 +91,7 @@ def test_a_sender_that_lost_its_log_tail_is_still_heard() -> None:
     assert numbers(other, sender) == list(range(8))
 
 
+@pytest.mark.slow
 def test_a_restart_after_seven_quiet_days_brings_no_old_event_back() -> None:
     pool = EventPool(**HOURLY)
     sender, other = pool.members(2)
@@ -108,6 +109,7 @@ def test_a_restart_after_seven_quiet_days_brings_no_old_event_back() -> None:
     assert numbers(sender, sender) == list(range(6))
 
 
+@pytest.mark.slow
 def test_a_member_that_was_down_for_seven_days_brings_no_old_event_back() -> None:
     pool = EventPool(**HOURLY)
     sender, other = pool.members(2)
@@ -122,6 +124,7 @@ def test_a_member_that_was_down_for_seven_days_brings_no_old_event_back() -> Non
     assert (numbers(other, sender), missed(other), payloads(back)) == (list(range(5)), [], [])
 
 
+@pytest.mark.slow
 def test_a_member_that_was_paused_for_seven_days_brings_no_old_event_back() -> None:
     pool = EventPool(**HOURLY)
     sender, other = pool.members(2)
@@ -150,6 +153,7 @@ def hear_of_runs(pool: EventPool, host: Host, count: int) -> None:
     pool.drain(host)
 
 
+@pytest.mark.slow
 def test_twenty_thousand_runs_stay_within_the_bounds_and_bring_no_old_event_back() -> None:
     pool = EventPool()
     busy, away = pool.members(2)

@@ -42,6 +42,7 @@ def test_g15_an_event_is_everywhere_at_once(size: int, within: float) -> None:
     assert all(len(payloads(host)) == 10 for host in hosts)  # S10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", [0.0, 0.2])
 def test_l4_g15_all_events_reach_all_of_thirty_nodes(loss: float) -> None:
     pool, hosts = quiet_pool(30, 2)
@@ -93,6 +94,7 @@ def test_events_fired_at_the_same_moment_by_all_reach_all() -> None:
         assert sorted(payloads(host)) == sorted(h.name.encode() for h in hosts)
 
 
+@pytest.mark.slow
 def test_a_paced_burst_of_a_thousand_events_arrives_whole() -> None:
     pool, hosts = quiet_pool(10, 6)
 

@@ -43,6 +43,7 @@ def test_two_nodes_see_each_other_after_one_join() -> None:
     assert [event.member.name for event in bob.told(MemberJoined)] == ["bob", "ann"]
 
 
+@pytest.mark.slow
 def test_g14_a_storm_of_sixty_joins_leaves_no_holes() -> None:
     pool = Pool(seed=2)
     hosts = pool.add_many(60)

@@ -88,6 +88,7 @@ def test_a_mebibyte_reaches_100_members_in_two_seconds_and_each_downloads_it_onc
     assert measured["downloads"] == 1
 
 
+@pytest.mark.slow
 def test_large_events_are_everywhere_in_two_seconds_while_another_member_fires() -> None:
     world = SharedWorld(100)
     sender, other, *_ = hosts = world.running()

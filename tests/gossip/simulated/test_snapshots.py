@@ -68,6 +68,7 @@ def new_address(index: int) -> str:
     return f"10.9.0.{index + 1}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 def test_r15_g19_a_pool_killed_over_ten_minutes_is_one_pool_again_after_a_cold_start(
     seed: int,
@@ -147,6 +148,7 @@ def test_r16_halves_that_forgot_each_other_are_one_pool_again_after_a_restart_of
     pool.run_until(lambda: whole(pool), 30, every=0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_r37_g18_kills_at_random_instants_bring_no_event_twice_that_was_written(seed: int) -> None:
     pool = Pool(seed)

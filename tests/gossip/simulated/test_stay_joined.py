@@ -111,6 +111,7 @@ async def test_r16_members_whose_name_gave_only_themselves_meet_much_later(
     await whole(a, b, within=10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seeds", "settling"), [(["b"], 1400), (["a", "b"], 60)], ids=["waiting", "returned"]
 )
@@ -176,6 +177,7 @@ async def test_paced_attempts_have_no_dials_between_them(site: Site) -> None:
     joining.cancel()
 
 
+@pytest.mark.slow
 async def test_r16_two_groups_meet_within_90_s(site: Site) -> None:
     members = []
     for side in "ab":
@@ -188,6 +190,7 @@ async def test_r16_two_groups_meet_within_90_s(site: Site) -> None:
     await whole(*members, within=90)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [4, 12])
 async def test_the_cost_of_a_whole_pool_does_not_grow_with_its_size(site: Site, size: int) -> None:
     site.dns["pool"] = ["m0"]
@@ -203,6 +206,7 @@ async def test_the_cost_of_a_whole_pool_does_not_grow_with_its_size(site: Site, 
     assert 0 < (await site.cost(180))[0] < 40
 
 
+@pytest.mark.slow
 async def test_hundreds_of_dead_addresses_are_bounded_and_do_not_hide_a_new_one(site: Site) -> None:
     site.dns["pool"] = ["a", *black_holes(600)]
     a, b = await site.start("a", "pool"), await site.start("b")

@@ -10,6 +10,8 @@ from simulations.bench.figures import FIGURES, restart, small, watch
 from simulations.bench.lab import Lab
 from simulations.bench.launch import LAUNCH
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("name", ["start", "restart", "watch"])
 async def test_figure(name, monkeypatch):

@@ -18,6 +18,7 @@ def crowd(*arguments):
     return subprocess.run(command, capture_output=True, text=True, timeout=200, check=False)
 
 
+@pytest.mark.system
 @pytest.mark.timeout(240)
 def test_every_quantity_is_measured_of_our_agent():
     require_namespaces()

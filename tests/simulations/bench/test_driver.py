@@ -6,7 +6,10 @@ import json
 import subprocess
 import sys
 
+import pytest
 
+
+@pytest.mark.slow
 def test_each_loop_answers_every_ping_and_takes_every_event() -> None:
     command = [
         sys.executable,

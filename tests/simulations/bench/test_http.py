@@ -32,6 +32,7 @@ async def bench(*arguments: str) -> dict[str, dict[str, Any]]:
     return {f"{row['figure']}.{row['quantity']}": row for row in rows}
 
 
+@pytest.mark.slow
 async def test_every_quantity_of_our_agent_is_measured() -> None:
     rows = await bench("-systems", "agent", "-keys", "20", *TINY)
 

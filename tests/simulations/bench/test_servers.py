@@ -15,6 +15,7 @@ async def medians(system, *arguments):
     return {(row["figure"], row["quantity"]): row["median"][system] for row in rows}
 
 
+@pytest.mark.system
 async def test_every_quantity_of_our_servers_is_measured():
     require("etcd")
     found = await medians("agent")
@@ -23,6 +24,7 @@ async def test_every_quantity_of_our_servers_is_measured():
     assert all(value > 0 for (_, key), value in found.items() if key not in {"cpu", "etcd"})
 
 
+@pytest.mark.system
 @pytest.mark.interop
 async def test_consul_replaces_its_leader_and_has_no_etcd_to_kill():
     require("consul")
@@ -31,6 +33,7 @@ async def test_consul_replaces_its_leader_and_has_no_etcd_to_kill():
     assert set(found) == {("kill-leader", "gap"), ("kill-leader", "election")}
 
 
+@pytest.mark.system
 async def test_the_floors_of_aiohttp_and_etcd_are_measured():
     require("etcd")
     rows = await floors.measure(2)

@@ -6,6 +6,8 @@ import json
 import subprocess
 import sys
 
+import pytest
+
 from tests.support.prerequisites import require_namespaces
 
 COUNT = """
@@ -43,6 +45,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.system
 def test_udp_and_gossip_tcp_are_counted_once_udp_also_by_receiver_and_rpc_is_not() -> None:
     require_namespaces()
     run = subprocess.run(

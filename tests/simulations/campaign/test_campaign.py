@@ -30,6 +30,7 @@ RARE = {"name_conflicts", "disk_writes_failed", "segments_cut", "streams_timed_o
 """Faults that twenty seeds may miss. A full campaign must cover them."""
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(900)  # a minute of work, possibly on a busy machine
 @pytest.mark.parametrize("first", [0, 80, 160])
 def test_g01_twenty_pools_keep_every_invariant_and_recover_from_faults(
@@ -68,6 +69,7 @@ def test_g02_there_are_bugs_for_every_invariant_that_is_checked() -> None:
     assert caught >= {f"E{n}" for n in range(1, 8)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hash_seed", ["1", "4242"])
 def test_g05_twenty_seeds_give_the_same_traces_in_every_process(hash_seed: str) -> None:
     seeds = [seed for seed in range(30) if plan_of(seed, 0.5)[0].nodes <= 8][:20]
@@ -134,6 +136,7 @@ def test_a_campaign_long_enough_for_every_fault_fails_when_one_never_happened(
     assert "FAILED: in a campaign of this length" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_ctrl_c_stops_a_parallel_campaign_and_skips_pending_seeds() -> None:
     terminal, other_end = os.openpty()  # progress appears sooner on a terminal
     process = subprocess.Popen(
@@ -154,6 +157,7 @@ def test_ctrl_c_stops_a_parallel_campaign_and_skips_pending_seeds() -> None:
                 os.killpg(process.pid, signal.SIGKILL)
 
 
+@pytest.mark.slow
 def test_sigterm_ends_the_workers_too() -> None:
     terminal, other_end = os.openpty()
     process = subprocess.Popen(

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from simulations.campaign.campaign import run_seed
+
+pytestmark = pytest.mark.slow
 
 
 def test_l4_seed_95_event_from_a_lagging_clock_is_delivered_after_a_partition() -> None:

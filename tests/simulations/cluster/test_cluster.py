@@ -40,6 +40,7 @@ async def test_agents_join_and_an_event_fired_at_one_arrives_at_all(
         await gossip_cluster.until(listed, within=10, what=f"the event is at {name}")
 
 
+@pytest.mark.slow
 async def test_r35_a_cluster_runs_on_ipv6() -> None:
     require_ipv6()
     async with LocalCluster(2, host="::1") as cluster:
@@ -49,6 +50,7 @@ async def test_r35_a_cluster_runs_on_ipv6() -> None:
         assert (await stays.members())[leaves.name] == LEFT
 
 
+@pytest.mark.slow
 @pytest.mark.gossip_cluster(kind="processes", nodes=2)
 async def test_an_agent_that_left_is_shown_as_left_and_comes_back_after_a_restart(
     gossip_cluster: ProcessCluster,
@@ -83,6 +85,7 @@ async def test_killed_agent_rejoins_from_its_snapshot() -> None:
         assert await eventually(listed, within=10, what="the event it missed") == [event]
 
 
+@pytest.mark.slow
 async def test_an_agent_that_left_comes_back_by_itself_with_rejoin() -> None:
     async with LocalCluster(2, arguments=["-rejoin"]) as cluster:
         stays, leaves = cluster.agents
@@ -94,6 +97,7 @@ async def test_an_agent_that_left_comes_back_by_itself_with_rejoin() -> None:
         await cluster.complete(within=10)
 
 
+@pytest.mark.slow
 @pytest.mark.gossip_cluster(kind="processes")
 async def test_a_killed_agent_is_detected_by_the_running_ones(
     gossip_cluster: ProcessCluster,
@@ -210,6 +214,7 @@ async def test_interrupting_make_run_ends_every_agent() -> None:
     assert not [pid for pid in pids if exists(pid)]
 
 
+@pytest.mark.system
 async def test_make_run_prints_a_dig_command_that_works() -> None:
     with Ports() as ports:
         port = ports.take()

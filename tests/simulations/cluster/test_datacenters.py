@@ -100,6 +100,7 @@ async def test_an_event_for_an_unknown_datacenter_says_that_there_is_no_path(
             await agent.fire("deploy", dc="dc9")
 
 
+@pytest.mark.slow
 async def test_a_graceful_leave_is_left_in_both_pools(datacenters: LocalDatacenters) -> None:
     (here, _), (leaves, client) = (cluster.agents for cluster in datacenters.clusters)
 
@@ -188,6 +189,7 @@ def wrong_joins(datacenters: LocalDatacenters) -> Any:
                         yield agent, target.gossip, True
 
 
+@pytest.mark.slow
 async def test_make_run_with_datacenters_shows_them_and_succeeds() -> None:
     with Ports() as ports:
         port = ports.take()

@@ -74,6 +74,7 @@ def used_namespaces() -> set[int]:
     return found
 
 
+@pytest.mark.system
 async def test_process_network_disk_and_key_faults_affect_real_agents(
     scratch: Path,
 ) -> None:
@@ -119,6 +120,7 @@ async def test_process_network_disk_and_key_faults_affect_real_agents(
     assert list((scratch / "tmp").iterdir()) == []
 
 
+@pytest.mark.slow
 def test_application_and_operator_steps_need_no_namespace(scratch: Path) -> None:
     plan = a_plan(
         {"at": 0.1, "do": "ask", "nodes": "first:1", "name": "uptime"},
@@ -145,6 +147,7 @@ def test_application_and_operator_steps_need_no_namespace(scratch: Path) -> None
     assert rows[-1].what == "settled"
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGKILL])
 async def test_an_interrupted_or_killed_run_leaves_no_process_namespace_or_folder(
     scratch: Path, how: signal.Signals, request: pytest.FixtureRequest

@@ -5,6 +5,8 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
 from tests.support.prerequisites import require_machines
 
 SCRIPT = """
@@ -75,6 +77,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.system
 def test_rules_drop_only_matching_packets() -> None:
     require_machines()
     done = subprocess.run(

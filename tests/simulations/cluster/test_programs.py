@@ -48,6 +48,7 @@ def state_of(pid):
         return "gone"
 
 
+@pytest.mark.slow
 def test_programs_share_the_fate_of_their_node_and_expectations_are_decided(tmp_path):
     app = 'trap "echo bye; exit 9" TERM; echo $PORT | tee -a $GOSSIP_FOLDER/ports; echo $$ > $GOSSIP_FOLDER/pid; sleep 600 & wait'
     is_paused = sh('grep -q "^State:.T" /proc/$(cat $GOSSIP_FOLDER/pid)/status')
@@ -103,6 +104,7 @@ def test_programs_share_the_fate_of_their_node_and_expectations_are_decided(tmp_
     assert "agent running" in record.logs["node-000", ""].read_text()
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     ("how", "servers"), [(signal.SIGINT, 0), (signal.SIGTERM, 1), (signal.SIGKILL, 3)]
 )

@@ -8,6 +8,8 @@ import time
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 from agent.config.schema import AgentConfig, GossipTuning
 from simulations.campaign.bounds import Bounds
 from simulations.cluster import LocalCluster
@@ -76,6 +78,7 @@ def says(node: str, serf: str, service: str) -> Callable[[Any], bool]:
     return lambda rows: statuses(rows) == wanted
 
 
+@pytest.mark.slow
 async def test_the_tour_of_a_datacenter(tmp_path: Path) -> None:
     async with LocalCluster(0, servers=1, arguments=[f"-config-file={settings(tmp_path)}"]) as dc:
         server, web, other = dc.add("-bootstrap"), dc.add(), dc.add()

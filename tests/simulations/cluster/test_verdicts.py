@@ -98,6 +98,7 @@ def test_faults_are_reported_to_last_until_they_were_healed():
     assert [deed.until for deed in record.deeds] == pytest.approx([2, 2, 5])
 
 
+@pytest.mark.slow
 def test_run_reports_the_plans_own_steps(tmp_path, capsys):
     path = saved(tmp_path, {**CUT, "seconds": 4}, FIRE, name=NASTY)
 

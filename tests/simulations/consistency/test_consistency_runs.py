@@ -23,12 +23,14 @@ def consistency(folder, *arguments):
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
+@pytest.mark.slow
 def test_a_minute_of_faults_breaks_no_promise(tmp_path):
     done = consistency(tmp_path, "--seed=1", "--duration=60s")
     assert done.returncode == 0, done.stdout + done.stderr
     assert "No violation." in done.stdout
 
 
+@pytest.mark.slow
 def test_stale_reads_are_rejected(tmp_path):
     done = consistency(tmp_path, "--stale", "--duration=5m")  # ends at the first violation
     assert done.returncode == 1
@@ -37,12 +39,14 @@ def test_stale_reads_are_rejected(tmp_path):
     assert json.loads(history.read_text())["rounds"][0]["operations"]
 
 
+@pytest.mark.system
 async def test_a_run_without_operations_fails(tmp_path):
     run = Run(tmp_path, 1)
     await run.execute(0, print)
     assert "proves nothing" in run.problems[0]
 
 
+@pytest.mark.system
 async def test_a_traceback_and_an_unplanned_exit_are_violations(tmp_path):
     bed = Run(tmp_path, 1).bed
     async with bed.running():

@@ -24,6 +24,7 @@ def parent_of(agent):
     return int(proc(agent.process.pid, "stat").rpartition(")")[2].split()[1])
 
 
+@pytest.mark.slow
 @both_ways
 async def test_each_agent_has_its_own_session_log_randomness_and_exit_status(fork):
     async with LocalCluster(4, join=False, fork=fork) as cluster:
@@ -90,6 +91,7 @@ async def test_other_python_settings_get_a_new_nursery_and_the_old_one_ends(monk
         await eventually(lambda: not is_alive(old), within=30, what="the old nursery ends")
 
 
+@pytest.mark.slow
 async def test_a_killed_nursery_ends_its_children_and_is_replaced():
     async with LocalCluster(1) as cluster:
         (agent,) = cluster.agents
@@ -120,6 +122,7 @@ async def test_a_cancelled_start_leaves_no_child():
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nursery", ["false", "/does/not/exist"])
 async def test_agents_are_programs_if_the_nursery_fails(monkeypatch, nursery):
     monkeypatch.setenv("PYTHONHASHSEED", "4712")

@@ -91,6 +91,7 @@ def part_of(scenario: Scenario) -> Part:
 # Every scenario
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_scenario_of_the_smallest_size_meets_its_goals(name: str) -> None:
     scenario = SCENARIOS[name]
@@ -122,6 +123,7 @@ def test_every_file_of_an_experiment_is_listed() -> None:
     assert files == set(SCENARIOS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["rolling", "detection"])
 def test_a_seed_gives_the_same_numbers_again(name) -> None:
     scenario = SCENARIOS[name]
@@ -350,6 +352,7 @@ def test_plots_leave_no_figures_behind(tmp_path: Path) -> None:
 # The command
 
 
+@pytest.mark.slow
 def test_the_command_writes_a_report_with_plots(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -434,6 +437,7 @@ def test_the_list_names_every_scenario(capsys: pytest.CaptureFixture[str]) -> No
     assert [scenario["name"] for scenario in listed] == list(SCENARIOS)
 
 
+@pytest.mark.slow
 def test_goals_and_rows_cover_only_cases_that_ran(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

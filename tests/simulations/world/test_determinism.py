@@ -70,6 +70,7 @@ def test_r10_a_wall_clock_that_jumps_by_ten_years_changes_nothing(
     assert digest(3) == steady
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hash_seed", ["1", "4242"])
 def test_g05_history_is_independent_of_the_hash_seed(hash_seed: str) -> None:
     code = f"""

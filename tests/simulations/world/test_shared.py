@@ -50,6 +50,7 @@ def history(*, shortcut: bool) -> tuple[str, int]:
     )
 
 
+@pytest.mark.slow
 def test_the_shortcut_through_push_pulls_does_not_change_history() -> None:
     assert history(shortcut=True) == history(shortcut=False)
 
@@ -84,6 +85,7 @@ def test_shared_world_reaps_left_members() -> None:
         assert "node-00002" not in {record.info.name for record in host.node.membership.table}
 
 
+@pytest.mark.slow
 def test_identical_views_share_storage() -> None:
     world = SharedWorld(300, 1)
 

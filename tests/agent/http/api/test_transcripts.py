@@ -21,6 +21,7 @@ ACLS = {
 }
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(("name", "answers"), [("kv", 322), ("session", 157), ("acl", 249)])
 @pytest.mark.parametrize("engine", ["embedded", "etcd"])
 async def test_a_transcript_replays_without_a_difference(name, answers, engine, tmp_path):

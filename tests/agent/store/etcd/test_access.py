@@ -60,12 +60,14 @@ async def test_a_malformed_url_is_refused(url):
     assert await refusal(url)
 
 
+@pytest.mark.system
 async def test_a_store_connects_through_a_unix_socket():
     with ScratchFolder("etcd-") as folder:
         async with etcd_cluster(folder, sockets=True) as etcd, opened(etcd.url()) as store:
             assert (await store.write(put("k"))).index == 2
 
 
+@pytest.mark.system
 async def test_a_user_logs_in_again_and_mistakes_name_the_setting(tmp_path, caplog):
     async with etcd_cluster(tmp_path, 1, "--bcrypt-cost=4") as etcd:
         url = etcd.url()
@@ -88,6 +90,7 @@ async def test_a_user_logs_in_again_and_mistakes_name_the_setting(tmp_path, capl
     assert "s3cret" not in caplog.text
 
 
+@pytest.mark.system
 async def test_the_documented_user_sees_health_and_compacts_or_is_warned(
     tmp_path, caplog, monkeypatch
 ):
@@ -119,6 +122,7 @@ async def test_the_documented_user_sees_health_and_compacts_or_is_warned(
             assert (bool(member.problem), spare) == (True, -1)
 
 
+@pytest.mark.system
 async def test_a_member_without_the_gateway_is_skipped_or_stops_the_start(tmp_path, etcd):
     async with etcd_cluster(tmp_path / "other", 1) as other:
         (member,) = other.members
@@ -151,6 +155,7 @@ async def test_a_foreign_response_is_quoted_without_the_password(caplog):
     assert "s3cret" not in caplog.text
 
 
+@pytest.mark.system
 async def test_a_refused_lease_is_logged(a, caplog):
     call = a.engine.client.call
     a.engine.client.call = lambda path, body, **options: call(
@@ -161,6 +166,7 @@ async def test_a_refused_lease_is_logged(a, caplog):
     running.cancel()
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("mutual", [False, True])
 async def test_tls_is_verified_in_both_directions(tmp_path, mutual):
     certificates = Certificates(tmp_path)

@@ -19,6 +19,8 @@ from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.etcd import contents, leading, opened, put
 
+pytestmark = pytest.mark.system
+
 NODE = Registration(node=NodeEntry(node="n", address="x"))
 
 

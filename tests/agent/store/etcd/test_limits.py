@@ -28,6 +28,8 @@ from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.etcd import contents, etcd_cluster, leading, opened, put
 
+pytestmark = pytest.mark.system
+
 NODE = NodeEntry(node="n", address="x")
 LARGE = bytes(512 * 1024)
 

@@ -23,6 +23,8 @@ from agent.store.watch import Topic
 from gossip.errors import GossipError
 from tests.support.etcd import contents, opened
 
+pytestmark = pytest.mark.system
+
 KEYS = ("a", "a/b", "a/é", "ab", "b")
 NODES = ("n", "N", "n/s", "n%2Fs")
 SERVICES = ("web", "db/1")

@@ -2,7 +2,8 @@
 
 The exit status is 1 if an event recorded in the snapshot is redelivered, a Lamport time is reused,
 the snapshot is corrupt, or rejoining takes over 35 s. With ``-agent`` a whole agent is killed, and it
-is 1 if a feed lacks an accepted event, repeats one or breaks a sender's order.
+is 1 if a feed lacks an accepted event, repeats one or breaks a sender's order. With ``-handlers``
+it is 1 if the events fired, the runs of the handlers and the receipts disagree under faults.
 """
 
 from __future__ import annotations
@@ -10,28 +11,52 @@ from __future__ import annotations
 import argparse
 import asyncio
 import logging
+import random
 import sys
 import tempfile
+from collections import Counter
+from functools import partial
 from pathlib import Path
 
 from simulations.restarts.cycles import run_cycles
 from simulations.restarts.feed import kill_agent
+from simulations.restarts.handlers import disturb_handlers
+from simulations.restarts.history import FAULTS, met
 
 
 def main() -> int:
     """Run the command; returns its exit status."""
     parser = argparse.ArgumentParser(prog="simulations.restarts", description=__doc__)
-    parser.add_argument("-cycles", type=int, default=100, metavar="N", help="kills (default 100)")
-    parser.add_argument("-seed", type=int, metavar="N", help="seed for the kill times")
-    parser.add_argument("-agent", action="store_true", help="kill an agent, and check the feeds")
+    parser.add_argument("-cycles", type=int, default=100, metavar="N", help="faults (default 100)")
+    parser.add_argument("-seed", type=int, metavar="N", help="seed for the faults")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("-agent", action="store_true", help="kill an agent, and check the feeds")
+    mode.add_argument("-handlers", action="store_true", help="check handlers and receipts")
     options = parser.parse_args()
     logging.disable(logging.WARNING)  # warnings about the killed member are expected
     with tempfile.TemporaryDirectory(prefix="gossip-restarts-") as folder:
-        run = _kill_agent if options.agent else _kill_node
+        run = _handlers if options.handlers else _kill_agent if options.agent else _kill_node
         wrong = run(options.cycles, Path(folder), options.seed)
     for line in wrong:
         print(f"WRONG  {line}")
     return 1 if wrong else 0
+
+
+def _handlers(cycles: int, folder: Path, seed: int | None) -> list[str]:
+    seed = random.randrange(1 << 32) if seed is None else seed
+    progress = partial(print, file=sys.stderr)
+    progress(f"seed {seed}")
+    history, wrong = asyncio.run(disturb_handlers(cycles, folder, seed=seed, progress=progress))
+    for kind in FAULTS:
+        faults = [met(history, fault) for fault in history.faults if fault.kind == kind]
+        print(f"{kind:27}{len(faults)}, of which {sum(faults)} met an event")
+    print(f"events accepted            {len({answer.event for answer in history.answers})}")
+    print(f"runs of handlers           {len(history.runs)}")
+    print(f"counted as missed          {sum(run.missed for run in history.runs)}")
+    members = (answer.receipts["Members"] for answer in history.answers)
+    states = Counter(one["State"] for receipts in members for one in receipts.values())
+    print(f"receipts                   {', '.join(f'{n} {s}' for s, n in states.most_common())}")
+    return wrong
 
 
 def _kill_agent(cycles: int, folder: Path, seed: int | None) -> list[str]:

@@ -20,8 +20,9 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
     from pathlib import Path
 
-__all__ = ["FeedReport", "check_feed", "kill_agent"]
+__all__ = ["MEMBERS", "WITHIN", "FeedReport", "check_feed", "kill_agent", "start_pool"]
 
+MEMBERS = ("sender", "bystander", "victim")
 MAX_LIFE = 0.6
 """The most seconds from an answer to the next kill. One kill in four does not wait for an answer."""
 FIRE_INTERVAL = 0.01
@@ -79,7 +80,7 @@ async def kill_agent(kills: int, folder: Path, *, seed: int | None = None) -> Fe
     """
     dice, report = random.Random(seed), FeedReport()
     async with contextlib.AsyncExitStack() as stack:
-        sender, _, victim = agents = await _start_pool(folder, stack)
+        sender, _, victim = agents = await start_pool(folder, stack)
         follower = _Reader(victim)
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(follower.follow())]
@@ -107,17 +108,23 @@ async def kill_agent(kills: int, folder: Path, *, seed: int | None = None) -> Fe
     return report
 
 
-async def _start_pool(folder: Path, stack: contextlib.AsyncExitStack) -> list[LocalAgent]:
+async def start_pool(
+    folder: Path, stack: contextlib.AsyncExitStack, config: str | None = None
+) -> list[LocalAgent]:
+    """Start and join the `MEMBERS`. `config` names a file in the folder of each."""
     ports = stack.enter_context(Ports())
     agents: list[LocalAgent] = []
-    for name in ("sender", "bystander", "victim"):
+    for name in MEMBERS:
+        arguments = [f"-retry-join={join_host_port(*first.gossip)}" for first in agents[:1]]
+        if config:
+            arguments.append(f"-config-file={folder / name / config}")
         agent = LocalAgent(
             name,
             python_module("agent"),
             http_port=ports.take(),
             gossip_port=ports.take(),
             folder=folder / name,
-            arguments=[f"-retry-join={join_host_port(*first.gossip)}" for first in agents[:1]],
+            arguments=arguments,
         )
         agents.append(agent)
         stack.push_async_callback(agent.process.close)

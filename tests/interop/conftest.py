@@ -42,6 +42,13 @@ def old_release(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
     return require_release(release, tmp_path_factory.mktemp("release"))
 
 
+@pytest.fixture(scope="session")
+def release_0_3_0(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
+    """The command that starts an agent of release 0.3.0, the first with receipts."""
+    release = os.environ.get("GOSSIP_0_3_0_BIN", "a24b55a")
+    return require_release(release, tmp_path_factory.mktemp("release"))
+
+
 @pytest.fixture
 def ports() -> Iterator[Ports]:
     """Ports reserved for the test."""

@@ -2,6 +2,9 @@
 
 Agents of commit 37a7845 with data directories and a gossip key wrote the files. In their pool,
 ``db`` was killed and restarted, and ``web`` left and joined again, with events in between.
+
+Commit a24b55a wrote those of 0.3.0, in a server and in a library member that coalesces. Their pool
+had events with receipts, a burst of coalescable events and a query. Then ``db`` was killed.
 """
 
 from __future__ import annotations
@@ -39,6 +42,23 @@ def test_a_record_of_0_2_0_is_listed_in_a_fresh_process(name):
     assert f"Listed {len(steps)} steps" in done.stdout
     assert "Release 0.2.0 (commit 37a7845) made it" in done.stdout
     assert "undecodable" not in done.stdout
+
+
+@pytest.mark.parametrize(("name", "inputs"), [("server", 165), ("library", 145)])
+def test_a_record_of_0_3_0_is_replayed_or_listed(name, inputs, capsys):
+    file = str(ROOT / f"tests/data/records-0.3.0/{name}.rec")
+
+    assert main(["replay", file]) == 0
+    out = capsys.readouterr().out
+    is_exact = "Exact" in out and "db  suspect -> failed" in out
+    assert is_exact or "Release 0.3.0 made it, and replays it exactly" in out
+
+    assert main(["replay", file, "--steps"]) == 0
+    out = capsys.readouterr().out
+    assert f"Listed {inputs} steps" in out
+    for message in ("userEvent", "receiptAnswer", "query", "suspect"):
+        assert f" {message} " in out
+    assert "undecodable" not in out
 
 
 @cache

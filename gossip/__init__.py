@@ -107,7 +107,7 @@ __all__ = [
     "read_event",
 ]
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
 
 _HOMES = {
     "gossip.aio": {"Cluster"},

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple, Self, TypeAlias
 
 from gossip.wire.codec import FieldError, Fields, boolean, int64, name, pack, raw, text, uint
 from gossip.wire.user_event import RUN_SIZE, SEQ_MAX
 
 __all__ = [
+    "MAX_STDERR",
     "Receipt",
     "ReceiptAnswer",
     "ReceiptQuestion",
@@ -18,6 +20,10 @@ __all__ = [
     "answer_from",
     "question_from",
 ]
+
+MAX_STDERR = 512
+"""Most bytes of a handler's standard error in a receipt."""
+_COLOR = re.compile(r"\x1b\[[0-9;]*[mK]")
 
 
 class ReceiptState(StrEnum):
@@ -61,11 +67,45 @@ _CONCLUDED = frozenset({"unsupported", "down", "silent"})
 _ANSWERED = {state.value: state for state in ReceiptState if state not in _CONCLUDED}
 
 
-class Receipt(NamedTuple):
-    """One member's state. `exit` is a handler's exit status, negative for a signal, if known."""
-
+class _Pair(NamedTuple):
     state: ReceiptState
     exit: int | None = None
+
+
+class Receipt(_Pair):
+    """One member's state. `exit` is a handler's exit status, negative for a signal, if known.
+
+    It is the pair ``(state, exit)``. Unpacking, comparing and hashing ignore `stderr`.
+    """
+
+    _stderr = ""
+
+    def __new__(cls, state: ReceiptState, exit: int | None = None, stderr: str = "") -> Self:  # noqa: A002 - the field's name
+        """Take any text as `stderr`, and keep what that attribute allows."""
+        self = super().__new__(cls, state, exit)
+        if stderr and state == ReceiptState.FAILED:
+            self._stderr = _printable_end(stderr)
+        return self
+
+    @property
+    def stderr(self) -> str:
+        """The end of a failed handler's standard error, or an empty string.
+
+        It has at most `MAX_STDERR` bytes in UTF-8: printable characters, tabs and line feeds.
+        """
+        return self._stderr
+
+    def __repr__(self) -> str:
+        pair = super().__repr__()
+        return f"{pair[:-1]}, stderr={self.stderr!r})" if self.stderr else pair
+
+
+def _printable_end(output: str) -> str:
+    """Drop colors, turn carriage returns into line feeds, and replace what is not printable."""
+    output = _COLOR.sub("", output.rstrip()[-8 * MAX_STDERR :])
+    output = output.replace("\r\n", "\n").replace("\r", "\n").rstrip()[-MAX_STDERR:]
+    output = "".join(c if c.isprintable() or c in "\t\n" else "?" for c in output)
+    return output.encode()[-MAX_STDERR:].decode(errors="ignore").lstrip("\n")
 
 
 Subject: TypeAlias = tuple[bytes, int, bool]

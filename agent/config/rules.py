@@ -353,6 +353,9 @@ def _definition_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
     ):
         if count > limit:
             yield key, f"there are {count}, which exceeds the limit of {limit}"
+    if config.event_handler_timeout < 0:
+        timeout = format_duration(config.event_handler_timeout)
+        yield "event_handler_timeout", f"{timeout} is below 0s"
     for entry in config.event_handlers:
         try:
             event_handler_plans(entry)

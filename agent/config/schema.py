@@ -548,6 +548,21 @@ class AgentConfig:
         value="filters=command",
         reloadable=True,
     )
+    event_handler_timeout: float = setting(
+        0.0,
+        "Time after which a run of an `event_handlers` program, for an event or a query, is ended"
+        " and counts as failed. 0 sets no limit. A watch has its own `timeout`.",
+        flag="event-handler-timeout",
+        value="duration",
+        reloadable=True,
+    )
+    event_handler_send_stderr: bool = setting(
+        True,
+        "Put the last 512 bytes of a failed handler's standard error into the event's receipt,"
+        " which other machines can read. Applies to event watches too.",
+        flag="event-handler-send-stderr",
+        reloadable=True,
+    )
     serf_events: bool = setting(
         False,
         "Fire events without filters as plain Serf events, which run Serf agents' handlers.",
@@ -713,7 +728,9 @@ class AgentConfig:
     @property
     def all_watches(self) -> tuple[Plan, ...]:
         """`watches`, plus the watches that implement `event_handlers`."""
-        return (*self.watches, *chain.from_iterable(map(event_handler_plans, self.event_handlers)))
+        timeout = self.event_handler_timeout
+        plans = (event_handler_plans(entry, timeout) for entry in self.event_handlers)
+        return (*self.watches, *chain.from_iterable(plans))
 
     @property
     def secrets(self) -> tuple[str, ...]:

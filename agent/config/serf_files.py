@@ -151,7 +151,7 @@ _SHARED = {
 _ONLY_SERF = (
     TRANSLATED.keys() | set(WITHOUT_EFFECT) | {"event_handlers", "retry_max_attempts"}
 ) - _SHARED
-_ADDED = {"data_dir", "pid_file"}
+_ADDED = {"data_dir", "event_handler_send_stderr", "event_handler_timeout", "pid_file"}
 """Our settings that a Serf file may also contain."""
 
 

@@ -1,8 +1,8 @@
 """Watch definitions: what to query, and which handler receives the results.
 
 Keys and error messages match Consul's. The types ``members`` (with its key ``wan``) and ``query``
-are extensions, as is the key ``idempotent``. A plan with filters subscribes to pool events instead of
-querying an endpoint.
+are extensions, as are the keys ``idempotent`` and ``timeout``. A plan with filters subscribes to pool
+events instead of querying an endpoint.
 """
 
 from __future__ import annotations
@@ -54,9 +54,13 @@ class PlanError(GossipError, ValueError):
 
 @dataclass(slots=True, frozen=True)
 class ScriptHandler:
-    """A program that receives results on stdin. No shell is used."""
+    """A program that receives results on stdin. No shell is used.
+
+    `timeout` limits each run, in seconds. None sets no limit.
+    """
 
     args: tuple[str, ...]
+    timeout: float | None = None
 
 
 @dataclass(slots=True, frozen=True, kw_only=True)
@@ -204,6 +208,8 @@ def _handler(body: Body) -> Handler:
     """Parse the handler. Raise `PlanError` unless there is exactly one and it is valid."""
     kind = body.text("HandlerType", "script")
     shell, args, http = body.text("Handler"), body.texts("Args"), body.object("HTTPHandlerConfig")
+    if (timeout := body.duration("Timeout")) < 0:
+        raise PlanError("The timeout of a watch cannot be below 0s")
     if kind not in {"script", "http"}:
         raise PlanError(f"Unsupported handler type: {kind[:60]}")
     if kind == "http" and http is None:
@@ -213,16 +219,16 @@ def _handler(body: Body) -> Handler:
     if http is not None:
         if kind != "http":
             raise PlanError("'http_handler_config' needs the handler type 'http'")
-        return _http_handler(http)
+        return _http_handler(http, timeout or HTTP_TIMEOUT)
     args = args or (("sh", "-c", shell) if shell else ())
     if not args:
         raise PlanError("Must define a watch handler")
     if not args[0] or any("\0" in arg for arg in args):
         raise PlanError("Watch args must name a program and have no NUL character")
-    return ScriptHandler(args)
+    return ScriptHandler(args, timeout or None)
 
 
-def _http_handler(body: Body) -> HttpHandler:
+def _http_handler(body: Body, default_timeout: float) -> HttpHandler:
     url, method = body.text("Path"), body.text("Method") or "POST"
     headers = tuple((name, text) for name, texts in body.lists("Header").items() for text in texts)
     timeout = body.duration("Timeout")
@@ -240,7 +246,7 @@ def _http_handler(body: Body) -> HttpHandler:
         url=url,
         method=method.upper(),
         headers=headers,
-        timeout=timeout if timeout > 0 else HTTP_TIMEOUT,
+        timeout=timeout if timeout > 0 else default_timeout,
         skip_verify=body.truth("TLSSkipVerify"),
     )
 
@@ -264,10 +270,11 @@ def _quoted(text: str) -> str:
     return quote(text, safe="", errors="surrogateescape")
 
 
-def event_handler_plans(entry: str) -> tuple[Plan, ...]:
+def event_handler_plans(entry: str, timeout: float = 0.0) -> tuple[Plan, ...]:
     """Parse an ``event_handlers`` entry: ``FILTERS=COMMAND``, or a bare command for all events.
 
-    Queries get a separate plan, so that they do not wait behind other events.
+    Queries get a separate plan, so that they do not wait behind other events. `timeout` limits
+    each run, in seconds; 0 sets no limit.
 
     Raises:
         PlanError: an event is unknown, or there is no command.
@@ -283,7 +290,7 @@ def event_handler_plans(entry: str) -> tuple[Plan, ...]:
         filters = parse_filters(expression)
     except FilterError as error:
         raise PlanError(str(error)) from None
-    handler = ScriptHandler(("/bin/sh", "-c", command))
+    handler = ScriptHandler(("/bin/sh", "-c", command), timeout or None)
     queries = tuple(Filter(QUERY, one.name) for one in filters if one.kind in {QUERY, "*"})
     others = tuple(one for one in filters if one.kind != QUERY)
     plans = ((POOL, others), (QUERY, queries))

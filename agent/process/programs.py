@@ -1,8 +1,11 @@
 """Runs a child program with input, a timeout and bounded output.
 
-Each program gets its own process group, which is killed on timeout or cancellation. A process
-outside the group may keep the output pipe open. The run then waits until its timeout, or
-indefinitely if it has none, like Go's `exec`.
+Each program gets its own process group. A run ends in one of two ways:
+
+* The program exits. Processes that it has left in the background go on, unless `Leftovers` limits
+  them. Their output is read and discarded, so that they neither block nor get SIGPIPE.
+* The run times out or is cancelled. The group gets SIGTERM, and SIGKILL after a grace period.
+  A process that has left the group, as with ``setsid``, gets neither.
 
 A dedicated thread starts the program and waits for it. The event loops' subprocess support forks,
 which blocks the loop for milliseconds while page tables are copied. It also mishandles cancellation
@@ -13,26 +16,35 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import re
 import signal
 import subprocess
 import threading
-from dataclasses import dataclass
-from typing import IO, TYPE_CHECKING, TypeVar
+from concurrent.futures import Future
+from typing import IO, TYPE_CHECKING
 
+from agent.logs.lines import Value
 from agent.process.inherited import forget, start_known
+from agent.process.pipes import MAX_DRAINED, Input, Output
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+    from collections.abc import Mapping, Sequence
 
     from agent.process.captured import Tail
 
-__all__ = ["child_environment", "run_program"]
+__all__ = ["TERM_WAIT", "Leftovers", "child_environment", "run_program"]
 
-T = TypeVar("T")
+log = logging.getLogger(__name__)
+
+TERM_WAIT = 5.0
+"""Seconds between SIGTERM and SIGKILL."""
 KILL_WAIT = 5.0
 """Seconds to wait for a killed program. It may be stuck in the kernel, as on a dead disk."""
+OUTPUT_WAIT = 0.5
+"""Seconds to wait for the end of the output after the exit. It may pass a filter such as `tee`."""
+_POLL_INTERVAL = 0.02
 
 _OWN_SECRET = re.compile(
     r"CONSUL_LOCAL_CONFIG"  # a whole configuration, which Consul's container image reads
@@ -48,20 +60,47 @@ def child_environment(added: Mapping[str, str] | None = None) -> dict[str, str]:
     return kept | dict(added or {})
 
 
+class Leftovers:
+    """Keeps the background processes of a repeated program from piling up.
+
+    Those of one run may stay if they have closed its output, as a daemon does that a check
+    restarts. While they live, those of later runs are killed.
+    """
+
+    def __init__(self) -> None:
+        self._kept: int | None = None
+
+    def limit(self, group: int, *, holds_output: bool) -> bool:
+        """Kill or keep the rest of a group whose leader has exited. Return whether it is killed."""
+        if self._kept is not None and not _signal_group(self._kept, 0):
+            self._kept = None
+        if holds_output or self._kept is not None:
+            return _signal_group(group, signal.SIGKILL)
+        if _signal_group(group, 0):
+            self._kept = group
+        return False
+
+
 async def run_program(
     args: Sequence[str],
     output: Tail,
     *,
+    errors: Tail | None = None,
     within: float | None = None,
+    grace: float | None = None,
+    leftovers: Leftovers | None = None,
     stdin: bytes = b"",
     env: Mapping[str, str] | None = None,
 ) -> int:
-    """Run a program until it has exited and its output pipe is closed.
+    """Run a program until it exits. A second cancellation cuts the grace period short.
 
     Args:
         args: the program and its arguments; no shell is used.
         output: receives stdout and stderr.
-        within: seconds until the process group is killed; None for no timeout.
+        errors: receives stderr too. The two streams then lose their order in `output`.
+        within: seconds until the process group is ended; None for no timeout.
+        grace: seconds between SIGTERM and SIGKILL, `TERM_WAIT` by default. 0 sends only SIGKILL.
+        leftovers: limits the processes that outlive the program; None lets them all go on.
         stdin: the program's input.
         env: added to `child_environment`.
 
@@ -72,154 +111,129 @@ async def run_program(
         TimeoutError: the program timed out.
         OSError: the program cannot be started.
     """
-    async with _input(stdin) as theirs_in, _output(output) as (theirs_out, ended):
-        program = await _start(args, theirs_in, theirs_out, env)
+    with contextlib.ExitStack() as ours:
+        with contextlib.ExitStack() as theirs:
+            source = ours.enter_context(contextlib.closing(Input(stdin))) if stdin else None
+            theirs_in = theirs.enter_context(source.theirs) if source else None
+            outputs: list[Output] = []
+            for tails in [(output,)] if errors is None else [(output,), (output, errors)]:
+                outputs.append(ours.enter_context(contextlib.closing(Output(*tails))))
+                theirs.enter_context(outputs[-1].theirs)
+            program = _Program(args, env, (theirs_in, outputs[0].theirs, outputs[-1].theirs))
+            theirs.pop_all()  # the program's thread closes them
         try:
-            async with asyncio.timeout(within):
-                code = await asyncio.shield(program.ended)
-                await ended
+            await asyncio.wait([program.ended], timeout=within)
+            if not program.ended.done():
+                raise TimeoutError
+            code = program.exit_code()
+            await asyncio.wait([pipe.ended for pipe in outputs], timeout=OUTPUT_WAIT)
             return code
         finally:
-            if not (program.ended.done() and ended.done()):
-                await _kill(program)
+            if not program.ended.done():
+                await program.end(TERM_WAIT if grace is None else grace)
+            for pipe in outputs:
+                pipe.catch_up()
+            if program.group is not None:
+                held = [pipe for pipe in outputs if not pipe.ended.done()]
+                _leave(args[0], program.group, held, leftovers)
 
 
-@dataclass(slots=True)
-class _Program:
-    """A started program. `ended` resolves to its exit code."""
-
-    process: subprocess.Popen[bytes]
-    ended: asyncio.Future[int]
-
-
-async def _start(
-    args: Sequence[str], stdin: IO[bytes] | None, output: IO[bytes], env: Mapping[str, str] | None
-) -> _Program:
-    loop = asyncio.get_running_loop()
-    started: asyncio.Future[_Program] = loop.create_future()
-
-    def host() -> None:
-        try:
-            process = start_known(
-                lambda: subprocess.Popen(
-                    args,
-                    stdin=subprocess.DEVNULL if stdin is None else stdin,
-                    stdout=output,
-                    stderr=output,
-                    start_new_session=True,
-                    env=child_environment(env),
-                )
+def _leave(name: str, group: int, held: Sequence[Output], leftovers: Leftovers | None) -> None:
+    """Take care of the processes that outlive a program, and of the pipes that they hold."""
+    if leftovers is None:
+        if not all(pipe.drain() for pipe in held):
+            log.warning(
+                "too many background processes keep a handler's output open; the next write of"
+                " this one will fail program=%s limit=%d",
+                Value(name),
+                MAX_DRAINED,
             )
+    elif leftovers.limit(group, holds_output=bool(held)):
+        log.debug("killed the processes that a program left behind program=%s", Value(name))
+
+
+class _Program:
+    """A program and the thread that starts it and waits for it.
+
+    `ended` resolves when the program has exited, or has failed to start.
+    """
+
+    def __init__(
+        self,
+        args: Sequence[str],
+        env: Mapping[str, str] | None,
+        streams: tuple[IO[bytes] | None, IO[bytes], IO[bytes]],
+    ) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._started: Future[subprocess.Popen[bytes]] = Future()
+        self.ended: asyncio.Future[None] = self._loop.create_future()
+        threading.Thread(
+            target=self._host, args=(args, env, *streams), name=f"program {args[0]}", daemon=True
+        ).start()
+
+    def _host(
+        self,
+        args: Sequence[str],
+        env: Mapping[str, str] | None,
+        stdin: IO[bytes] | None,
+        stdout: IO[bytes],
+        stderr: IO[bytes],
+    ) -> None:
+        try:
+            # Close our copies of the child's pipe ends, or we would never see it close them.
+            with stdin or contextlib.nullcontext(), stdout, stderr:
+                process = start_known(
+                    lambda: subprocess.Popen(
+                        args,
+                        stdin=stdin or subprocess.DEVNULL,
+                        stdout=stdout,
+                        stderr=stderr,
+                        start_new_session=True,
+                        env=child_environment(env),
+                    )
+                )
         except Exception as error:  # noqa: BLE001 - raised in the waiting task
-            loop.call_soon_threadsafe(started.set_exception, error)
-            return
-        program = _Program(process, loop.create_future())
-        loop.call_soon_threadsafe(started.set_result, program)
-        code = process.wait()
-        forget(process.pid)
+            self._started.set_exception(error)
+        else:
+            self._started.set_result(process)
+            process.wait()
+            forget(process.pid)
         with contextlib.suppress(RuntimeError):  # the loop is closed
-            loop.call_soon_threadsafe(program.ended.set_result, code)
+            self._loop.call_soon_threadsafe(self.ended.set_result, None)
 
-    threading.Thread(target=host, name=f"program {args[0]}", daemon=True).start()
+    @property
+    def group(self) -> int | None:
+        """The process group, if the program has started."""
+        started = self._started
+        return started.result().pid if started.done() and not started.exception() else None
+
+    def exit_code(self) -> int:
+        """After `ended`, return the exit code, or raise the error of the start."""
+        return self._started.result().returncode
+
+    async def end(self, grace: float) -> None:
+        """End the whole group. On cancellation, kill it at once."""
+        deadline = self._loop.time() + grace
+        try:
+            number: int = signal.SIGTERM
+            while self._loop.time() < deadline:
+                if self._started.done():
+                    if not self._signal(number):
+                        break
+                    number = 0  # from now on, only ask whether a process remains
+                await asyncio.sleep(_POLL_INTERVAL)
+        finally:  # runs in the program's thread if that is still starting it
+            self._started.add_done_callback(lambda _: self._signal(signal.SIGKILL))
+        await asyncio.wait([self.ended], timeout=KILL_WAIT)
+
+    def _signal(self, number: int) -> bool:
+        return self.group is not None and _signal_group(self.group, number)
+
+
+def _signal_group(group: int, number: int) -> bool:
+    """Send a signal. Return whether a process was there to get it."""
     try:
-        return await _finish_or_undo(started, _kill)
-    finally:
-        # Close our copies of the child's pipe ends, or we would never see it close them.
-        output.close()
-        if stdin is not None:
-            stdin.close()
-
-
-async def _kill(program: _Program) -> None:
-    """Kill the process group."""
-    with contextlib.suppress(ProcessLookupError, PermissionError):
-        os.killpg(program.process.pid, signal.SIGKILL)
-    with contextlib.suppress(TimeoutError):
-        await asyncio.wait_for(asyncio.shield(program.ended), KILL_WAIT)
-
-
-async def _finish_or_undo(work: Awaitable[T], undo: Callable[[T], Awaitable[None]]) -> T:
-    """Await a short operation. On cancellation, let it finish and then undo it."""
-    task = asyncio.ensure_future(work)
-    try:
-        return await asyncio.shield(task)
-    except asyncio.CancelledError:
-        with contextlib.suppress(OSError):
-            await undo(await task)
-        raise
-
-
-# Pipes. The child's end is a file object, so closing it twice is safe.
-
-
-@contextlib.asynccontextmanager
-async def _input(data: bytes) -> AsyncIterator[IO[bytes] | None]:
-    """Yield a pipe that supplies `data`, or None if it is empty. Unread data is discarded."""
-    if not data:
-        yield None
-        return
-    theirs, ours = map(os.fdopen, os.pipe(), ("rb", "wb"), (0, 0))
-    with theirs:
-        connecting = asyncio.get_running_loop().connect_write_pipe(_Writer, ours)
-        try:
-            transport, writer = await _finish_or_undo(connecting, _abort)
-        except OSError:
-            ours.close()
-            raise
-        transport.write(data)
-        transport.close()  # flushes first
-        try:
-            yield theirs
-        finally:
-            if not writer.lost:
-                transport.abort()
-
-
-@contextlib.asynccontextmanager
-async def _output(tail: Tail) -> AsyncIterator[tuple[IO[bytes], asyncio.Future[None]]]:
-    """Yield the child's output pipe and a future that resolves at end of file."""
-    ours, theirs = map(os.fdopen, os.pipe(), ("rb", "wb"), (0, 0))
-    with theirs:
-        connecting = asyncio.get_running_loop().connect_read_pipe(lambda: _Reader(tail), ours)
-        try:
-            transport, reader = await _finish_or_undo(connecting, _close)
-        except OSError:
-            ours.close()
-            raise
-        try:
-            yield theirs, reader.ended
-        finally:
-            transport.close()
-
-
-async def _abort(connected: tuple[asyncio.WriteTransport, asyncio.BaseProtocol]) -> None:
-    connected[0].abort()
-
-
-async def _close(connected: tuple[asyncio.ReadTransport, asyncio.BaseProtocol]) -> None:
-    connected[0].close()
-
-
-class _Writer(asyncio.BaseProtocol):
-    """Records that the transport is closed, after which it must not be aborted."""
-
-    def __init__(self) -> None:
-        self.lost = False
-
-    def connection_lost(self, _exc: Exception | None) -> None:
-        self.lost = True
-
-
-class _Reader(asyncio.Protocol):
-    """Collects a program's output. `ended` resolves at end of file."""
-
-    def __init__(self, output: Tail) -> None:
-        self._output = output
-        self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-
-    def data_received(self, data: bytes) -> None:
-        self._output.add(data)
-
-    def connection_lost(self, _exc: Exception | None) -> None:
-        if not self.ended.done():
-            self.ended.set_result(None)
+        os.killpg(group, number)
+    except (ProcessLookupError, PermissionError):
+        return False
+    return True

@@ -2,24 +2,26 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
+import select
 import signal
 import subprocess
 import time
+from contextlib import suppress
 from dataclasses import replace
 
 from agent.commands.support.arguments import command_line
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
 from agent.commands.support.client import ApiError
+from agent.commands.support.descendants import POLL_INTERVAL, end
 from agent.commands.support.interrupts import Interrupts
 from agent.commands.support.requests import ANSWER_TIMEOUT, WAIT, heading, is_transient
 from agent.decode import Body
 from agent.flags import Flag, UsageError, parse_bool
 from agent.model.watches import EVENT, KV_TYPES, TYPES, PlanError, watch_plan
 from agent.watches.feed_progress import FeedProgress
-from agent.watches.progress import Progress
+from agent.watches.progress import Progress, retry_delay
 from gossip.errors import GossipError
 
 TYPE_CHECKING = False
@@ -33,8 +35,8 @@ if TYPE_CHECKING:
 
 __all__ = ["COMMAND"]
 
-END_TIMEOUT = 5.0
-"""Seconds between terminating a handler and killing it."""
+RECONNECT_INTERVAL = 1.0
+"""Seconds between attempts to reach an agent that is away. They cost it nothing."""
 
 
 def run(context: Context) -> int:
@@ -49,7 +51,10 @@ def run(context: Context) -> int:
             return 0
         args = command_line(context, context.args)
         context.following = True
-        with Interrupts(signal.SIGINT, signal.SIGTERM) as ending:
+        signals = [signal.SIGINT, signal.SIGTERM]
+        if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # respect nohup
+            signals.append(signal.SIGHUP)
+        with Interrupts(*signals) as ending:
             for news in changes:
                 _handle(args, news, ending)
     return 0
@@ -82,7 +87,7 @@ def _changes(context: Context, client: Client, plan: Plan, progress: Progress) -
     Raises:
         ApiError: the first request failed, or the agent refuses a later one.
     """
-    first, untold = True, 0
+    first, untold, failures, was_away = True, 0, 0, False
     while True:
         started = time.monotonic()
         try:
@@ -97,10 +102,18 @@ def _changes(context: Context, client: Client, plan: Plan, progress: Progress) -
                 continue
             if first or is_refused:
                 raise error if isinstance(error, ApiError) else ApiError(str(error)) from None
-            delay = progress.failed()
-            context.note(f"{error}; trying again in {delay:g} seconds")
+            progress.failed()
+            is_away = isinstance(error, ApiError) and not error.status
+            failures = 0 if is_away else failures + 1
+            delay = RECONNECT_INTERVAL if is_away else retry_delay(failures)
+            if not is_away:
+                context.note(f"{error}; trying again in {delay:g} seconds")
+            elif not was_away:
+                context.note(f"{error}; trying again every second")
+            was_away = is_away
             time.sleep(delay)
             continue
+        failures, was_away = 0, False
         if missed := progress.missed:
             context.note(f"missed {missed} event{'s' * (missed > 1)}, or more if the log was lost")
             progress.missed, untold = 0, untold + missed
@@ -115,32 +128,34 @@ def _handle(args: Sequence[str], news: News, ending: Interrupts) -> None:
     environment = os.environ | news.environment
     ending.deferred = True  # an interrupt inside Popen would orphan the process
     try:
-        process = subprocess.Popen(args, stdin=subprocess.PIPE, env=environment)
+        process = subprocess.Popen(args, stdin=subprocess.PIPE, bufsize=0, env=environment)
     except (OSError, ValueError) as error:
         raise CommandError(f"Error starting handler: {error}") from None
     try:
         ending.resume()
-        process.communicate(news.data)
+        _feed(process, news.data)
+        process.wait()
     finally:
-        _end(process)
+        if process.poll() is None:
+            ending.deferred, ending.received = True, False  # a second interrupt kills at once
+            end(process, lambda: ending.received)
+        if process.stdin is not None:
+            process.stdin.close()
     if process.returncode > 0:
         raise CommandError(f"Error executing handler: exit status {process.returncode}")
     if process.returncode < 0:
         raise CommandError(f"Error executing handler: signal {-process.returncode}")
 
 
-def _end(process: subprocess.Popen[bytes]) -> None:
-    """Terminate the handler if it is still running after an interrupt."""
-    if process.poll() is None:
-        process.terminate()
-        try:
-            process.wait(END_TIMEOUT)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
-    if process.stdin is not None:
-        with contextlib.suppress(BrokenPipeError):  # the handler left input unread
-            process.stdin.close()
+def _feed(process: subprocess.Popen[bytes], data: bytes) -> None:
+    """Write the handler's input while it runs. A background process may hold the pipe unread."""
+    assert process.stdin is not None  # noqa: S101 - it is started with a pipe
+    rest = memoryview(data)
+    with process.stdin as pipe, suppress(BrokenPipeError):
+        os.set_blocking(pipe.fileno(), False)
+        while rest and process.poll() is None:
+            select.select([], [pipe], [], POLL_INTERVAL)
+            rest = rest[pipe.write(rest) or 0 :]
 
 
 COMMAND = Command(
@@ -149,7 +164,8 @@ COMMAND = Command(
     "Runs the handler whenever the result changes, with the result as JSON on stdin and the "
     "index in CONSUL_INDEX. Runs never overlap: changes during a run are delivered together "
     "afterwards. A failing handler ends the watch with exit code 1. Without a handler, the "
-    "result is printed once.\n\n"
+    "result is printed once. When the watch is told to stop, a running handler and the processes "
+    "below it get SIGTERM, and SIGKILL 5 seconds later.\n\n"
     "An event watch first delivers the agent's buffered events, possibly none, and then each "
     "new event once. A line on stderr and GOSSIP_EVENTS_MISSED count the events that it misses. "
     "Catalog and health watches need a leader in the datacenter.\n\n"

@@ -15,6 +15,7 @@ import pytest
 from tests.agent.commands.fake_agent import Answer, FakeAgent, event, member
 from tests.agent.commands.test_process import ROOT, environment
 from tests.support.agents import eventually
+from tests.support.processes import is_alive
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -152,20 +153,23 @@ def test_an_agent_that_fails_or_goes_away_is_asked_again(
         NODES,
         Answer.of(["a"], index=70),
         Answer(500, b"No cluster leader"),
+        Answer(500, b"No cluster leader"),
         Answer(drop=True),
+        Answer(drop=True),
+        Answer(500, b"No cluster leader"),
         Answer.of(["a"], index=5),
         Answer.of(["b"], index=6),
     )
     code, _, err = gossip("watch", "-type=nodes", f"cat >>{file}; ! grep b {file}")
     assert (code, file.read_text()) == (1, '["a"]\n["b"]\n')
-    assert no_sleep == [5, 20]
+    assert no_sleep == [5, 20, 1, 1, 5]
     assert "500 (No cluster leader); trying again in 5 seconds\n" in err
     assert "trying again in 20 seconds\n" in err
+    assert err.count("trying again every second\n") == 1
     assert [request.query.get("index") for request in fake.requests] == [
         None,
         "70",
-        None,
-        None,
+        *[None] * 5,
         "5",
     ]
 
@@ -213,6 +217,49 @@ def test_the_end_of_the_watch_ends_its_handler(
     assert process.wait(10) == 0
     with pytest.raises(ProcessLookupError):
         os.kill(handler, 0)
+
+
+@pytest.mark.parametrize(
+    ("handler", "number"),
+    [("{} | cat", signal.SIGTERM), ("{}; true", signal.SIGINT), ("{} >/dev/null", signal.SIGHUP)],
+)
+def test_the_end_of_the_watch_ends_the_processes_below_its_shell(
+    fake: FakeAgent, follower: Follower, tmp_path: Path, handler: str, number: signal.Signals
+) -> None:
+    file = tmp_path / "pid"
+    process = follower("-type=event", handler.format(f"sh -c 'echo $$ >{file}; exec sleep 100'"))
+    below = int(wait_for(lambda: file.exists() and file.read_text().strip()))
+    process.send_signal(number)
+    assert process.wait(10) == 0
+    wait_for(lambda: not is_alive(below))
+
+
+@pytest.mark.parametrize("twice", [True, pytest.param(False, marks=pytest.mark.slow)])
+def test_a_process_that_survives_sigterm_and_its_shell_is_killed(
+    fake: FakeAgent, follower: Follower, tmp_path: Path, twice: bool
+) -> None:
+    file, told = tmp_path / "pid", tmp_path / "told"
+    text = f'trap "touch {told}" TERM; echo $$ >{file}; for _ in $(seq 100); do sleep 1; done'
+    process = follower("-type=event", f"sh -c '{text}'; true")
+    below = int(wait_for(lambda: file.exists() and file.read_text().strip()))
+    process.terminate()
+    wait_for(told.exists)
+    if twice:
+        process.terminate()
+    assert process.wait(30) == 0
+    wait_for(lambda: not is_alive(below))
+
+
+def test_a_background_process_that_holds_the_input_does_not_block_the_watch(
+    fake: FakeAgent, gossip: Any, tmp_path: Path
+) -> None:
+    fake.set_members(*(member(f"node-{number}", text="x" * 200) for number in range(1000)))
+    file = tmp_path / "pid"
+    handler = f"exec 3<&0; sleep 100 <&3 & echo $! >{file}; exit 3"
+    assert gossip("watch", "-type=members", handler).code == 1
+    child = int(file.read_text())
+    assert is_alive(child)
+    os.kill(child, signal.SIGKILL)
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])

@@ -1,0 +1,78 @@
+"""Ends a child process together with the processes that descend from it.
+
+A process group of its own would be simpler. But the child could then no longer read the terminal,
+as ``sudo`` and ``ssh`` do, and a supervisor that kills our group would miss it.
+
+A daemon, which has lost its parent or has its own session, is left alone. Without Linux's
+``/proc``, only the child itself is known.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import time
+from contextlib import suppress
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import subprocess
+    from collections.abc import Callable, Iterator
+
+__all__ = ["END_TIMEOUT", "POLL_INTERVAL", "end"]
+
+END_TIMEOUT = 5.0
+"""Seconds between SIGTERM and SIGKILL."""
+POLL_INTERVAL = 0.05
+
+
+def end(child: subprocess.Popen[bytes], is_urgent: Callable[[], bool]) -> None:
+    """Send SIGTERM to all. Kill those left after `END_TIMEOUT`, or as soon as `is_urgent`."""
+    deadline = time.monotonic() + END_TIMEOUT
+    family = _signal_all({child.pid}, signal.SIGTERM)
+    while (family or child.poll() is None) and time.monotonic() < deadline and not is_urgent():
+        time.sleep(POLL_INTERVAL)
+        family = _living(family)
+    _signal_all(family, signal.SIGKILL)
+    child.kill()
+    child.wait()
+
+
+def _signal_all(roots: set[int], number: int) -> set[int]:
+    """Signal processes and their descendants. Return those that got the signal.
+
+    They are stopped first: a process born during the search would lose its parent, and be missed.
+    """
+    stopped: set[int] = set()
+    found = roots
+    while new := {pid for pid in found - stopped if _send(pid, signal.SIGSTOP)}:
+        stopped |= new
+        found = _living(stopped)
+    for each in (number, signal.SIGCONT):
+        for pid in stopped:
+            _send(pid, each)
+    return stopped
+
+
+def _send(pid: int, number: int) -> bool:
+    try:
+        os.kill(pid, number)
+    except (ProcessLookupError, PermissionError):
+        return False
+    return True
+
+
+def _living(family: set[int]) -> set[int]:
+    """Return the members of `family` that still run, and their children."""
+    return {pid for pid, parent in _session() if pid in family or parent in family}
+
+
+def _session() -> Iterator[tuple[int, int]]:
+    """Yield the ID of each running process in our session, and that of its parent."""
+    ours = os.getsid(0)
+    with suppress(FileNotFoundError):
+        for name in filter(str.isdecimal, os.listdir("/proc")):  # noqa: PTH208 - pathlib costs 3 ms
+            with suppress(OSError, ValueError), open(f"/proc/{name}/stat", "rb") as file:  # noqa: PTH123
+                state, parent, _, session = file.read().rpartition(b")")[2].split()[:4]
+                if state != b"Z" and int(session) == ours:
+                    yield int(name), int(parent)

@@ -9,6 +9,7 @@ from agent.check_runners.http_check import ask
 from agent.check_runners.script import run_script
 from agent.check_runners.tcp import connect
 from agent.net.dial import ClientTls, Dialer
+from agent.process.programs import Leftovers
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -26,6 +27,7 @@ class Probes:
 
     def __init__(self, names: Names, stats: Counter[str]) -> None:
         self._stats = stats
+        self._leftovers = Leftovers()
         self._dialer = Dialer(names)
         self._grpc = GrpcClient(self._dialer)
 
@@ -36,7 +38,7 @@ class Probes:
     def run(self, check: CheckDefinition, within: float) -> Awaitable[Result]:
         """Run a check once, with a timeout in seconds."""
         if check.kind == "script":
-            return run_script(check.args, within, self._stats)
+            return run_script(check.args, within, self._stats, self._leftovers)
         if check.kind == "tcp":
             tls = ClientTls(verify=not check.skip_verify, name=check.tls_server_name)
             return connect(check.tcp, within, self._dialer, tls if check.tcp_tls else None)

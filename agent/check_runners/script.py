@@ -8,7 +8,7 @@ from agent.check_runners.periodic import Result
 from agent.durations import format_duration
 from agent.model.entries import Status
 from agent.process.captured import Tail
-from agent.process.programs import run_program
+from agent.process.programs import Leftovers, run_program
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -19,11 +19,16 @@ __all__ = ["run_script"]
 _BY_EXIT_CODE = {0: Status.PASSING, 1: Status.WARNING}
 
 
-async def run_script(args: Sequence[str], within: float, stats: Counter[str]) -> Result:
-    """Run a program once, without a shell. Kill its process group after `within` seconds."""
-    tail = Tail()
+async def run_script(
+    args: Sequence[str], within: float, stats: Counter[str], leftovers: Leftovers | None = None
+) -> Result:
+    """Run a program once, without a shell. Kill its process group after `within` seconds.
+
+    `leftovers` remembers the background processes of earlier runs.
+    """
+    tail, leftovers = Tail(), leftovers or Leftovers()
     try:
-        code = await run_program(args, tail, within=within)
+        code = await run_program(args, tail, within=within, grace=0, leftovers=leftovers)
     except TimeoutError:
         stats["timeouts"] += 1
         text = f"Timed out ({format_duration(within)}) running check"

@@ -80,7 +80,7 @@ class Output:
         copy = None
         try:
             copy = os.dup(self._ours.fileno())
-            threading.Thread(target=_discard, args=(copy,), name="drain", daemon=True).start()
+            threading.Thread(target=_discard, args=(copy, _drain_places), daemon=True).start()
         except (OSError, RuntimeError):  # out of descriptors or threads
             if copy is not None:
                 os.close(copy)
@@ -94,11 +94,11 @@ class Output:
         self._ours.close()
 
 
-def _discard(pipe: int) -> None:
+def _discard(pipe: int, places: threading.Semaphore) -> None:
     try:
         os.set_blocking(pipe, True)
         while os.read(pipe, 1 << 16):
             time.sleep(_DRAIN_PAUSE)
     finally:
         os.close(pipe)
-        _drain_places.release()
+        places.release()

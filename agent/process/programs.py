@@ -23,6 +23,7 @@ import signal
 import subprocess
 import threading
 from concurrent.futures import Future
+from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
 from agent.logs.lines import Value
@@ -44,7 +45,7 @@ KILL_WAIT = 5.0
 """Seconds to wait for a killed program. It may be stuck in the kernel, as on a dead disk."""
 OUTPUT_WAIT = 0.5
 """Seconds to wait for the end of the output after the exit. It may pass a filter such as `tee`."""
-_POLL_INTERVAL = 0.02
+_POLL_INTERVAL = 0.05
 
 _OWN_SECRET = re.compile(
     r"CONSUL_LOCAL_CONFIG"  # a whole configuration, which Consul's container image reads
@@ -61,23 +62,23 @@ def child_environment(added: Mapping[str, str] | None = None) -> dict[str, str]:
 
 
 class Leftovers:
-    """Keeps the background processes of a repeated program from piling up.
+    """Keeps the background processes of checks from piling up.
 
-    Those of one run may stay if they have closed its output, as a daemon does that a check
+    Those of one run may stay if they have closed its output, like a daemon that a check
     restarts. While they live, those of later runs are killed.
     """
 
     def __init__(self) -> None:
-        self._kept: int | None = None
+        self._kept: dict[tuple[str, ...], int] = {}  # a process group by command line
 
-    def limit(self, group: int, *, holds_output: bool) -> bool:
+    def limit(self, args: Sequence[str], group: int, *, holds_output: bool) -> bool:
         """Kill or keep the rest of a group whose leader has exited. Return whether it is killed."""
-        if self._kept is not None and not _signal_group(self._kept, 0):
-            self._kept = None
-        if holds_output or self._kept is not None:
+        if not _is_running(group):
+            return False
+        self._kept = {key: kept for key, kept in self._kept.items() if _is_running(kept)}
+        if holds_output or tuple(args) in self._kept:
             return _signal_group(group, signal.SIGKILL)
-        if _signal_group(group, 0):
-            self._kept = group
+        self._kept[tuple(args)] = group
         return False
 
 
@@ -135,21 +136,23 @@ async def run_program(
                 pipe.catch_up()
             if program.group is not None:
                 held = [pipe for pipe in outputs if not pipe.ended.done()]
-                _leave(args[0], program.group, held, leftovers)
+                _leave(args, program.group, held, leftovers)
 
 
-def _leave(name: str, group: int, held: Sequence[Output], leftovers: Leftovers | None) -> None:
+def _leave(
+    args: Sequence[str], group: int, held: Sequence[Output], leftovers: Leftovers | None
+) -> None:
     """Take care of the processes that outlive a program, and of the pipes that they hold."""
     if leftovers is None:
         if not all(pipe.drain() for pipe in held):
             log.warning(
                 "too many background processes keep a handler's output open; the next write of"
                 " this one will fail program=%s limit=%d",
-                Value(name),
+                Value(args[0]),
                 MAX_DRAINED,
             )
-    elif leftovers.limit(group, holds_output=bool(held)):
-        log.debug("killed the processes that a program left behind program=%s", Value(name))
+    elif leftovers.limit(args, group, holds_output=bool(held)):
+        log.warning("killed the processes that a check left behind program=%s", Value(args[0]))
 
 
 class _Program:
@@ -215,12 +218,13 @@ class _Program:
         """End the whole group. On cancellation, kill it at once."""
         deadline = self._loop.time() + grace
         try:
-            number: int = signal.SIGTERM
+            is_told = False
             while self._loop.time() < deadline:
                 if self._started.done():
-                    if not self._signal(number):
+                    if not is_told:
+                        is_told = self._signal(signal.SIGTERM)
+                    if self.group is None or not _is_running(self.group):
                         break
-                    number = 0  # from now on, only ask whether a process remains
                 await asyncio.sleep(_POLL_INTERVAL)
         finally:  # runs in the program's thread if that is still starting it
             self._started.add_done_callback(lambda _: self._signal(signal.SIGKILL))
@@ -237,3 +241,16 @@ def _signal_group(group: int, number: int) -> bool:
     except (ProcessLookupError, PermissionError):
         return False
     return True
+
+
+def _is_running(group: int) -> bool:
+    """Whether a group has a process other than zombies, which a container's init may never reap."""
+    if not _signal_group(group, 0):
+        return False
+    states = set()
+    with contextlib.suppress(OSError):  # without Linux's /proc, zombies count as running
+        for name in filter(str.isdecimal, os.listdir("/proc")):  # noqa: PTH208 - names are enough
+            with contextlib.suppress(OSError):
+                if os.getpgid(int(name)) == group:
+                    states.add(Path("/proc", name, "stat").read_bytes().rpartition(b") ")[2][:1])
+    return states != {b"Z"}

@@ -25,6 +25,7 @@ __all__ = ["obstacle", "shell_could_not_execute"]
 
 _SHELLS = re.compile(r"(.*/)?(sh|ash|bash|dash)")
 _INTERPRETERS = re.compile(rf"{_SHELLS.pattern}|(.*/)?(ksh|zsh|perl|ruby|python[\d.]*)")
+_RUN_SHELL_CODE = frozenset({".", "builtin", "command", "eval", "source", "trap"})
 _WORD = r"""(?!\#)(?:[^\s;&|<>()`'"\\]|\\.|'[^']*'|"(?:[^"`\\$]|\\.|\$(?!\())*+")++"""
 _PART = re.compile(rf"[ \t]*(?:\d?(?:>>|>&|<&|>|<)[ \t]*{_WORD}|({_WORD}))")
 """A redirection, or a word, which is the group."""
@@ -57,7 +58,7 @@ def shell_could_not_execute(args: Sequence[str], code: int, stderr: str) -> bool
     name that is not on the ``PATH``. A script's complaints start with the script's own name.
     """
     program = (*_simple_command(args), "")[0]
-    if code not in {126, 127} or not program:
+    if code not in {126, 127} or not program or program in _RUN_SHELL_CODE:
         return False
     complaint = rf"{re.escape(args[0])}: ((line )?\d+: )?(exec: )?{re.escape(program)}: .*\n"
     return re.fullmatch(complaint, stderr) is not None

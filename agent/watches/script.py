@@ -82,7 +82,7 @@ async def run_logged(
     errors = None if env.get("SERF_EVENT") == QUERY else Tail(_secrets())
     with_id = f" id={Value(event_id)}" if event_id else ""
     try:
-        code = await _run(args, output, errors, stdin, env, timeout)
+        code = await _run(args, output, errors, stdin, env, within=timeout)
     except NotStartedError as error:
         log.error(cannot_run, name, Value(error), with_id)
         raise
@@ -110,6 +110,7 @@ async def _run(
     errors: Tail | None,
     stdin: bytes,
     env: Mapping[str, str],
+    *,
     within: float | None,
 ) -> int | None:
     """Return the exit code, or None after a timeout.

@@ -12,6 +12,7 @@ import pytest
 
 from agent.check_runners.script import run_script
 from agent.model.entries import Status
+from agent.process.programs import Leftovers
 from tests.support.agents import eventually
 from tests.support.processes import is_alive, pid_in
 
@@ -98,6 +99,24 @@ async def test_a_process_outside_the_group_does_not_block_the_check(tmp_path: Pa
         assert is_alive(child)
     finally:
         os.kill(child, 9)
+
+
+async def test_a_child_that_keeps_the_output_is_killed_and_is_no_timeout() -> None:
+    status, output = await shell("sleep 1000 & echo $!", within=20)
+    assert status is Status.PASSING
+    await eventually(lambda: not is_alive(int(output)))
+
+
+async def test_a_check_may_start_a_daemon_but_not_one_with_each_run() -> None:
+    args, leftovers = (
+        ["sh", "-c", "exec 3>&1 >/dev/null 2>&1; sleep 100 3>&- & echo $! >&3"],
+        Leftovers(),
+    )
+    runs = [await run_script(args, LONG, Counter(), leftovers) for _ in range(3)]
+    first, *later = (int(run.output) for run in runs)
+    await eventually(lambda: not any(map(is_alive, later)))
+    assert is_alive(first)
+    os.kill(first, 9)
 
 
 async def test_runs_leave_no_file_descriptor_behind() -> None:

@@ -55,6 +55,16 @@ def test_an_interface_gives_the_address_even_if_it_is_loopback(tmp_path: Path, b
     assert (config.bind_addr, config.ports.serf_lan) == ("127.0.0.1", 7000 if bind else 7946)
 
 
+def test_a_file_of_serf_may_limit_its_handlers(tmp_path: Path) -> None:
+    added = {"event_handler_timeout": "2m", "event_handler_send_stderr": False}
+    config = load(tmp_path, FULL | added, "-event-handler=query=uptime")
+    assert [plan.handler.timeout for plan in config.all_watches] == [120, 120]
+    assert not config.event_handler_send_stderr
+    assert load(tmp_path, FULL).all_watches[0].handler.timeout is None
+    with pytest.raises(AgentConfigError, match="-1s is below 0s"):
+        load(tmp_path, FULL, "-event-handler-timeout=-1s")
+
+
 def test_a_file_of_serf_is_understood(tmp_path: Path) -> None:
     config = load(tmp_path, FULL)
     assert (config.node_name, config.bind_addr, config.ports.serf_lan) == (

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import signal
 import subprocess
+import threading
 from typing import TYPE_CHECKING, Any
 
 import pytest
 import uvloop
 
+from agent.process import pipes
 from agent.process.captured import Tail
 from agent.process.programs import run_program
 from tests.support.agents import eventually
@@ -80,6 +84,60 @@ async def test_a_cancelled_run_ends_its_group_while_its_input_is_unread(tmp_path
 async def test_a_timeout_kills_the_program() -> None:
     with pytest.raises(TimeoutError):
         await run_program(["sleep", "1000"], Tail(), within=0.2, stdin=LARGE)
+
+
+async def test_a_background_child_neither_blocks_the_run_nor_loses_its_output_pipe(
+    tmp_path: Path,
+) -> None:
+    go, done = tmp_path / "go", tmp_path / "done"
+    os.mkfifo(go)
+    child = f"read _ <{go}; head -c 300000 /dev/zero && echo x >&2 && touch {done}"
+    code, text = await shell(f"({child}) & head -c 200000 /dev/zero; echo end", stdin=LARGE)
+    assert (code, text[-5:]) == (0, "\0end\n")
+    await asyncio.to_thread(go.write_text, "\n")
+    await eventually(done.exists)
+
+
+async def test_reaching_the_limit_of_drained_pipes_is_logged(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(pipes, "_drain_places", places := threading.BoundedSemaphore(1))
+    children = []
+    for warnings in (0, 1):
+        children.append(int((await shell("sleep 100 & echo $!"))[1]))
+        assert caplog.text.count("too many background processes") == warnings
+    for child in children:
+        os.kill(child, signal.SIGKILL)
+    await eventually(lambda: places.acquire(blocking=False))
+
+
+async def test_a_cancelled_program_has_time_to_clean_up(tmp_path: Path) -> None:
+    file, output = tmp_path / "pid", Tail()
+    text = f"trap 'echo cleaned; exit' TERM; echo $$ >{file}; while :; do sleep 0.1; done"
+    run = asyncio.ensure_future(run_program(["sh", "-c", text], output, grace=30))
+    await pid_in(file)
+    run.cancel()
+    await asyncio.gather(run, return_exceptions=True)
+    assert run.cancelled()
+    assert "cleaned" in output.text()
+
+
+@pytest.mark.parametrize("twice", [False, True])
+async def test_a_child_that_survives_sigterm_and_its_parent_is_killed(
+    tmp_path: Path, twice: bool
+) -> None:
+    file = tmp_path / "pid"
+    text = f"""sh -c 'trap "" TERM; echo $$ >{file}; exec sleep 100' & wait"""
+    run = asyncio.ensure_future(run_program(["sh", "-c", text], Tail(), grace=90 if twice else 0.2))
+    child = await pid_in(file)
+    leader = os.getpgid(child)
+    run.cancel()
+    await eventually(lambda: not is_alive(leader))
+    if twice:
+        assert is_alive(child)
+        run.cancel()
+    await eventually(lambda: not is_alive(child))
+    await asyncio.gather(run, return_exceptions=True)
 
 
 @pytest.mark.parametrize("turns", range(12))

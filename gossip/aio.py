@@ -358,7 +358,8 @@ class Cluster(PoolInsight):
         Args:
             name: the event's name.
             payload: its bytes.
-            coalesce: receivers may keep only the last of several events with this name.
+            coalesce: of several events with this name in quick succession, an agent's handler may
+                run only for the last. This is on by default, as in Serf. Pass False if each counts.
             large: permit a payload of up to 1 MiB. Serf and Consul get no event beyond their limit.
 
         Raises:
@@ -373,12 +374,15 @@ class Cluster(PoolInsight):
         payload: bytes = b"",
         timeout: float = 10.0,  # noqa: ASYNC109 - its end gives a result, not an error
         *,
-        coalesce: bool = True,
+        coalesce: bool = False,
         large: bool = False,
+        handled: bool = False,
     ) -> Receipts:
         """`fire` an event, and return what became of it at each member.
 
         The call ends when every state is final, after `timeout` seconds, or when the cluster closes.
+        Unlike `fire`, it coalesces only if asked to. With `handled`, it also waits for the handlers
+        of agents, and the receipts are complete only if at least one member ran a handler.
 
         Raises:
             LimitError: as for `fire`, or 256 events wait for receipts; nothing was sent.
@@ -388,7 +392,7 @@ class Cluster(PoolInsight):
             raise ValueError(f"timeout {timeout} is not a positive number of seconds")
         with self.firing.place():
             sent = await self.firing.send(name, payload, coalesce=coalesce, large=large)
-            collection = self.firing.collect((sent.run, sent.seq, False), timeout)
+            collection = self.firing.collect((sent.run, sent.seq, bool(handled)), timeout)
         with collection:
             await collection.wait()
             return collection.receipts()

@@ -277,7 +277,7 @@ class SyncCluster:
     def fire(
         self, name: str, payload: bytes = b"", *, coalesce: bool = True, large: bool = False
     ) -> int:
-        """Fire a user event to every member; see `gossip.Cluster.fire`."""
+        """Fire a user event to every member, coalescing by default; see `gossip.Cluster.fire`."""
         return self.call(lambda c: c.fire(name, payload, coalesce=coalesce, large=large))
 
     def deliver(
@@ -286,12 +286,15 @@ class SyncCluster:
         payload: bytes = b"",
         timeout: float = 10.0,
         *,
-        coalesce: bool = True,
+        coalesce: bool = False,
         large: bool = False,
+        handled: bool = False,
     ) -> Receipts:
         """Fire an event and wait for its receipts; see `gossip.Cluster.deliver`."""
         return self.call(
-            lambda c: c.deliver(name, payload, timeout, coalesce=coalesce, large=large)
+            lambda c: c.deliver(
+                name, payload, timeout, coalesce=coalesce, large=large, handled=handled
+            )
         )
 
     def query(

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from gossip.arguments import checked_payload, checked_text
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
+    from collections.abc import Awaitable, Callable, Iterator, Sequence
 
     from gossip.serf.event_log.receipts import Receipts
     from gossip.serf.node import Node
@@ -40,11 +40,14 @@ class Collection:
         subject: Subject,
         seconds: float,
         clock: Callable[[], float],
+        excluded: Sequence[str],
     ) -> None:
         self._node = node
         self._clock = clock
         self._done = asyncio.Event()
-        self._tally = node.ask_receipts(subject, seconds, clock(), on_done=self._end)
+        self._tally = node.ask_receipts(
+            subject, seconds, clock(), on_done=self._end, excluded=excluded
+        )
 
     def __enter__(self) -> Collection:  # noqa: PYI034 - it has no subclasses
         return self
@@ -141,8 +144,8 @@ class Firing:
         finally:
             self._places -= 1
 
-    def collect(self, subject: Subject, seconds: float) -> Collection:
-        """Begin to collect the receipts of an event."""
-        collection = Collection(self._usable(), subject, seconds, self._machine().clock)
+    def collect(self, subject: Subject, seconds: float, excluded: Sequence[str] = ()) -> Collection:
+        """Begin to collect the receipts of an event. The members in `excluded` are `filtered`."""
+        collection = Collection(self._usable(), subject, seconds, self._machine().clock, excluded)
         self._wake()
         return collection

@@ -3,6 +3,7 @@
 Keys and payloads become serial numbers of the same length. Equal ones get equal numbers, because
 the core finds duplicates by their bytes. Unlike a hash, a number cannot confirm a guess. Messages
 that do not parse are blanked, and bytes in a field that is not listed here count as a payload.
+A handler's standard error is a payload too. It must stay text, so it becomes a row of ``x``.
 """
 
 from __future__ import annotations
@@ -20,10 +21,11 @@ from gossip.wire.keyring import decode_key, encode_key
 from gossip.wire.limits import STREAM_SLICE
 from gossip.wire.messages import Message, PushPull, UserMessage, decode_message
 from gossip.wire.pull import Announce, PullAnswer, PullRequest
-from gossip.wire.receipt import ReceiptAnswer, ReceiptQuestion
+from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptQuestion
 
 if TYPE_CHECKING:
     from gossip.recording.format import Effect, Step
+    from gossip.wire.pull import PullMessage
 
 __all__ = ["MESSAGES", "Cleaner", "blank", "stream_message"]
 
@@ -85,6 +87,8 @@ class Cleaner:
         kind, content, *rest = effect
         if kind in {"packet", "sent"}:
             content = [self._message(part) for part in content]
+        elif kind == "receipt":
+            rest[1:] = map(self._stderr, rest[1:])
         elif kind == "stream":
             message = stream_message(content)
             if isinstance(message, PushPull):
@@ -124,7 +128,7 @@ class Cleaner:
                         event.payload = self._payload(event.payload)
                     return message.encode()
                 case PullRequest() | Announce() | ReceiptQuestion() | ReceiptAnswer():
-                    return message.encode()
+                    return self._without_stderr(message).encode()
         except WireError:
             pass
         return blank(data)
@@ -147,6 +151,15 @@ class Cleaner:
         except GossipError:
             pass
         return data if self._keep_payloads and not has_keys else self._stand_in(data)
+
+    def _without_stderr(self, message: PullMessage) -> PullMessage:
+        if isinstance(message, ReceiptAnswer):
+            stderr = self._stderr(message.receipt.stderr.encode()).decode()
+            message.receipt = Receipt(*message.receipt, stderr)
+        return message
+
+    def _stderr(self, data: bytes) -> bytes:
+        return data if self._keep_payloads else b"x" * len(data)
 
     def _key_text(self, text: str) -> str:
         return text and encode_key(self._stand_in(decode_key(text)))

@@ -61,8 +61,8 @@ _OTHER_INPUTS: dict[str, _Arguments] = {
     "user_event": lambda name, payload, now, coalesce=True, at=0.0, large=False: (
         now, name, len(payload) if len(payload) > LARGE else payload, coalesce, at, large
     ),
-    "ask_receipts": lambda subject, timeout, now, **_: (
-        now, int.from_bytes(subject[0]), *subject[1:], timeout
+    "ask_receipts": lambda subject, timeout, now, excluded=(), **_: (
+        now, int.from_bytes(subject[0]), *subject[1:], timeout, *excluded
     ),
     "close_receipts": lambda number, now: (now, number),
     "query": lambda q, now, **_: (
@@ -281,7 +281,8 @@ class Recorder:
 
     def _own_receipt(self, find: Callable[[Subject], Receipt], subject: Subject) -> Receipt:
         receipt = find(subject)
-        self._note("receipt", receipt.state.value, receipt.exit)
+        stderr = [receipt.stderr.encode()] if receipt.stderr else []
+        self._note("receipt", receipt.state.value, receipt.exit, *stderr)
         return receipt
 
     def _dial(self, dial: Callable[[Exchange], None], exchange: Exchange) -> None:

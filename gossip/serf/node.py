@@ -320,14 +320,20 @@ class Node:
         )
 
     def ask_receipts(
-        self, subject: Subject, timeout: float, now: float, *, on_done: Callable[[float], None]
+        self,
+        subject: Subject,
+        timeout: float,
+        now: float,
+        *,
+        on_done: Callable[[float], None],
+        excluded: Sequence[str] = (),
     ) -> Tally:
-        """Ask all members what became of an event, for at most `timeout` seconds.
+        """Ask all members but `excluded` what became of an event, for at most `timeout` seconds.
 
         Raises:
             LimitError: too many events wait for receipts.
         """
-        return self.receipts.begin(subject, timeout, self.enter(now), on_done)
+        return self.receipts.begin(subject, timeout, self.enter(now), on_done, excluded)
 
     def close_receipts(self, number: int, now: float) -> None:
         """Stop collecting the receipts of a tally."""

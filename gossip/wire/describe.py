@@ -194,6 +194,8 @@ def _pull(message: PullMessage) -> dict[str, Any]:
             if isinstance(message, ReceiptAnswer):
                 name = "receiptAnswer"
                 body |= {"State": message.receipt.state.value, "Exit": message.receipt.exit}
+                if message.receipt.stderr:
+                    body["Stderr"] = message.receipt.stderr
         case PullAnswer():
             name = "pullAnswer"
             body = {"Busy": message.busy, "Digest": message.digest}

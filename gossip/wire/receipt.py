@@ -34,7 +34,7 @@ class ReceiptState(StrEnum):
     HANDLED = "handled"
     """All of its handlers for the event succeeded."""
     FILTERED = "filtered"
-    """It has the event, whose filters exclude it."""
+    """The event's filters exclude it."""
     UNSUPPORTED = "unsupported"
     """It is alive but cannot confirm, like an agent of Serf or Consul."""
     FAILED = "failed"
@@ -75,7 +75,7 @@ class _Pair(NamedTuple):
 class Receipt(_Pair):
     """One member's state. `exit` is a handler's exit status, negative for a signal, if known.
 
-    It is the pair ``(state, exit)``. Unpacking, comparing and hashing ignore `stderr`.
+    It is the pair ``(state, exit)``. Unpacking, comparing, hashing and `_replace` ignore `stderr`.
     """
 
     _stderr = ""
@@ -135,6 +135,8 @@ class ReceiptAnswer:
     def encode(self) -> bytes:
         """Write the message with its Serf type byte."""
         receipt = {"State": self.receipt.state.value, "Exit": self.receipt.exit}
+        if self.receipt.stderr:
+            receipt["Stderr"] = self.receipt.stderr
         return b"\x40\x04" + pack(_fields(self.sender, self.subject) | receipt)
 
 
@@ -153,7 +155,8 @@ def answer_from(f: Fields) -> ReceiptAnswer:
     if (state := _ANSWERED.get(text(f, b"State"))) is None:
         raise FieldError(b"State", "it is no state that a member reports")
     status = None if f.get(b"Exit") is None else int64(f, b"Exit")
-    return ReceiptAnswer(name(f, b"From"), _subject(f), Receipt(state, status))
+    receipt = Receipt(state, status, text(f, b"Stderr"))
+    return ReceiptAnswer(name(f, b"From"), _subject(f), receipt)
 
 
 def _subject(f: Fields) -> Subject:

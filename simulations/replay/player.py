@@ -102,10 +102,9 @@ class Player:
             case "user_event", [event, payload, coalesce, at, large]:
                 payload = bytes(min(payload, MAX_VALUE)) if isinstance(payload, int) else payload
                 node.user_event(event, payload, now, coalesce=coalesce, at=at, large=large)
-            case "ask_receipts", [run, seq, handled, timeout]:
-                node.ask_receipts(
-                    (run.to_bytes(RUN_SIZE), seq, handled), timeout, now, on_done=ignore
-                )
+            case "ask_receipts", [run, seq, handled, timeout, *excluded]:
+                subject = run.to_bytes(RUN_SIZE), seq, handled
+                node.ask_receipts(subject, timeout, now, on_done=ignore, excluded=excluded)
             case "query", _:
                 node.query(Question(*values), now, on_reply=ignore, on_closed=ignore)
             case "close_query", [ltime, query_id]:
@@ -143,8 +142,10 @@ class Player:
         return message
 
     def _own_receipt(self, _subject: Subject) -> Receipt:
-        _, state, status = self._receipts.popleft() if self._receipts else ("", "pending", None)
-        return Receipt(ReceiptState(state), status)
+        if not self._receipts:
+            return Receipt(ReceiptState.PENDING)
+        _, state, status, *stderr = self._receipts.popleft()
+        return Receipt(ReceiptState(state), status, b"".join(stderr).decode())
 
     def _send(self, parts: Sequence[bytes], address: Address, **_layers: bool) -> None:
         self.output.append(("sent", tuple(parts), address))

@@ -11,12 +11,17 @@ if TYPE_CHECKING:
     from gossip.events import UserEvent
     from simulations.world.world import World
 
-__all__ = ["HANDLED_EVENT", "Handlers"]
+__all__ = ["HANDLED_EVENT", "Handlers", "stderr_of"]
 
 HANDLED_EVENT = "deploy"
 """The name of the events that have a handler."""
 DURATIONS = (0.0, 0.3, 3.0)
 EXITS = (0, 0, 0, 0, 0, 3)
+
+
+def stderr_of(event: UserEvent) -> str:
+    """Return what a handler writes when it fails for this event."""
+    return f"cannot deploy\nevent {event.ltime}"
 
 
 class Handlers:
@@ -46,4 +51,6 @@ class Handlers:
             return Receipt(ReceiptState.FAILED)
         if (status := self.exit_of(event)) is None:
             return Receipt(ReceiptState.RUNNING)
-        return Receipt(ReceiptState.FAILED if status else ReceiptState.HANDLED, status)
+        if status:
+            return Receipt(ReceiptState.FAILED, status, stderr_of(event))
+        return Receipt(ReceiptState.HANDLED, status)

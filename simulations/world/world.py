@@ -296,7 +296,7 @@ class World:
         """Have a node fire a user event, and collect its receipts for at most `seconds`."""
         node = host.node
         node.receipts.check()
-        self.fire(host, name, payload, large=large)
+        self.fire(host, name, payload, coalesce=False, large=large)
         subject = (*node.user_events.ordering.last_fired, handled)
         tally = node.ask_receipts(subject, seconds, self.time_of(host), on_done=lambda _now: None)
         self.drain(host)

@@ -21,6 +21,7 @@ from gossip.recording.format import MAGIC, VERSION, read, write
 from simulations.__main__ import main
 from simulations.fixture.base import Options
 from simulations.fixture.virtual import VirtualCluster
+from simulations.replay.replay import Replay
 from tests import ROOT
 from tests.support import internals
 from tests.support.virtual_time import in_virtual_time
@@ -39,6 +40,14 @@ def test_a_record_of_0_2_0_is_listed_in_a_fresh_process(name):
     assert f"Listed {len(steps)} steps" in done.stdout
     assert "Release 0.2.0 (commit 37a7845) made it" in done.stdout
     assert "undecodable" not in done.stdout
+
+
+def test_a_record_of_0_3_0_with_receipts_replays_exactly():
+    """An agent of commit a24b55a asked for receipts and gave them, while a handler failed."""
+    replay = Replay((ROOT / "tests/data/records-0.3.0/receipts.rec").read_bytes(), {})
+    replay.run()
+    assert replay.difference is None
+    assert replay.node.stats["receipt_questions"]
 
 
 @cache

@@ -125,6 +125,7 @@ receipts = st.builds(
     Receipt,
     st.sampled_from([s for s in ReceiptState if s not in {"unsupported", "down", "silent"}]),
     st.none() | st.integers(-(2**63), 2**63 - 1),
+    st.text(),
 )
 pull_messages = st.one_of(
     st.builds(PullRequest, names, st.dictionaries(runs, u64, max_size=3), u64),

@@ -13,13 +13,14 @@ from typing import TYPE_CHECKING
 
 from gossip.errors import GossipError, LimitError
 from gossip.events import MemberStatus
+from gossip.serf.event_log.verdict import reason_for
 from gossip.serf.tags import is_capable
 from gossip.swim.members import Status
 from gossip.wire.messages import UserMessage
 from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptQuestion, ReceiptState
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from gossip.serf.node import Node
     from gossip.swim.timers import Timer
@@ -34,7 +35,7 @@ FIRST_PAUSE, LAST_PAUSE, GROWTH = 0.05, 0.5, 1.5
 MAX_TALLIES = 256
 
 _SILENT, _DOWN = Receipt(ReceiptState.SILENT), Receipt(ReceiptState.DOWN)
-_UNSUPPORTED = Receipt(ReceiptState.UNSUPPORTED)
+_UNSUPPORTED, _FILTERED = Receipt(ReceiptState.UNSUPPORTED), Receipt(ReceiptState.FILTERED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,12 +43,14 @@ class Receipts:
     """What became of an event.
 
     Attributes:
-        complete: every state is good.
+        complete: every state is good, and at least one member confirmed what was asked.
         members: the receipt of each member that was known at the firing and has not left, by name.
+        reason: why they are not complete, or an empty string.
     """
 
     complete: bool
     members: dict[str, Receipt]
+    reason: str = ""
 
 
 class Tally:
@@ -73,7 +76,8 @@ class Tally:
     def receipts(self) -> Receipts:
         """Return the states so far."""
         members = dict(sorted(self.members.items()))
-        return Receipts(all(one.state.is_good for one in members.values()), members)
+        reason = reason_for((one.state for one in members.values()), handled=self.subject[2])
+        return Receipts(not reason, members, reason)
 
 
 class ReceiptDesk:
@@ -120,14 +124,26 @@ class ReceiptDesk:
             raise LimitError(f"{MAX_TALLIES} events wait for receipts already")
 
     def begin(
-        self, subject: Subject, timeout: float, now: float, on_done: Callable[[float], None]
+        self,
+        subject: Subject,
+        timeout: float,
+        now: float,
+        on_done: Callable[[float], None],
+        excluded: Iterable[str] = (),
     ) -> Tally:
-        """Collect the receipts of the present members for at most `timeout` seconds."""
+        """Collect the receipts of the present members for at most `timeout` seconds.
+
+        The members named in `excluded` are `filtered` without a question, even if they are down.
+        """
         self.check()
         self._last_number += 1
         tally = self.tallies[self._last_number] = Tally(self._last_number, subject, on_done)
         tally.open = dict.fromkeys(member.info.name for member in self._node.members)
         tally.members = dict.fromkeys(tally.open, _SILENT)
+        for name in excluded:
+            member = self._node.members.get(name)
+            if member and member.status is not MemberStatus.LEFT and name in tally.open:
+                self._note(tally, name, _FILTERED)
         tally.deadline = self._timers.call_at(now + timeout, partial(self.close, tally.number))
         self._begin_round(tally, now)
         return tally

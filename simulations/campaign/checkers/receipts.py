@@ -13,6 +13,7 @@ from gossip.wire.messages import MessageType
 from gossip.wire.pull import PullKind
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.serf import SerfType
+from simulations.world.handlers import stderr_of
 from simulations.world.watch import Checker, call_before
 
 if TYPE_CHECKING:
@@ -82,6 +83,8 @@ class TrueReceipts(Checker):
 
     def _check_claim(self, tally: Tally, name: str, receipt: Receipt) -> None:
         self.world.covered[f"receipts_{receipt.state}"] += 1
+        if receipt.stderr and receipt.stderr != stderr_of(self._fired[tally.subject[:2]]):
+            self.violated(f"the receipt of {name} has the output of another run", name)
         if receipt.state not in DELIVERED:
             return
         event = self._fired[tally.subject[:2]]
@@ -96,6 +99,9 @@ class TrueReceipts(Checker):
         if not result.complete:
             return
         self.world.covered["receipts_complete"] += 1
+        proof = ReceiptState.HANDLED if tally.subject[2] else ReceiptState.RECEIVED
+        if all(receipt.state is not proof for receipt in result.members.values()):
+            self.violated(f"{host.name} has complete receipts, but none is {proof}", host.name)
         for name, has_left in excused.items():
             receipt = result.members.get(name)
             if not (receipt.state in GOOD if receipt else has_left):

@@ -1,6 +1,7 @@
 """`Cluster.deliver` and large events."""
 
 import asyncio
+import pickle
 
 import pytest
 
@@ -44,6 +45,25 @@ def test_receipts_name_the_members_that_lack_the_event():
         assert late.members["node3"].state is ReceiptState.DOWN
 
     in_pool(test)
+
+
+def test_deliver_coalesces_only_when_asked_and_can_wait_for_handlers():
+    with SyncCluster(Config.local("one", bind="127.0.0.1", port=0)) as one:
+        events = one.subscribe(kinds=(UserEvent,))
+        plain, handled = one.deliver("x"), one.deliver("x", handled=True, coalesce=True)
+        one.call(lambda cluster: cluster.deliver("x"))
+
+        assert [events.get(timeout=10).coalesce for _ in range(3)] == [False, True, False]
+    assert (plain.complete, plain.reason) == (True, "")
+    assert (handled.complete, handled.reason) == (False, "no member has a handler for this event")
+
+
+def test_a_receipt_with_standard_error_is_still_a_pair():
+    receipt = pickle.loads(pickle.dumps(Receipt(ReceiptState.FAILED, 3, "no space")))  # noqa: S301 - our own bytes
+    state, status = receipt
+
+    assert (state, status, receipt.stderr) == ("failed", 3, "no space")
+    assert {receipt} == {Receipt(ReceiptState.FAILED, 3)}
 
 
 def test_cancelling_or_closing_ends_the_wait():

@@ -33,6 +33,7 @@ from gossip.swim.exchange import Exchange
 from gossip.wire import serf
 from gossip.wire.address import parse_ip
 from gossip.wire.messages import Alive
+from gossip.wire.receipt import Receipt, ReceiptState
 from simulations.fixture.base import Options
 from simulations.fixture.virtual import VirtualCluster
 from simulations.replay.replay import Replay
@@ -78,6 +79,14 @@ async def turmoil(pool, own):
         await asyncio.sleep(0.5)
     for cluster in (own, pool["node1"]):
         assert (await cluster.deliver("consul:event:hidden", PAYLOAD * 2000, large=True)).complete
+    for cluster in (own, pool["node1"]):
+        cluster.node.event_log.judges = lambda *_: Receipt(ReceiptState.FAILED, 3, "é confidential")
+    for cluster in (own, pool["node1"]):
+        sent = await cluster.firing.send("hidden-event", b"", coalesce=False, large=False)
+        with cluster.firing.collect((sent.run, sent.seq, True), 10, ["node2"]) as collection:
+            await collection.wait()
+        members = collection.receipts().members
+        assert members["node1"].stderr == members["hidden-self"].stderr == "é confidential"
     await pool.loss(0.2)
     await pool.kill("node3")
     with suppress(TimeoutError):

@@ -57,6 +57,23 @@ def test_receipts_wait_for_handlers_and_report_their_exit_status() -> None:
     }
 
 
+def test_excluded_members_are_filtered_without_a_question() -> None:
+    pool = EventPool()
+    sender, _, dead, gone, paused, _ = hosts = pool.members(6, plain=1)
+    pool.kill(dead)
+    pool.leave(gone)
+    pool.run(30)
+    pool.pause(paused, 2)
+    pool.fire(sender, "deploy")
+    node, excluded = sender.node, [host.name for host in hosts[1:]]
+
+    subject = (*node.user_events.ordering.last_fired, False)
+    tally = node.ask_receipts(subject, 1, pool.time_of(sender), on_done=float, excluded=excluded)
+
+    assert (tally.done, node.stats["receipt_questions"]) == (True, 0)
+    assert states(tally) == ["received", *["filtered"] * 4]
+
+
 def test_all_tallies_share_one_pace_and_their_number_is_bounded() -> None:
     pool = EventPool()
     sender, *_ = pool.members(3)

@@ -4,6 +4,7 @@ import asyncio
 import json
 import math
 from contextlib import AsyncExitStack, asynccontextmanager
+from datetime import datetime, timedelta
 
 import pytest
 import pytest_asyncio
@@ -183,6 +184,28 @@ async def test_receipts_are_counted_and_then_listed_with_the_failure_first(page,
         await expect(page.locator(f"{card(2)} li")).to_have_text(
             [f"{hostile} exit 3", "__proto__", "one"]
         )
+
+
+async def test_a_failed_handlers_output_and_the_reason_are_shown_as_text(page):
+    async with handling("one", r"printf '<b>no</b> space\n  left\n' >&2; exit 3") as agent:
+        await open_events(page, url_of(agent))
+        await fire(page, "deploy")
+        await expect(page.locator(".group .output div")).to_have_text(["<b>no</b> space", "left"])
+        await page.route("**/fire/*", lambda to: to.continue_(url=f"{to.request.url}&node=^wbe"))
+        await fire(page, "deploy")
+        await shows(page, card(1), "Incomplete. No member matches the filters.")
+
+
+async def test_an_event_shows_when_it_was_fired_with_the_date_unless_that_is_today(page):
+    async with running() as agent:
+        await agent.put("/v1/event/fire/deploy")
+        (entry,) = (await agent.get("/v1/event/feed")).json["Entries"]
+        fired = datetime.fromisoformat(entry["FiredAt"]).astimezone()
+        midnight = fired.replace(hour=0, minute=0, second=1) + timedelta(days=1)
+        for now, form in ((fired, "%H:%M:%S"), (midnight, "%b %d, %H:%M:%S")):
+            await page.clock.set_fixed_time(now)
+            await page.goto(url_of(agent))
+            await expect(page.locator("#event-list time")).to_have_text(fired.strftime(form))
 
 
 async def test_a_fourth_event_ends_the_oldest_wait_and_a_stopped_agent_the_others(page, tmp_path):

@@ -5,6 +5,7 @@ import { clock, number, payload, short, some } from "./format.js";
 import { state } from "./state.js";
 
 const SHOWN = 100;
+const LATE = 60_000; // milliseconds after which an arriving event also shows when it was fired
 const RETURNS = { none: "joined", suspect: "refuted the suspicion" };
 
 function describe({ Member, Before, After, Accusers }) {
@@ -28,7 +29,8 @@ function content(item) {
   if (item.After) return [status(item.After), describe(item)];
   if (!item.ID) return [status("suspect", "missed"), loss(item)];
   const text = [bdi(short(item.Name)), " ", muted(bdi(short(payload(item)))), ...origin(item)];
-  return [status("event"), text];
+  const isLate = Date.parse(item.Time) - Date.parse(item.FiredAt) > LATE;
+  return [status("event"), [...text, isLate && muted(`, fired ${clock(item.FiredAt)}`)]];
 }
 
 function line([item, time]) {
@@ -36,9 +38,10 @@ function line([item, time]) {
   return html("li", {}, html("time", { title: item.Time }, time), kind, html("span", {}, text));
 }
 
-function row(item) {
+function row([item, firedAt]) {
   if (!item.ID) return html("li", {}, status("suspect", "missed"), " ", loss(item));
-  return html("li", {}, status("event", bdi(item.Name)), " ", bdi(payload(item)), origin(item));
+  const time = firedAt && [html("time", { title: `fired at ${item.FiredAt}` }, firedAt), " "];
+  return html("li", {}, time, status("event", bdi(item.Name)), " ", bdi(payload(item)), origin(item));
 }
 
 export function renderFeed() {
@@ -52,5 +55,6 @@ export function renderFeed() {
   const missed = notices.reduce((sum, { Count }) => sum + (Count ?? 0), 0);
   const warning = missed ? [" · ", status("suspect", `${number(missed)} missed`)] : [];
   fill($("events-summary"), summary ?? "none yet", warning);
-  list($("event-list"), [...events, ...notices].reverse(), row);
+  const rows = [...events, ...notices].map((item) => [item, item.FiredAt && clock(item.FiredAt)]);
+  list($("event-list"), rows.reverse(), row);
 }

@@ -39,10 +39,10 @@ export function age(time) {
   return plural(Math.floor(seconds / DAY), "day");
 }
 
-/** The local time of day, or the date if it is more than a day ago. */
+/** The local time of day, with the date unless that is today. */
 export function clock(time) {
   const date = new Date(time);
-  return secondsSince(time) < DAY ? date.toTimeString().slice(0, 8) : day(date);
+  return date.toDateString() === new Date().toDateString() ? date.toTimeString().slice(0, 8) : moment(date);
 }
 
 export const day = (time) => new Date(time).toDateString().slice(4, 10);

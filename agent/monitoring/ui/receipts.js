@@ -23,13 +23,16 @@ const STATES = { // the worst first: [tone, explanation]
 const isBad = (name) => ["failed", "suspect"].includes(STATES[name][0]);
 const counted = (name, count) => status(STATES[name][0], `${number(count)} ${name}`);
 
+const BAD_STATE = "the event failed or is unconfirmed at some members"; // a `Reason` of the agent
 const LARGE = "Large event: it is not in the list of events, and unsupported members do not get it.";
 const waiting = new Set(); // the AbortControllers of open requests, oldest first
 
-function member([name, { State, Exit }]) {
+function member([name, { State, Exit, Stderr }]) {
   const ending = Exit > 0 ? `exit ${Exit}` : Exit < 0 ? `signal ${-Exit}` : "no exit status";
   const label = view.wan ? bdi(short(name)) : memberButton(name); // receipts are from the LAN
-  return html("li", {}, label, State === "failed" && muted(` ${ending}`));
+  const lines = Stderr?.replaceAll("\t", "    ").split("\n").map((line) => html("div", {}, line || " "));
+  const output = lines && html("div", { class: "output" }, lines);
+  return html("li", {}, label, State === "failed" && muted(` ${ending}`), output);
 }
 
 function group(name, members) {
@@ -45,23 +48,21 @@ function group(name, members) {
   return html("div", { class: "group" }, title, names, members.length > FIRST_SHOWN && more);
 }
 
-/** `Complete` covers all members, including those that the token may not read. */
-function verdict(isComplete, states) {
-  if (!isComplete) {
-    const hidden = !states.some(isBad) && " The cause is at members that this token may not read.";
-    return [status("failed", "Incomplete."), hidden];
-  }
+/** The agent's verdict covers all members, including those that the token may not read. */
+function verdict(isComplete, reason, states) {
+  const isHidden = reason === BAD_STATE && !states.some(isBad);
+  const cause = isHidden ? "the cause is at members that this token may not read" : reason;
   return [
-    status("alive", "Complete."),
-    !states.length && " This token may not read any member.",
-    states.length > 0 && !states.includes("handled") && " No member below reported a handler.",
+    isComplete ? status("alive", "Complete.") : status("failed", "Incomplete."),
+    cause && ` ${cause[0].toUpperCase()}${cause.slice(1)}.`,
+    !isHidden && !states.length && " This token may not read any member.",
   ];
 }
 
-function result({ Complete, Members }) {
+function result({ Complete, Reason, Members }) {
   const groups = Map.groupBy(Object.entries(Members), ([, { State }]) => State);
   const states = Object.keys(STATES).filter((name) => groups.has(name));
-  const title = html("p", {}, verdict(Complete, states));
+  const title = html("p", {}, verdict(Complete, Reason, states));
   const counts = Object.fromEntries(states.map((name) => [name, groups.get(name).length]));
   const isLong = Object.keys(Members).length > FIRST_SHOWN;
   return [title, isLong && tally("In all:", counts), ...states.map((name) => group(name, groups.get(name)))];

@@ -206,6 +206,7 @@ class Agent:
             config.node_name,
             lambda: (one.entry for one in self.local.services.values()),
             on_new_leader=self.sync.compare_soon,
+            sends_stderr=lambda: self.config.event_handler_send_stderr,
         )
         self._asking: Counter[bool] = Counter()  # by whether the client uses Serf's RPC
         self._leaving: asyncio.Task[None] | None = None

@@ -33,17 +33,19 @@ def run(context: Context) -> int:
         raise UsageError(["Event name must be specified"])
     if len(args) > 1:
         raise UsageError(["too many arguments: after the name there is one payload"])
-    query = _query(flags) | _delivery(flags)
+    query = _delivery(flags) | _query(flags)
     with heading("Error firing event"):
         event = _fire(context, name, query, _payload(context, args))
     if query.get("id", event["ID"]) != event["ID"]:
         context.note("This agent ignores -id, so a retry fires the event again.")
     has_receipts = "receipts" in query
     lines, is_good = [f"Event ID: {event['ID']}"], True
-    if has_receipts or "Datacenters" in event:
-        from agent.commands.receipts import judge  # noqa: PLC0415 - most events have none
+    if has_receipts or "Datacenters" in event or "AlreadyFired" in event:
+        from agent.commands.receipts import judge, repeat_notes  # noqa: PLC0415 - most events have none
 
         try:
+            for note in repeat_notes(event):
+                context.note(note)
             results, is_good = judge(event, receipts=has_receipts, handled=flags.on("handled"))
         except (KeyError, TypeError, AttributeError):
             raise CommandError("The event was fired, but its receipts are malformed.") from None
@@ -107,6 +109,7 @@ def _delivery(flags: ParsedFlags) -> dict[str, object]:
         if not is_positive:
             raise UsageError([f'flag -wait: "{wait}" is not a positive duration such as 10s'])
         query |= {"receipts": "handled" if flags.on("handled") else "", "wait": wait}
+        query["coalesce"] = "false"  # unless -coalesce is given; release 0.3.0 has to be told
     if "id" in flags.values:
         query["id"] = flags.text("id").strip().lower()
     elif flags.text("datacenter") == "*" and not flags.on("serf"):
@@ -122,9 +125,8 @@ def _query(flags: ParsedFlags) -> dict[str, object]:
     """Build the query parameters for the event's filters and format."""
     query: dict[str, object] = {}
     for key in ("node", "service", "tag"):
-        if pattern := flags.text(key):
-            _check_pattern(key, pattern)
-            query[key] = pattern
+        if any(patterns := _given(flags, key)):
+            query[key] = _filter(key, patterns)
     if "tag" in query and "service" not in query:
         raise CommandError("Cannot provide tag filter without service filter.")
     if flags.on("serf") and query:
@@ -132,18 +134,29 @@ def _query(flags: ParsedFlags) -> dict[str, object]:
     for key in ("serf", "coalesce"):
         if key in flags.values:
             query[key] = "true" if flags.on(key) else "false"
+    if len(set(_given(flags, "datacenter"))) > 1:
+        raise UsageError(["flag -datacenter: give it once, with one name or with '*' for all"])
     if datacenter := flags.text("datacenter"):
         query["dc"] = datacenter
     return query
 
 
-def _check_pattern(key: str, pattern: str) -> None:
-    from gossip.patterns import PatternError, compile_pattern  # noqa: PLC0415 - most events have no filter
+def _given(flags: ParsedFlags, key: str) -> list[str]:
+    return [value for name, value in flags.given if name == key]
+
+
+def _filter(key: str, patterns: list[str]) -> str:
+    from agent.events.selectors import SelectorError, one_filter  # noqa: PLC0415 - most events have no filter
+    from gossip.patterns import PatternError, compile_pattern  # noqa: PLC0415 - as above
 
     try:
+        pattern = one_filter(key, patterns)
         compile_pattern(pattern)  # the same engine as in the receiving agents
     except PatternError as error:
         raise CommandError(f"Failed to compile {key} filter regexp: {error}") from None
+    except SelectorError as error:
+        raise CommandError(str(error)) from None
+    return pattern
 
 
 COMMAND = Command(
@@ -153,16 +166,17 @@ COMMAND = Command(
     "-name=<name> [payload]` is equivalent. Name and payload together must stay below about "
     "400 bytes, unless -large is given.\n\n"
     "With -wait, the command counts the members by state and names those that lack the event or "
-    "whose handler failed. It exits with 0 if there are none, with 2 if there are or receipts are "
-    "unavailable, and with 1 on any other error.\n\n"
+    "whose handler failed, with the end of its standard error. It exits with 2 if there are such "
+    "members, if no member matches or confirms the event, or if receipts are unavailable. It exits "
+    "with 1 on any other error.\n\n"
     "Filters are regular expressions. Each receiver keeps the event only if they match its own "
-    "node and services.\n\n"
+    "node and services. Of several -node, or several -service, one has to match.\n\n"
     "-serf fires a plain Serf event, which runs the matching handlers of Serf agents and "
     "cannot have filters. This is the default on an agent with serf_events set.",
     flags=(
         Flag("name", "Name of the event.", value="name"),
-        Flag("node", "Only for nodes whose name matches.", value="regexp"),
-        Flag("service", "Only for nodes with a matching service.", value="regexp"),
+        Flag("node", "Only for nodes whose name matches.", value="regexp", many=True),
+        Flag("service", "Only for nodes with a matching service.", value="regexp", many=True),
         Flag(
             "tag",
             "Only for nodes whose matching service has a matching tag; needs -service.",
@@ -172,7 +186,7 @@ COMMAND = Command(
         Flag(
             "coalesce",
             "With -serf, handlers may receive only the last of several consecutive events with "
-            "this name (default true).",
+            "this name (default true, but false with -wait or -handled).",
         ),
         Flag(
             "datacenter",

@@ -8,6 +8,8 @@ import sys
 
 from agent.commands.support.base import printable
 from agent.commands.support.client import MAX_BODY, ApiError
+from agent.events.answers import reason_of
+from gossip.serf.event_log.verdict import NO_EVIDENCE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -16,10 +18,16 @@ if TYPE_CHECKING:
 
     from agent.commands.support.client import Client
 
-__all__ = ["fire_with_progress", "judge"]
+__all__ = ["fire_with_progress", "judge", "repeat_notes"]
 
 _GOOD = ("handled", "received", "filtered", "unsupported")
 _BAD = ("failed", "missed", "down", "running", "pending", "silent")
+_PARTS = {
+    "Payload": "payload",
+    "NodeFilter": "node filter",
+    "ServiceFilter": "service filter",
+    "TagFilter": "tag filter",
+}
 _PROGRESS = '{"Progress":'
 
 
@@ -51,8 +59,8 @@ def _show(text: str) -> None:
 
 def judge(answer: Mapping[str, Any], *, receipts: bool, handled: bool) -> tuple[list[str], bool]:
     """Return the lines that describe an answer, and whether the event did what was asked."""
-    results = answer.get("Datacenters") or {"": answer}
-    lines, is_good, states = [], True, set()
+    results = answer.get("Datacenters") or ({"": answer} if receipts else {})
+    lines = []
     for datacenter, result in results.items():
         found, error = result.get("Receipts"), result.get("Error")
         if error:
@@ -62,18 +70,32 @@ def judge(answer: Mapping[str, Any], *, receipts: bool, handled: bool) -> tuple[
                 f"fired as {result['ID']} by an older server: no receipts, and a retry repeats it"
             )
         elif not found:
-            summary = "fired, but without receipts, as by an older agent" if receipts else "fired"
+            summary = "already fired" if result.get("AlreadyFired") else "fired"
+            summary += ", but without receipts, as by an older agent" if receipts else ""
         else:
             seen = [member["State"] for member in found["Members"].values()]
             summary = _counts({state: seen.count(state) for state in _GOOD + _BAD})
-            states.update(seen)
         lines.append(f"{datacenter}: {summary}" if datacenter else summary)
         lines += _bad_members(found) if found else ()
-        is_good &= not error and (not receipts or bool(found and found["Complete"]))
-    if is_good and handled and "handled" not in states:
-        lines.append("No member has a handler for this event.")
-        is_good = False
+    if receipts:
+        reason = reason_of(answer, handled=handled)
+        if reason in NO_EVIDENCE:  # the lines above already show the other reasons
+            lines.append(f"{reason.capitalize()}.")
+        is_good = not reason
+    else:
+        is_good = not any(result.get("Error") for result in results.values())
     return [printable(line) for line in lines], is_good
+
+
+def repeat_notes(answer: Mapping[str, Any]) -> Iterator[str]:
+    """Say where the ID was known, and how the first event differs from the request."""
+    for datacenter, result in (answer.get("Datacenters") or {"": answer}).items():
+        if result.get("AlreadyFired"):
+            where = f" in {printable(datacenter)}" if datacenter else ""
+            note = f"Nothing was fired{where}: an event with this name and ID was fired before."
+            if parts := [part for key, part in _PARTS.items() if key in result["Differs"]]:
+                note += f" It has a different {' and '.join(parts)}. To fire yours, use a new ID."
+            yield note
 
 
 def _counts(counts: Mapping[str, int]) -> str:
@@ -89,5 +111,7 @@ def _bad_members(receipts: Mapping[str, Any]) -> Iterator[str]:
         status = one.get("Exit")
         how = "" if not status else f", exit {status}" if status > 0 else f", signal {-status}"
         yield f"  {name:{width}}  {one['State']}{how}"
-    if not bad and not receipts["Complete"]:
+        if stderr := one.get("Stderr"):  # the bar keeps it from passing for a line of ours
+            yield from (f"    | {line.expandtabs()}" for line in stderr.split("\n"))
+    if not bad and not receipts["Complete"] and receipts.get("Reason") not in NO_EVIDENCE:
         yield "  incomplete at members that the token may not read"

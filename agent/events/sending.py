@@ -18,6 +18,7 @@ from gossip.consul_events import (
     serf_event,
 )
 from gossip.errors import LimitError
+from gossip.patterns import PatternError, compile_pattern, searches
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -33,14 +34,20 @@ MAX_FIRING = 256
 """Limit on events waiting to be sent. Further clients get a `BusyError`."""
 MAX_LARGE = 16
 """Limit on requests whose large event is being read or waits to be sent."""
+NAMES_PER_TURN = 32
+"""Names that are matched against a node filter before other tasks run."""
 
 
 class Fired(NamedTuple):
-    """An event with its run and number. They are None if an agent without receipts fired it first."""
+    """An event with its run and number. They are None if an agent without receipts fired it first.
+
+    `repeat` is the event that was not fired, because `event` already had its name and ID.
+    """
 
     event: FiredEvent
     run: bytes | None
     seq: int | None
+    repeat: FiredEvent | None = None
 
 
 class EventSender:
@@ -77,7 +84,7 @@ class EventSender:
                 await earlier.wait()
             if ident and (found := self._logged(name, event.id)):
                 await self._cluster.firing.stored()  # it may have arrived just now
-                return found
+                return found._replace(repeat=event)
             self._named[key] = asyncio.Event()
             try:
                 sent = await self._send(name, body, coalesce=False, large=large)
@@ -94,6 +101,22 @@ class EventSender:
         with self._counted():
             sent = await self._send(name, payload, coalesce=coalesce, large=large)
         return Fired(serf_event(name, payload, sent.ltime), sent.run, sent.seq)
+
+    async def excluded(self, event: FiredEvent) -> list[str]:
+        """Return the names of the members that an event's node filter excludes."""
+        if not event.node_filter:
+            return []
+        try:
+            pattern = compile_pattern(event.node_filter)
+        except PatternError:  # a logged event of another sender; the members decide
+            return []
+        names = []
+        for count, member in enumerate(self._cluster.members(), 1):
+            if not searches(pattern, member.name):
+                names.append(member.name)
+            if count % NAMES_PER_TURN == 0:
+                await asyncio.sleep(0)
+        return names
 
     def encode(self, event: FiredEvent, *, large: bool) -> bytes:
         """Encode a Consul event. A large one must be within the limit without its payload."""

@@ -48,6 +48,7 @@ class UserEvents:
     """Connects the LAN pool to `kept`, the buffer of recent events.
 
     Event filters are matched against `node_name` and the current result of `services`.
+    Receipts include a failed handler's standard error while `sends_stderr` returns True.
     """
 
     def __init__(
@@ -58,7 +59,9 @@ class UserEvents:
         services: Callable[[], Iterable[ServiceEntry]],
         *,
         on_new_leader: Callable[[], None] = lambda: None,
+        sends_stderr: Callable[[], bool],
     ) -> None:
+        self._sends_stderr = sends_stderr
         self._on_new_leader = on_new_leader
         self.cluster = cluster
         self.kept = kept
@@ -88,7 +91,9 @@ class UserEvents:
                 return Receipt(ReceiptState.PENDING)
         if not handled:
             return Receipt(ReceiptState.RECEIVED)
-        return self.outcome_of(shown) if shown else Receipt(ReceiptState.FAILED)
+        outcome = self.outcome_of(shown) if shown else Receipt(ReceiptState.FAILED)
+        # Also withheld from our own clients, since they may be on another machine.
+        return outcome if self._sends_stderr() else Receipt(outcome.state, outcome.exit)
 
     def _hides(self, received: SerfEvent) -> bool:
         """Whether an event is internal, damaged, a repeat or meant for other agents."""

@@ -140,9 +140,9 @@ async def test_all_datacenters_with_a_server_and_a_client_of_the_old_release(
             "client": {"State": "unsupported", "Exit": None},
             "east": {"State": "received", "Exit": None},
         }
-        for results in (first, retry):
-            receipts = {"Complete": True, "Members": members}
-            assert results["east"] == {"Error": "", "ID": ident, "Receipts": receipts}
+        for results, known in ((first, {}), (retry, {"AlreadyFired": True, "Differs": []})):
+            receipts = {"Complete": True, "Reason": "", "Members": members}
+            assert results["east"] == {"Error": "", "ID": ident, "Receipts": receipts} | known
             assert (results["west"]["Error"], results["west"]["Receipts"]) == ("", None)
         in_west = [first["west"]["ID"], retry["west"]["ID"]]
         assert len({ident, *in_west}) == 3

@@ -11,6 +11,7 @@ from agent.events.rendering import render_event
 from agent.http.access import lists
 from agent.http.answers import to_json
 from agent.http.endpoint import Call, Methods, Reply, Route
+from agent.http.error_responses import HttpError
 from agent.http.query import blocking
 from gossip.consul_events import fired_event
 from gossip.events import EventsMissed, Gap
@@ -39,6 +40,8 @@ async def recent(call: Call) -> Reply:
 
     ``?detailed`` gives the events as entries of the feed, with the latest 32 notices among them.
     """
+    if len(set(call.all("name"))) > 1:
+        raise HttpError(400, "The list has the events of one name, or all: give ?name once")
     query, detailed = blocking(call.parameters), call.has("detailed")
     events, index = await call.agent.events.query(
         call.get("name"), index=query.index, wait=query.wait, notices=detailed

@@ -9,19 +9,22 @@ from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
+from agent.events.answers import reason_of, repeat_fields
 from agent.events.recent import SIZE_LIMIT, new_event
 from agent.events.rendering import render_event
+from agent.events.selectors import FILTERS
 from agent.forward.forwarder import NO_SERVERS
 from agent.forward.messages import TOKEN_HEADER
 from agent.http.access import in_path, writes
 from agent.http.answers import to_json
-from agent.http.api.fire_options import check_fire, fire_options
+from agent.http.api.fire_options import fire_options, prepare_fire
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.query import token_of
 from agent.http.unsupported import REMOTE_EXEC
 from agent.overload import BusyError
 from gossip.errors import GossipError, LimitError
+from gossip.serf.event_log.verdict import NO_EVIDENCE
 from gossip.wire.user_event import LARGE_MAX
 
 if TYPE_CHECKING:
@@ -31,7 +34,7 @@ if TYPE_CHECKING:
     from agent.forward.messages import Answer
     from agent.http.api.fire_options import FireOptions
     from gossip.api.firing import Collection
-    from gossip.consul_events import FiredEvent
+    from gossip.wire.receipt import Receipt
 
 __all__ = ["routes"]
 
@@ -53,7 +56,7 @@ def routes() -> tuple[Route, ...]:
             writes("event", in_path),
             forwards=Forwards.DATACENTER,
             body=_payload,
-            check=check_fire,
+            check=prepare_fire,
             waits=lambda call: fire_options(call).wait,
             fans_out=True,
         ),
@@ -63,9 +66,10 @@ def routes() -> tuple[Route, ...]:
 async def fire(call: Call) -> Reply:
     """Fire an event with the body as its payload, and return it.
 
-    ``?node=``, ``?service=`` and ``?tag=`` select its receivers. A Consul event is returned without
-    its Lamport time. ``?serf`` fires a plain Serf event and ``?serf=false`` a Consul event.
-    ``?coalesce`` applies to Serf events only.
+    ``?node=``, ``?service=`` and ``?tag=`` select its receivers; several nodes or services add up.
+    A Consul event is returned without its Lamport time. ``?serf`` fires a plain Serf event and
+    ``?serf=false`` a Consul event. ``?coalesce`` applies to Serf events only, and is their default
+    without ``?receipts``.
 
     ``?receipts`` or ``?receipts=handled`` adds each member's state, within ``?wait=``; ``?progress``
     sends counts meanwhile. ``?id=`` makes a retry safe, ``?dc=*`` fires in all datacenters, and
@@ -75,7 +79,7 @@ async def fire(call: Call) -> Reply:
     if options.everywhere:
         return await _fire_everywhere(call, options)
     if not options.receipts:
-        return Reply(render_event((await _fire_here(call, options)).event))
+        return Reply(_render(await _fire_here(call, options)))
     firing = call.agent.cluster.firing
     with ExitStack() as place:
         try:
@@ -84,16 +88,17 @@ async def fire(call: Call) -> Reply:
             raise BusyError(str(error)) from None
         except GossipError as error:
             raise HttpError(400, str(error)) from None
-        event, run, seq = await _fire_here(call, options)
-        if run is None or seq is None:
-            return Reply(render_event(event) | {"Receipts": None})
-        collection = firing.collect((run, seq, options.handled), options.wait)
+        fired = await _fire_here(call, options)
+        if fired.run is None or fired.seq is None:
+            return Reply(_render(fired) | {"Receipts": None})
+        excluded = await call.agent.user_events.sender.excluded(fired.event)
+        collection = firing.collect((fired.run, fired.seq, options.handled), options.wait, excluded)
     if options.progress:
-        lines = _progress(call, event, collection)
+        lines = _progress(call, fired, collection)
         return Reply(headers={"Content-Type": "application/x-ndjson"}, lines=lines)
     with collection:
         await collection.wait()
-    return Reply(_with_receipts(call, event, collection))
+    return Reply(_with_receipts(call, fired, collection))
 
 
 async def _payload(call: Call) -> bytes:
@@ -122,7 +127,12 @@ async def _fire_here(call: Call, options: FireOptions) -> Fired:
 
 
 def _filters(call: Call) -> dict[str, str]:
-    return {key: call.get(key) for key in ("node", "service", "tag")}
+    return {key: call.get(key) for key in FILTERS}
+
+
+def _render(fired: Fired) -> dict[str, Any]:
+    event = render_event(fired.event)
+    return event | repeat_fields(event, render_event(fired.repeat)) if fired.repeat else event
 
 
 @contextmanager
@@ -137,28 +147,33 @@ def _refusals(*, large: bool) -> Iterator[None]:
 # Receipts
 
 
-def _with_receipts(call: Call, event: FiredEvent, collection: Collection) -> dict[str, Any]:
+def _with_receipts(call: Call, fired: Fired, collection: Collection) -> dict[str, Any]:
     receipts = collection.receipts()
-    members = {
-        name: {"State": receipt.state.value, "Exit": receipt.exit}
-        for name, receipt in receipts.members.items()
-        if _may_see(call, name)
-    }
-    return render_event(event) | {"Receipts": {"Complete": receipts.complete, "Members": members}}
+    members = {name: _member(one) for name, one in receipts.members.items() if _may_see(call, name)}
+    return _render(fired) | {"Receipts": _verdict(receipts.reason) | {"Members": members}}
+
+
+def _verdict(reason: str) -> dict[str, Any]:
+    return {"Complete": not reason, "Reason": reason}
+
+
+def _member(receipt: Receipt) -> dict[str, Any]:
+    fields = {"State": receipt.state.value, "Exit": receipt.exit}
+    return fields | {"Stderr": receipt.stderr} if receipt.stderr else fields
 
 
 def _may_see(call: Call, member: str) -> bool:
     return call.rights is None or call.rights.reads("node", member)
 
 
-async def _progress(call: Call, event: FiredEvent, collection: Collection) -> AsyncGenerator[str]:
+async def _progress(call: Call, fired: Fired, collection: Collection) -> AsyncGenerator[str]:
     """Yield the counts by state from time to time, and then the answer."""
     with collection:
         while not await collection.wait(PROGRESS_INTERVAL):
             members = collection.receipts().members.items()
             counts = Counter(one.state.value for name, one in members if _may_see(call, name))
             yield json.dumps({"Progress": counts})
-    yield to_json(_with_receipts(call, event, collection), pretty=False).decode().rstrip()
+    yield to_json(_with_receipts(call, fired, collection), pretty=False).decode().rstrip()
 
 
 # All datacenters
@@ -175,6 +190,8 @@ async def _fire_everywhere(call: Call, options: FireOptions) -> Reply:
     kept = {key: call.get(key) for key in ("large", "receipts") if call.has(key)}
     query = kept | _filters(call) | {"id": event.id, "serf": "false", "wait": f"{wait:.3f}s"}
 
+    body = render_event(event)
+
     async def fire_in(datacenter: str) -> dict[str, Any]:
         parameters = urlencode(query | {"dc": datacenter}, errors="surrogateescape")
         try:
@@ -182,11 +199,22 @@ async def _fire_everywhere(call: Call, options: FireOptions) -> Reply:
                 answer = await _again(call, "PUT", f"{call.target.partition('?')[0]}?{parameters}")
         except TimeoutError:
             return _result(f"no answer within {options.wait:g}s; the event may have been fired")
-        return _result_of(answer)
+        return _result_of(answer, body)
 
     results = await asyncio.gather(*map(fire_in, datacenters))
-    body = render_event(event) | {"Datacenters": dict(zip(datacenters, results, strict=True))}
+    body["Datacenters"] = dict(zip(datacenters, results, strict=True))
+    if options.receipts:
+        _judge_everywhere(body, handled=options.handled)
     return Reply(body, status=502 if any(result["Error"] for result in results) else 200)
+
+
+def _judge_everywhere(body: dict[str, Any], *, handled: bool) -> None:
+    """Add the verdict over all datacenters. One without a match is complete if another confirms."""
+    results = [result for result in body["Datacenters"].values() if result["Receipts"]]
+    reasons = [reason_of(body | {"Datacenters": {"": one}}, handled=handled) for one in results]
+    body["Receipts"] = _verdict(reason_of(body, handled=handled))
+    for result, reason in zip(results, reasons, strict=True):
+        result["Receipts"] |= _verdict("" if "" in reasons and reason in NO_EVIDENCE else reason)
 
 
 async def _datacenters(call: Call, deadline: float) -> list[str]:
@@ -217,14 +245,16 @@ async def _again(call: Call, method: str, target: str) -> Answer:
     return await call.dispatch(again)
 
 
-def _result_of(answer: Answer) -> dict[str, Any]:
+def _result_of(answer: Answer, asked: dict[str, Any]) -> dict[str, Any]:
     if answer.status != 200:
         return _result(_text(answer))
     try:
         fired = json.loads(answer.body)
-        return _result("", fired["ID"], fired.get("Receipts"))
-    except (ValueError, TypeError, KeyError):
+        result = _result("", fired["ID"], fired.get("Receipts"))
+        reason_of(result, handled=True)  # raises if the receipts are malformed
+    except (ValueError, TypeError, KeyError, AttributeError):
         return _result("the answer is not an event")
+    return result | repeat_fields(fired, asked) if fired.get("AlreadyFired") else result
 
 
 def _result(error: str, ident: str = "", receipts: object = None) -> dict[str, Any]:

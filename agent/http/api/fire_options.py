@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import re
 from typing import TYPE_CHECKING, NamedTuple
+from urllib.parse import urlencode
 
 from agent.durations import parse_duration
 from agent.events.recent import UserEvent, check_event
+from agent.events.selectors import FILTERS, SelectorError, one_filter
 from agent.http.endpoint import EVERY_DATACENTER
 from agent.http.error_responses import HttpError
-from agent.http.query import MAX_WAIT, parse_truth
+from agent.http.query import MAX_WAIT, parse_truth, unquote
 
 if TYPE_CHECKING:
     from agent.http.endpoint import Call
 
-__all__ = ["FireOptions", "check_fire", "fire_options"]
+__all__ = ["FireOptions", "fire_options", "prepare_fire"]
 
 WAIT = 10.0
 """Seconds for receipts and for other datacenters, unless ``?wait=`` is given."""
@@ -36,13 +38,19 @@ class FireOptions(NamedTuple):
     wait: float = 0.0
 
 
-def check_fire(call: Call) -> None:
-    """Reject an invalid event before it is forwarded."""
+def prepare_fire(call: Call) -> None:
+    """Reject an invalid event before it is forwarded, and spell out what a valid request means."""
     if not call.rest:
         raise HttpError(400, "Missing name")
     if not call.parameters:
         return
-    node, service, tag = (call.get(key) for key in ("node", "service", "tag"))
+    try:
+        _rewrite(
+            call, {key: one_filter(key, call.all(key)) for key in FILTERS if len(call.all(key)) > 1}
+        )
+    except SelectorError as error:
+        raise HttpError(400, str(error)) from None
+    node, service, tag = map(call.get, FILTERS)
     check_event(UserEvent("", call.rest, b"", node, service, tag))
     options = fire_options(call)
     is_here = call.get("dc") in {"", call.agent.config.datacenter} and not call.hops
@@ -51,11 +59,23 @@ def check_fire(call: Call) -> None:
         (options.serf and options.ident, "A Serf event has no ID: ?id cannot be combined with ?serf"),
         (options.serf and options.everywhere, "A Serf event has no ID: ?dc=* cannot be combined with ?serf"),
         (options.coalesce and call.has("coalesce") and not options.serf, "Only Serf events are coalesced: add ?serf"),
+        (len(set(call.all("dc"))) > 1, "An event goes to one datacenter, or with ?dc=* to all: give ?dc once"),
         (options.progress and not options.receipts, "?progress needs ?receipts"),
         (options.progress and not is_here, "?progress works only in this agent's datacenter"),
     ):  # fmt: skip
         if is_wrong:
             raise HttpError(400, cause)
+    if options.receipts and not call.has("coalesce"):
+        _rewrite(call, {"coalesce": "false"})
+
+
+def _rewrite(call: Call, values: dict[str, str]) -> None:
+    """Set parameters, also in the target. An older server that gets it then does the same as we do."""
+    if values:
+        path, _, query = call.target.partition("?")
+        kept = [pair for pair in query.split("&") if unquote(pair.partition("=")[0]) not in values]
+        call.target = f"{path}?{'&'.join([*kept, urlencode(values, errors='surrogateescape')])}"
+        call.parameters = {**call.parameters, **values}
 
 
 def fire_options(call: Call) -> FireOptions:
@@ -70,7 +90,7 @@ def fire_options(call: Call) -> FireOptions:
     needs_consul = call.get("node") or call.get("service") or call.has("id") or everywhere
     return FireOptions(
         serf=_truth(call, "serf", default=serf_events and not needs_consul),
-        coalesce=_truth(call, "coalesce", default=True),
+        coalesce=_truth(call, "coalesce", default=not receipts),
         ident=call.get("id").lower(),
         large=_truth(call, "large", default=False),
         receipts=receipts,

@@ -287,6 +287,22 @@ def result(error: str = "", ident: str = event(1)["ID"], found: Any = None) -> d
         ),
         (["-handled"], {"Receipts": receipts(True, a="received")}, 2, "1 received\nNo member has a handler for this event.\n"),
         (["-wait=1s"], {"Receipts": receipts(False, a="received")}, 2, "1 received\n  incomplete at members that the token may not read\n"),
+        (["-wait=1s"], {"NodeFilter": "x", "Receipts": receipts(True, a="filtered")}, 2, "1 filtered\nNo member matches the filters.\n"),
+        (["-wait=1s"], {"NodeFilter": "x", "Receipts": receipts(True, a="filtered", b="unsupported")}, 2, "1 filtered, 1 unsupported\nNo matching member can confirm the event.\n"),
+        (["-wait=1s"], {"Receipts": receipts(True)}, 0, "no member that the token may read\n"),
+        (["-handled"], {"Receipts": receipts(True, a="filtered") | {"Reason": ""}}, 0, "1 filtered\n"),
+        (
+            ["-handled"],
+            {"Receipts": {"Complete": False, "Members": {"a": {"State": "failed", "Exit": 3, "Stderr": "\x1b[2J\r\n1 handled"}}}},
+            2,
+            "1 failed\n  a  failed, exit 3\n    | \\x1b[2J\\r\n    | 1 handled\n",
+        ),
+        (
+            ["-handled", "-dc=*"],
+            {"Datacenters": {"a": result(found=receipts(False, a="filtered") | {"Reason": "no member matches the filters"}), "b": result(found=receipts(True, b="handled"))}},
+            0,
+            "a: 1 filtered\nb: 1 handled\n",
+        ),
         (["-wait=1s"], {}, 2, "fired, but without receipts, as by an older agent\n"),
         (
             ["-wait=1s", "-dc=*"],
@@ -303,6 +319,27 @@ def test_receipts_are_counted_and_decide_the_exit_status(fake, gossip, *, flags,
     assert gossip("event", *flags, "x")[:2] == (code, out)
 
 
+def test_a_known_id_says_that_nothing_was_fired(fake, gossip):
+    known = event(1) | {"AlreadyFired": True, "Differs": ["Payload"]}
+    fake.answer("/v1/event/fire/x", Answer(200, json.dumps(known).encode()))
+
+    code, out, err = gossip("event", f"-id={known['ID']}", "x")
+
+    assert (code, out) == (0, f"Event ID: {known['ID']}\n")
+    assert err.startswith("Nothing was fired")
+    assert "a different payload" in err
+
+
+def test_repeated_selectors_add_up_and_receipts_turn_coalescing_off(fake, gossip):
+    gossip("event", "-node=a", "-node=(?i)b", "-service=c", "-service=d", "-tag=e", "-tag=e", "x")
+    gossip("event", "-serf", "-wait=1s", "x")
+    gossip("event", "-serf", "-wait=1s", "-coalesce", "x")
+
+    filters, *waits = (request.query for request in fake.requests)
+    assert filters == {"node": "(?:a)|(?:(?i)b)", "service": "(?:c)|(?:d)", "tag": "e"}
+    assert [query["coalesce"] for query in waits] == ["false", "true"]
+
+
 def test_a_large_payload_comes_from_a_file(fake, gossip, tmp_path):
     (tmp_path / "file").write_bytes(b"\xff\r\n" * 1000)
     flags = "-large", f"-payload-file={tmp_path}/file", f"-id={event(1)['ID'].upper()}"
@@ -312,7 +349,17 @@ def test_a_large_payload_comes_from_a_file(fake, gossip, tmp_path):
     assert fake.requests[0].query == {"large": "true", "id": event(1)["ID"]}
 
 
-@pytest.mark.parametrize("flags", [["-wait=10"], ["-wait=0s"], ["-payload-file=x", "x"]])
+@pytest.mark.parametrize(
+    "flags",
+    [
+        ["-wait=10"],
+        ["-wait=0s"],
+        ["-payload-file=x", "x"],
+        ["-service=a", "-tag=b", "-tag=c"],
+        ["-node=a", "-node="],
+        ["-dc=a", "-datacenter=b"],
+    ],
+)
 def test_wrong_flags_fire_nothing(fake, gossip, flags):
     assert gossip("event", *flags, "x").code == 1
     assert fake.requests == []

@@ -12,6 +12,8 @@ from agent.events import merged_events, sending
 from agent.overload import BusyError
 from agent.watches import outcomes
 from gossip.serf.event_log import receipts
+from gossip.serf.event_log.verdict import BAD_STATE, NO_CONFIRMATION, NO_HANDLER, NO_MATCH
+from gossip.wire.messages import Alive
 from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_watches import shell
 from tests.support.agents import eventually, parse_answer, raw_exchange, running
@@ -82,9 +84,9 @@ async def test_receipts_name_what_each_member_did():
 async def test_a_coalesced_event_has_the_outcome_of_the_run_that_covered_it(one, monkeypatch):
     monkeypatch.setattr(merged_events, "QUIET", 0.5)
     async with handling(one, "user=exit $(cat)"):
-        first = asyncio.create_task(state(one, "x?serf&receipts=handled", b"0"))
+        first = asyncio.create_task(state(one, "x?serf&coalesce&receipts=handled", b"0"))
         await eventually(lambda: waiting(one))
-        second = await state(one, "x?serf&receipts=handled", b"4")
+        second = await state(one, "x?serf&coalesce&receipts=handled", b"4")
 
         assert await first == second == ("failed", 4)
         assert await state(one, "x?serf&receipts=handled", b"0") == ("handled", 0)
@@ -159,7 +161,10 @@ async def test_waiting_requests_are_bounded_and_a_hang_up_frees_its_place(
 
 async def test_members_that_a_token_may_not_read_are_omitted_but_count():
     acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
-    async with server("lead", "dc1", KEY, dev=True, **acls) as lead, handling(lead, "user=false"):
+    async with (
+        server("lead", "dc1", KEY, dev=True, **acls) as lead,
+        handling(lead, "user=echo secret >&2; false"),
+    ):
         await eventually(lambda: lead.store.catalog.instances("consul"))
         body = json.dumps({"ID": "t", "Rules": 'event "x" { policy = "write" }'}).encode()
         await lead.put("/v1/acl/update?token=master", body)
@@ -168,9 +173,76 @@ async def test_members_that_a_token_may_not_read_are_omitted_but_count():
         everywhere = await fire(lead, "x?receipts=handled&dc=*&token=t")
         refused = await lead.put("/v1/event/fire/y?dc=*&token=t")
 
-    assert here["Receipts"] == {"Complete": False, "Members": {}}
+    assert here["Receipts"] == {"Complete": False, "Reason": BAD_STATE, "Members": {}}
     assert everywhere["Datacenters"]["dc1"]["Receipts"] == here["Receipts"]
     assert refused.status == 403
+
+
+def verdict(answer):
+    return answer["Receipts"]["Complete"], answer["Receipts"]["Reason"]
+
+
+@pytest.mark.parametrize(
+    ("query", "reason"),
+    [
+        ("receipts&node=^wbe", NO_MATCH),
+        ("receipts=handled&node=^wbe", NO_MATCH),
+        ("receipts&service=nothing", NO_MATCH),
+        ("receipts=handled", NO_HANDLER),
+    ],
+)
+async def test_receipts_without_a_confirmation_are_incomplete(one, query, reason):
+    assert verdict(await fire(one, f"x?{query}")) == (False, reason)
+
+
+async def test_a_member_that_cannot_confirm_is_filtered_or_no_evidence():
+    async with trio() as (a, _, _):
+        node = a.agent.cluster.node
+        node.membership.receive_packet(
+            Alive(1, "serf", bytes([127, 0, 0, 1]), 9, b"", node.membership.own.info.vsn).encode(),
+            ("127.0.0.1", 9),
+            node.local_time,
+        )
+        await eventually(lambda: a.agent.cluster.member("serf"))
+        only, other = await fire(a, "x?receipts&node=serf"), await fire(a, "x?receipts&node=^b")
+
+    assert (verdict(only), states(only)["serf"][0]) == ((False, NO_CONFIRMATION), "unsupported")
+    assert (verdict(other), states(other)["serf"][0]) == ((True, ""), "filtered")
+
+
+async def test_a_canary_and_its_retry_do_not_depend_on_a_member_that_is_gone():
+    async with trio() as (a, _, c):
+        await c.agent.cluster.close()
+        canary = await fire(a, f"x?receipts&node=^a$&node=^b$&id={ID}")
+        retry = await fire(a, f"x?receipts&node=^c$&id={ID}", b"other")
+        by_service = await fire(a, "x?receipts&service=web&wait=100ms")
+
+    for answer in (canary, retry):
+        assert verdict(answer) == (True, "")
+        assert [one for one, _ in states(answer).values()] == ["received", "received", "filtered"]
+    assert "AlreadyFired" not in canary
+    assert (retry["AlreadyFired"], retry["Differs"]) == (True, ["Payload", "NodeFilter"])
+    assert verdict(by_service) == (False, BAD_STATE)
+
+
+async def test_each_serf_event_with_receipts_has_a_run_of_its_own(one, tmp_path):
+    async with handling(one, f"user=cat >>{tmp_path}/got"):
+        await asyncio.gather(*(fire(one, "x?serf&receipts=handled", b"%d" % n) for n in range(5)))
+
+    assert sorted((tmp_path / "got").read_text().split()) == list("01234")
+
+
+async def test_a_failed_handler_reports_its_standard_error_unless_that_is_turned_off():
+    script = r"user=printf 'no\033[2J space\nleft\n' >&2; exit $(cat)"
+    async with trio() as (a, b, _), handling(b, script):
+
+        async def receipt(status):
+            return (await fire(a, "x?receipts=handled", status))["Receipts"]["Members"]["b"]
+
+        assert await receipt(b"3") == {"State": "failed", "Exit": 3, "Stderr": "no?[2J space\nleft"}
+        assert await receipt(b"0") == {"State": "handled", "Exit": 0}
+        b.agent.config = b.agent.config.replace(event_handler_send_stderr=False)
+        assert await receipt(b"3") == {"State": "failed", "Exit": 3}
 
 
 # IDs
@@ -221,6 +293,21 @@ async def test_one_event_reaches_all_datacenters_and_a_retry_mends_a_partial_res
         await fire(client, f"y?dc=*&id={ID}&receipts")
         for one in agents:
             assert [entry["ID"] for entry in await logged(one)] == [answer["ID"], ID]
+
+
+async def test_the_verdict_covers_all_datacenters():
+    async with two_datacenters() as (client, _, far, _):
+        name = far.agent.config.node_name
+        target = f"x?dc=*&receipts&node=^{name}$&node=^nobody$&id={ID}"
+        canary, retry = await fire(client, target), await fire(client, target, b"other")
+        nobody = await fire(client, "x?dc=*&receipts&node=^nobody$")
+        unhandled = await fire(client, f"x?dc=*&receipts=handled&node=^{name}$")
+        forwarded = await fire(client, f"x?dc={far.agent.config.datacenter}&node=a&node=b")
+
+    assert {verdict(one) for one in (canary, *canary["Datacenters"].values())} == {(True, "")}
+    assert [one["Differs"] for one in retry["Datacenters"].values()] == [["Payload"]] * 2
+    assert (verdict(nobody), verdict(unhandled)) == ((False, NO_MATCH), (False, NO_HANDLER))
+    assert forwarded["NodeFilter"] == "(?:a)|(?:b)"
 
 
 async def test_without_a_server_nothing_is_fired_for_all_datacenters(one):
@@ -290,6 +377,10 @@ async def test_a_large_event_that_the_log_cannot_keep_is_refused(setting):
         ("large=very", "Invalid large"),
         (f"id={ID}&serf", "?id cannot be combined"),
         ("dc=*&serf", "?dc=* cannot be combined"),
+        ("service=web&tag=a&tag=b", "cannot require several tags"),
+        ("node=&node=a", "is empty"),
+        ("node=a)|(b&node=c", "Invalid node filter"),
+        ("dc=dc1&dc=west", "give ?dc once"),
         ("progress", "needs ?receipts"),
         ("progress&receipts&dc=west", "only in this agent's datacenter"),
     ],

@@ -1,0 +1,46 @@
+"""Judges the JSON answer to a fired event, which may come from an older agent or many datacenters."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from gossip.serf.event_log.verdict import BAD_STATE, reason_for, reason_over
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+__all__ = ["reason_of", "repeat_fields"]
+
+NO_RECEIPTS = "an older agent fired the event, and gives no receipts"
+NO_DATACENTER = "a datacenter reported an error or did not answer"
+_FILTERS = ("NodeFilter", "ServiceFilter", "TagFilter")
+
+
+def reason_of(answer: Mapping[str, Any], *, handled: bool) -> str:
+    """Return why an answer's receipts are incomplete, or an empty string if they are complete.
+
+    A malformed answer raises `KeyError`, `TypeError` or `AttributeError`.
+    """
+    has_filters = any(answer.get(key) for key in _FILTERS)
+
+    def reason_in(result: Mapping[str, Any]) -> str:
+        if result.get("Error"):
+            return NO_DATACENTER
+        if not (found := result.get("Receipts")):
+            return NO_RECEIPTS
+        if not found["Complete"]:
+            return str(found.get("Reason") or BAD_STATE)
+        # Release 0.3.0 has no reason, and its `Complete` says only that no state is bad.
+        # If the event has no filters, that includes the receipt of the agent itself.
+        if "Reason" in found or not (handled or has_filters):
+            return ""
+        return reason_for((one["State"] for one in found["Members"].values()), handled=handled)
+
+    results = answer.get("Datacenters") or {"": answer}
+    return reason_over([reason_in(result) for result in results.values()])
+
+
+def repeat_fields(first: Mapping[str, Any], repeat: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields which say that a request fired nothing, given both rendered events."""
+    differs = [key for key in ("Payload", *_FILTERS) if first.get(key) != repeat[key]]
+    return {"AlreadyFired": True, "Differs": differs}

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import math
+import re
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import datetime, timedelta
 
@@ -158,8 +159,9 @@ async def test_an_event_is_fired_once_and_listed_after_earlier_ones(page):
         await page.fill("#event-name", "a/b?c")
         await enter(page, "#event-payload", "<b>ü</b>")
         await enter(page, "#confirm-name", "a/b?c")
+        texts = "◆a/b?c <b>ü</b> from one", "◆earlier (2 bytes) from one"
         await expect(page.locator("#event-list li")).to_have_text(
-            ["◆a/b?c <b>ü</b> from one", "◆earlier (2 bytes) from one"]
+            [re.compile(rf"\d:\d\d {re.escape(text)}$") for text in texts]
         )
         await shows(page, "#feed", "a/b?c")
 

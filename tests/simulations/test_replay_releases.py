@@ -24,6 +24,7 @@ from gossip.recording.format import MAGIC, VERSION, read, write
 from simulations.__main__ import main
 from simulations.fixture.base import Options
 from simulations.fixture.virtual import VirtualCluster
+from simulations.replay.replay import Replay
 from tests import ROOT
 from tests.support import internals
 from tests.support.virtual_time import in_virtual_time
@@ -59,6 +60,14 @@ def test_a_record_of_0_3_0_is_replayed_or_listed(name, inputs, capsys):
     for message in ("userEvent", "receiptAnswer", "query", "suspect"):
         assert f" {message} " in out
     assert "undecodable" not in out
+
+
+def test_a_record_of_0_3_0_with_receipts_replays_exactly():
+    """An agent of commit a24b55a asked for receipts and gave them, while a handler failed."""
+    replay = Replay((ROOT / "tests/data/records-0.3.0/receipts.rec").read_bytes(), {})
+    replay.run()
+    assert replay.difference is None
+    assert replay.node.stats["receipt_questions"]
 
 
 @cache

@@ -1,8 +1,6 @@
-"""Runs Serf event handlers and watches of the type ``query``.
+"""Runs Serf event handlers.
 
 A handler receives events one at a time, coalesced as in Serf's agent: a burst of joins is one run.
-Queries bypass its queue because their deadlines are short. The program's output is the response.
-No response is sent if the output is empty or the exit code is not 0.
 """
 
 from __future__ import annotations
@@ -13,17 +11,13 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.events.merged_events import BACKLOG, MEMBER_KINDS, MemberChange, MergedEvents
-from agent.logs.lines import Value
 from agent.model.watches import ScriptHandler
-from agent.pools import witnesses
-from agent.process.captured import MAX_OUTPUT, Tail
+from agent.process.captured import Tail
 from agent.watches.event_reader import warn_missed
 from agent.watches.handler_queue import HandlerQueue
-from agent.watches.outcomes import FAILED
 from agent.watches.script import run_logged
-from agent.watches.serf_handlers import member_event, query
-from gossip.errors import GossipError
-from gossip.events import Gap, MemberStatus, QueryReceived, UserEvent
+from agent.watches.serf_handlers import member_event
+from gossip.events import Gap, MemberStatus, UserEvent
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
@@ -39,14 +33,9 @@ __all__ = ["PoolEvents"]
 
 log = logging.getLogger(__name__)
 
-QUEUE = 4096
-"""Limit on queued queries per plan."""
-MAX_ANSWERING = 8
-"""Limit on concurrent queries per plan. Further queries wait."""
-
 
 class PoolEvents:
-    """Runs the programs that handle the events and queries of an agent's pool.
+    """Runs the programs that handle the events of an agent's pool.
 
     The cluster must be started before the first plan runs. `count` awaits a handler, and records
     and returns its outcome.
@@ -97,41 +86,6 @@ class PoolEvents:
             self._tasks.spawn(self._merged.run())
         return self._merged
 
-    async def answer_all(self, plan: Plan) -> None:
-        """Answer queries until the cluster closes. Cancellation kills the programs."""
-        places = asyncio.Semaphore(MAX_ANSWERING)
-        cluster = self._cluster
-        async with (
-            asyncio.TaskGroup() as answering,
-            cluster.subscribe(limit=QUEUE, kinds=(QueryReceived,)) as queries,
-        ):
-            async for asked in queries:
-                if isinstance(asked, Gap):
-                    log.warning("query handler is too slow missed=%d", asked.missed)
-                elif asked.name != witnesses.QUERY:
-                    call = query(asked.name, asked.ltime, asked.payload)
-                    if _wants(plan, call):
-                        await places.acquire()
-                        task = answering.create_task(self._answer(plan, call, asked))
-                        task.add_done_callback(lambda _: places.release())
-
-    async def _answer(self, plan: Plan, call: Invocation, asked: QueryReceived) -> None:
-        await self._count(self._run_and_respond(plan, call, asked))
-
-    async def _run_and_respond(self, plan: Plan, call: Invocation, asked: QueryReceived) -> Receipt:
-        output = _Answer()
-        outcome = await self._run(plan, call, output)
-        if not (outcome.state.is_good and output.total):
-            return outcome
-        try:
-            if output.total > MAX_OUTPUT:
-                raise GossipError(f"the program printed {output.total} bytes")
-            await self._cluster.respond(asked, output.data)
-        except GossipError as error:
-            log.warning("query not answered name=%s error=%s", Value(asked.name), Value(error))
-            return FAILED
-        return outcome
-
     async def _run(self, plan: Plan, call: Invocation, output: Tail) -> Receipt:
         """Run a plan's program, log its output, and return its outcome."""
         assert isinstance(plan.handler, ScriptHandler)  # noqa: S101 - see `agent.model.watches`
@@ -142,12 +96,3 @@ class PoolEvents:
 
 def _wants(plan: Plan, call: Invocation) -> bool:
     return any(one.takes(call.kind, call.name) for one in plan.filters)
-
-
-class _Answer(Tail):
-    """The output of a program that answers a query."""
-
-    @property
-    def data(self) -> bytes:
-        """The raw output."""
-        return bytes(self._kept)

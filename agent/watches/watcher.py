@@ -25,6 +25,7 @@ from agent.watches.event_watch import watch_events
 from agent.watches.outcomes import RECEIVED, RUNNING, worst
 from agent.watches.pool_events import PoolEvents
 from agent.watches.progress import AnswerError, Progress, retry_delay
+from agent.watches.query_handler import QueryHandlers
 from agent.watches.script import run_handler
 from agent.watches.webhook import call_handler
 from gossip.errors import GossipError
@@ -87,6 +88,7 @@ class Watches:
         self._cursors = Cursors(folder)
         self._feed = user_events.cluster.feed if user_events else None
         self._pool = PoolEvents(user_events.cluster, self._count) if user_events else None
+        self._queries = QueryHandlers(user_events.cluster, self._count) if user_events else None
         self._starting = True
         self._names = Names()
         self._dialer = Dialer(self._names)
@@ -155,7 +157,8 @@ class Watches:
             return
         assert self._pool is not None  # noqa: S101 - such plans require the pool
         if plan.kind == QUERY:
-            await self._pool.answer_all(plan)
+            assert self._queries is not None  # noqa: S101 - as above
+            await self._queries.answer_all(plan)
         elif cursor is None:
             await self._pool.handle_all(plan, None)
         else:

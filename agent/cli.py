@@ -18,6 +18,7 @@ from agent.commands.support.base import (
     CommandError,
     Context,
     check_flags,
+    check_selectors,
     command_of,
     wants_json,
     write_error,
@@ -112,6 +113,7 @@ def _run_command(name: str, argv: list[str]) -> int:
     try:
         if not command.parses:
             check_flags(flags)
+            check_selectors(name, context)
         return command.run(context)
     except UsageError as error:
         hint = f"see gossip {name} -help"

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 __all__ = [
     "FORMAT",
     "HELP",
+    "SELECTORS",
     "Flag",
     "ParsedFlags",
     "UsageError",
@@ -107,6 +108,12 @@ class Flag:
 
 FORMAT = Flag("format", "Output format: text or json (default text).", value="form")
 HELP = Flag("help", "Show this text.", aliases=("h",), hidden=True)
+SELECTORS = frozenset({
+    "after", "datacenter", "filter", "id", "install", "key", "local-only", "modify-index", "name",
+    "near", "node", "passing", "passingonly", "prefix", "recurse", "remove", "separator", "service",
+    "session", "state", "status", "tag", "type", "use", "wan",
+})  # fmt: skip
+"""The flags that select who acts, or what is listed, changed or deleted."""
 
 
 class ParsedFlags:
@@ -139,6 +146,17 @@ class ParsedFlags:
         """The values of a flag that may be given several times."""
         return list(self.values.get(name, ()))
 
+    def overwritten_selectors(self) -> Sequence[str]:
+        """The names of the `SELECTORS` that lost a value to a later, different one."""
+        lost = (
+            name
+            for name, value in self.given
+            if name in SELECTORS
+            and not isinstance(self.values[name], list)
+            and value not in {self.values[name], ""}
+        )
+        return tuple(dict.fromkeys(lost))
+
 
 def parse_bool(text: str) -> bool | None:
     """A boolean in one of the spellings that Go accepts, or None."""
@@ -154,8 +172,9 @@ def parse_flags(
 ) -> ParsedFlags:
     """Parse a whole command line, collecting errors in the result's `errors`.
 
-    A repeated scalar takes its last value, as in Go. With `flags_first`, the first positional
-    argument ends the flags. With `secret_args`, errors do not quote the word after an unknown flag.
+    A repeated scalar takes its last value, as in Go; see `ParsedFlags.overwritten_selectors`.
+    With `flags_first`, the first positional argument ends the flags. With `secret_args`, errors do
+    not quote the word after an unknown flag.
     """
     known = {name: flag for flag in flags for name in (flag.name, *flag.aliases)}
     parsed = ParsedFlags()

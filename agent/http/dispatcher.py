@@ -38,7 +38,7 @@ from agent.http.cached import answer_cached, is_cached
 from agent.http.endpoint import EVERY_DATACENTER, NOTHING, Forwards
 from agent.http.error_responses import HttpError
 from agent.http.guard import Caller, Guard
-from agent.http.query import blocking, check_scope, parse_parameters, token_of
+from agent.http.query import blocking, check_repeats, check_scope, parse_parameters, token_of
 from agent.http.reading import JITTER, confirm_read, store_of, with_own_name
 from agent.http.routing import Router, Target
 from agent.model.definitions import DefinitionError
@@ -124,6 +124,7 @@ class Dispatcher:
                 return Answer(403, IN_THE_CLEAR.encode())
             if target.query:
                 call.parameters = parse_parameters(target.query)
+                check_repeats(target.query, call.parameters, route.combines)
                 if caller is not None and call.get("token"):
                     self._warn_about_url_token()
             began = perf_counter()

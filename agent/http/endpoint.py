@@ -258,6 +258,8 @@ class Route:
         waits: for a route that blocks without an index: the seconds that a request may wait, or 0.
             Unlike other writes, such a request ends if its client disconnects.
         fans_out: the handler serves ``?dc=*`` on this agent.
+        combines: the selectors of which the handler applies every value, with `Call.all`. Reads
+            always combine ``?tag=`` and ``?node-meta=``. Other selectors may have only one value.
         writes: the route changes state, or reveals secrets and is guarded as if it did.
     """
 
@@ -280,10 +282,13 @@ class Route:
     check: Callable[[Call], None] | None = None
     waits: Callable[[Call], float] | None = None
     fans_out: bool = False
+    combines: tuple[str, ...] = ()
     writes: bool = field(init=False)
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "writes", self.methods not in {Methods.READ, Methods.GET})
+        if not self.writes:
+            object.__setattr__(self, "combines", (*self.combines, "tag", "node-meta"))
 
     def changes_by_get(self, method: str) -> bool:
         """Whether a request with this method changes state although it is a GET."""

@@ -15,12 +15,14 @@ from agent.flags import parse_bool
 from agent.http.error_responses import HttpError
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
 __all__ = [
     "MAX_WAIT",
+    "SELECTORS",
     "Blocking",
     "blocking",
+    "check_repeats",
     "check_scope",
     "consistency",
     "parse_all",
@@ -32,6 +34,12 @@ __all__ = [
 
 MAX_WAIT = 600.0
 """Longest wait of a blocking query in seconds. Longer waits are capped."""
+SELECTORS = frozenset({
+    "acquire", "after", "cas", "dc", "enable", "filter", "id", "local-only", "name", "near", "node",
+    "node-meta", "ns", "of", "partition", "passing", "peer", "release", "segment", "separator",
+    "seperator", "service", "since", "tag", "wan",
+})  # fmt: skip
+"""The parameters whose value selects who acts, or what is listed, changed or deleted."""
 
 _BROKEN_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")
 _DIGITS = re.compile(r"[0-9]{1,20}")
@@ -68,6 +76,8 @@ def unquote(text: str) -> str:
 
 def parse_parameters(query: str) -> dict[str, str]:
     """Parse a query string. The first value of a repeated parameter wins, as in Consul.
+
+    For `SELECTORS`, see `check_repeats`.
 
     Raises:
         HttpError: it cannot be decoded (500 without a text, as Consul answers).
@@ -125,6 +135,23 @@ def parse_all(query: str, name: str) -> list[str]:
     """Return all values of a parameter. `parse_parameters` must have accepted the query."""
     pairs = (pair.replace("+", " ").partition("=") for pair in query.split("&"))
     return [unquote(value) for key, _, value in pairs if unquote(key) == name]
+
+
+def check_repeats(query: str, parameters: Mapping[str, str], combined: Collection[str]) -> None:
+    """Reject a second, different value of a selector, unless it is one of `combined`.
+
+    Consul ignores that value, and so acts on something that the client excluded.
+
+    Raises:
+        HttpError: 400.
+    """
+    if query.count("&") < len(parameters):  # no name occurs twice
+        return
+    for name in sorted(SELECTORS.intersection(parameters).difference(combined)):
+        if set(parse_all(query, name)) - {parameters[name], ""}:
+            raise HttpError(
+                400, f'Invalid query parameter: "{name}" - Given twice with different values'
+            )
 
 
 def parse_truth(text: str, *, empty: bool) -> bool:

@@ -94,6 +94,14 @@ HTTP_FLAGS = (
 )
 
 
+_READS = frozenset({
+    "catalog", "events", "explain", "health", "kv export", "kv get", "members", "record", "rtt",
+    "services list", "session info", "session list", "top", "watch",
+})  # fmt: skip
+"""The commands that have selectors and change nothing."""
+_SELECT_NOTHING = ("acl", "tls")
+"""Their flags describe what is created, although some are named like selectors."""
+
 _GREEN, _YELLOW, _RED = "32", "33", "31"
 _COLOURS = {
     "alive": _GREEN,
@@ -292,6 +300,22 @@ def check_flags(flags: ParsedFlags) -> None:
         errors.append(f'flag -format: "{form}" is not text or json')
     if errors:
         raise UsageError(errors)
+
+
+def check_selectors(command: str, context: Context) -> None:
+    """Refuse a selector that was given with different values, or warn if the command only reads.
+
+    Raises:
+        UsageError: the command would act, with only the last value.
+    """
+    if command in _SELECT_NOTHING:
+        return
+    names = context.flags.overwritten_selectors()
+    lines = [f"flag -{name}: given twice with different values" for name in names]
+    if lines and not _READS & {command, " ".join([command, *context.args[:1]])}:
+        raise UsageError(f"{line}; it takes only one, so nothing was done" for line in lines)
+    for line in lines:
+        context.note(f"{line}; only the last one counts")
 
 
 def no_args(context: Context) -> None:

@@ -1,0 +1,30 @@
+"""A parameter that selects something never loses a value in silence."""
+
+import pytest
+
+
+@pytest.mark.parametrize(
+    ("method", "target"),
+    [
+        ("delete", "/v1/kv/a?recurse&dc=dc1&dc=dc2"),
+        ("delete", "/v1/kv/a?dc=&d%63=dc2"),
+        ("put", "/v1/kv/a?acquire=x&acquire=y"),
+        ("put", "/v1/agent/maintenance?enable=true&enable=false"),
+        ("put", "/v1/event/fire/deploy?id=a&id=b"),
+        ("get", "/v1/event/list?name=a&name=b"),
+        ("get", "/v1/agent/services?filter=Port==1&filter=Port==2"),
+    ],
+)
+async def test_a_second_value_is_refused(one, method, target):
+    answer = await one.ask(method.upper(), target)
+
+    assert answer.status == 400
+    assert "Given twice with different values" in answer.text
+
+
+@pytest.mark.parametrize(
+    "query",
+    ["name=a&name=a", "name=a&name=", "wait=1s&wait=2s", "tag=a&tag=b&node-meta=a&node-meta=b"],
+)
+async def test_a_repeat_that_loses_no_selector_is_accepted(one, query):
+    assert (await one.get(f"/v1/event/list?{query}")).status == 200

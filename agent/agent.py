@@ -98,7 +98,7 @@ class Agent:
         cluster: this agent's member of the LAN pool.
         seeds: the seeds of the LAN pool.
         user_events: fires user events, and adds the received ones to `events`.
-        answering: predicates on a query name, true if an external handler may answer the query.
+        answering: predicates on a query name, true if a client of the RPC may answer the query.
         local: this agent's services and checks.
         leading: runs the election; None if this agent cannot lead.
         store: the catalog, served while leading; None if this agent cannot lead.
@@ -159,6 +159,7 @@ class Agent:
             give_up=self._give_up,
         )
         self.cluster = self.lan.cluster
+        self.cluster.query_handlers.is_subscribed = self._is_subscribed
         self.seeds = self.lan.seeds
         self.coordinate_table: CoordinateTable | None = None
         if self.store:
@@ -420,9 +421,8 @@ class Agent:
         finally:
             self._asking[rpc] -= 1
 
-    def may_answer(self, name: str) -> bool:
-        """Whether a handler on this node may answer queries with this name."""
-        return self.cluster.handles_query(name) or any(one(name) for one in self.answering)
+    def _is_subscribed(self, name: str) -> bool:
+        return any(one(name) for one in self.answering)
 
     def datacenters(self) -> list[str]:
         """Return the known datacenters: ours first, then the others sorted by name."""

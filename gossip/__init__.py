@@ -58,6 +58,7 @@ if TYPE_CHECKING:
     from gossip.serf.event_log.receipts import Receipts
     from gossip.swim.evidence import Change
     from gossip.sync import SyncCluster, SyncSubscription
+    from gossip.wire.query_outcome import QueryOutcome, QueryState
     from gossip.wire.receipt import Receipt, ReceiptState
 
 __all__ = [
@@ -90,8 +91,10 @@ __all__ = [
     "QueryAck",
     "QueryAnswer",
     "QueryError",
+    "QueryOutcome",
     "QueryReceived",
     "QueryReplies",
+    "QueryState",
     "Receipt",
     "ReceiptState",
     "Receipts",
@@ -129,6 +132,7 @@ _HOMES = {
     "gossip.serf.coordinates": {"Coordinate", "distance"},
     "gossip.api.subscriptions": {"Subscription"},
     "gossip.serf.event_log.receipts": {"Receipts"},
+    "gossip.wire.query_outcome": {"QueryOutcome", "QueryState"},
     "gossip.wire.receipt": {"Receipt", "ReceiptState"},
     "gossip.swim.evidence": {"Change"},
     "gossip.sync": {"SyncCluster", "SyncSubscription"},

@@ -22,7 +22,13 @@ from gossip.api.publishing import Publisher
 from gossip.api.queries import QueryHandlers, QueryReplies
 from gossip.api.retry import Joiner
 from gossip.api.subscriptions import Subscription
-from gossip.arguments import checked_names, checked_payload, checked_tags, checked_text
+from gossip.arguments import (
+    checked_names,
+    checked_patterns,
+    checked_payload,
+    checked_tags,
+    checked_text,
+)
 from gossip.config import Config
 from gossip.driver.driver import Driver
 from gossip.driver.history import JoinHistory
@@ -119,7 +125,13 @@ class Cluster(PoolInsight):
         """Carries out `fire` and `deliver`. The agent uses it directly."""
         self.on_address_lost: Callable[[str], None] | None = None
         """Set before `start`: gets the reason if our address is gone and no other can be chosen."""
-        self._handlers = QueryHandlers(self.respond, self._clock, self._stats)
+        self.query_handlers = QueryHandlers(
+            self.respond, self._usable, self._driver.wake, self._clock, self._stats
+        )
+        """Carries out `on_query`. The agent adds its programs to it."""
+        self.query_handlers.is_subscribed = lambda _name: any(
+            one.takes(QueryReceived) for one in self._subscriptions
+        )
         self._notices = NoticeLog(self._clock, self._stats)
         self._left: asyncio.Future[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -214,7 +226,7 @@ class Cluster(PoolInsight):
         self._own_address.close()
         await self._driver.close()
         await self.joiner.close()
-        await self._handlers.close()
+        await self.query_handlers.close()
         if self._keyring_file is not None:
             await self._keyring_file.close()
         if self._node is not None:
@@ -399,10 +411,11 @@ class Cluster(PoolInsight):
         payload: bytes = b"",
         *,
         nodes: Sequence[str] = (),
-        tags: Mapping[str, str] | None = None,
+        tags: Mapping[str, str | Sequence[str]] | None = None,
         request_ack: bool = False,
         relay_factor: int = 0,
         timeout: float | None = None,
+        outcomes: bool = False,
     ) -> QueryReplies:
         """Send a query to the members, including this one, and return an iterator of replies.
 
@@ -410,10 +423,11 @@ class Cluster(PoolInsight):
             name: selects the handler. Names starting with ``_serf_`` are reserved.
             payload: passed to the handler.
             nodes: names of the members that are asked; empty for all.
-            tags: unanchored RE2 patterns that a member's tags must match.
+            tags: unanchored RE2 patterns that a member's tags must match, one or a list per tag.
             request_ack: have each matching member acknowledge receipt.
             relay_factor: number of other members that also relay each reply.
             timeout: seconds to wait for replies; None for Serf's default, 3.2 for up to 9 members.
+            outcomes: collect in `QueryReplies.outcomes` how each member's handlers fared.
 
         Raises:
             LimitError: the encoded query is too large, or 256 are open; nothing was sent.
@@ -424,15 +438,17 @@ class Cluster(PoolInsight):
             checked_text("query name", name),
             checked_payload("query payload", payload),
             checked_names("nodes", nodes),
-            checked_tags("tags", tags or {}),
+            checked_patterns("tags", tags or {}),
             request_ack,
             index(relay_factor),
             timeout,
+            bool(outcomes),
         )
         replies = QueryReplies(self._stats)
         open_query = node.query(
             question, self._clock(), on_reply=replies.receive, on_closed=replies.ended
         )
+        open_query.on_outcome = replies.receive_outcome
 
         def close() -> None:
             node.close_query(open_query, self._clock())
@@ -465,11 +481,11 @@ class Cluster(PoolInsight):
             GossipError: the name is reserved.
             TypeError: the name is not a string, or the handler is not callable.
         """
-        self._handlers.register(name, handler)
+        self.query_handlers.register(name, handler)
 
     def handles_query(self, name: str) -> bool:
         """Whether `on_query` was given a handler for queries of that name."""
-        return name in self._handlers
+        return name in self.query_handlers
 
     async def set_tags(self, tags: Mapping[str, str]) -> None:
         """Change our tags.
@@ -571,7 +587,7 @@ class Cluster(PoolInsight):
         for subscription in self._subscriptions:
             subscription.publish(event)
         if isinstance(event, QueryReceived):
-            self._handlers.receive(event)
+            self.query_handlers.receive(event)
 
     def _publish(self, node: Node) -> None:
         """Deliver the node's output to subscribers, handlers and waiting callers."""

@@ -11,7 +11,7 @@ from reprlib import repr  # noqa: A004 - cut where it is long: a megabyte helps 
 
 from gossip.errors import LimitError
 
-__all__ = ["checked_names", "checked_payload", "checked_tags", "checked_text"]
+__all__ = ["checked_names", "checked_patterns", "checked_payload", "checked_tags", "checked_text"]
 
 
 def checked_text(what: str, value: object) -> str:
@@ -72,3 +72,12 @@ def checked_tags(what: str, values: object) -> dict[str, str]:
 
 def _kind(value: object) -> str:
     return type(value).__name__
+
+
+def checked_patterns(what: str, values: object) -> dict[str, str | list[str]]:
+    """Like `checked_tags`, but a value may also be a list or tuple of at least one string."""
+    if not isinstance(values, Mapping):
+        return {**checked_tags(what, values)}
+    several = {k: v for k, v in values.items() if v and isinstance(v, list | tuple)}
+    single = checked_tags(what, {**values, **dict.fromkeys(several, "")})
+    return {**single, **{k: checked_names(f"{k!r} of {what}", v) for k, v in several.items()}}

@@ -300,7 +300,7 @@ class SyncCluster:
         payload: bytes = b"",
         *,
         nodes: Sequence[str] = (),
-        tags: Mapping[str, str] | None = None,
+        tags: Mapping[str, str | Sequence[str]] | None = None,
         request_ack: bool = False,
         relay_factor: int = 0,
         timeout: float | None = None,

@@ -18,27 +18,66 @@ if TYPE_CHECKING:
 
 __all__ = ["COMMAND", "send_query"]
 
+NOT_COMPLETE = 2
+_ALL_TAGS = "all"
+"""See `agent.http.api.serf_query.ALL_TAGS`. Importing that module would slow the command."""
+_REFUSAL_OF_ALL_TAGS = "it has to be name=expression"
+_TOO_OLD = (
+    "nothing was sent: the agent is older than 0.4.0 and would apply only one -node and one -tag; "
+    "upgrade it, or name a newer agent with -http-addr"
+)
+_NO_PROBLEM = ("no-handler", "no-answer", "unknown")
+_PROBLEMS = {
+    "failed": "the handler failed",
+    "timed-out": "the handler timed out",
+    "not-started": "the handler could not start",
+    "too-large": "the answer is too large",
+    "busy": "too many queries are waiting for the handler",
+    "running": "the handler was still running at the deadline",
+    "lost": "the answer did not arrive",
+    "silent": "no reply",
+    "down": "the member is not alive",
+}
+
 
 def run(context: Context) -> int:
-    """Send the query and print the replies."""
+    """Send the query and print the replies. Return 2 if the agent reports a problem."""
     flags, args = context.flags, context.args
     if not 1 <= len(args) <= 2:
         raise UsageError(["a query has a name and at most one payload"])
     query = relay_query(context)
-    for name in ("node", "tag", "timeout"):
-        if text := flags.text(name):
-            query[name] = text
+    nodes, tags = (
+        [one for one in dict.fromkeys(flags.list(key)) if one] for key in ("node", "tag")
+    )
+    if wrong := [tag for tag in tags if tag.find("=") < 1]:
+        raise UsageError(f'flag -tag: "{tag}" is not name=regexp' for tag in wrong)
+    has_several = len(nodes) > 1 or len(tags) > 1
+    query |= {"node": nodes, "tag": [_ALL_TAGS, *tags] if has_several else tags}
+    if timeout := flags.text("timeout"):
+        query["timeout"] = timeout
     if not flags.on("no-ack"):
         query["ack"] = ""
     payload = args[1].encode("utf-8", "surrogateescape") if len(args) > 1 else b""
     with heading("Error sending query"):
         client = context.client()
-        _check_member(client, flags.text("node"))
-        result = send_query(client, args[0], query, payload)
+        _check_members(client, nodes)
+        try:
+            result = send_query(client, args[0], query, payload)
+        except ApiError as error:
+            if has_several and _REFUSAL_OF_ALL_TAGS in str(error):
+                raise CommandError(_TOO_OLD) from None
+            raise
     if context.json:
         context.print_json(result)
-        return 0
-    context.print(printable(f"Query '{args[0]}' dispatched"))
+    else:
+        _print(context, args[0], result)
+    if problem := result.get("Problem"):
+        raise CommandError(f"Query '{args[0]}' is not complete: {problem}", NOT_COMPLETE)
+    return 0
+
+
+def _print(context: Context, name: str, result: dict[str, Any]) -> None:
+    context.print(printable(f"Query '{name}' dispatched"))
     acks = responses = 0
     for reply in result["Replies"]:
         if reply.get("Type") == "ack":
@@ -49,27 +88,43 @@ def run(context: Context) -> int:
             answer = base64.b64decode(reply.get("Payload") or "").decode("utf-8", "replace")
             text = answer.removesuffix("\n")
             context.print(printable(f"Response from '{reply.get('From')}': {text}"))
-    if not flags.on("no-ack"):
+    for outcome in result.get("Outcomes") or ():
+        if line := _line(outcome):
+            context.print(printable(line))
+    if not context.flags.on("no-ack"):
         context.print(f"Total Acks: {acks}")
     context.print(f"Total Responses: {responses}")
     if result.get("Truncated"):
         context.note("there were more answers than the agent collects")
-    return 0
+    if unclear := sum(one.get("State") == "unknown" for one in result.get("Outcomes") or ()):
+        context.note(f"members that neither answered nor said why: {unclear}")
 
 
-def _check_member(client: Client, name: str) -> None:
-    """Reject an unknown member instead of waiting for its reply. Empty means all members.
+def _line(outcome: dict[str, Any]) -> str:
+    """Say what went wrong on a member, or return an empty string."""
+    state, code = str(outcome.get("State")), outcome.get("Exit")
+    if state in _NO_PROBLEM:
+        return ""
+    text = _PROBLEMS.get(state, state)
+    if isinstance(code, int):
+        text += f" with exit status {code}" if code >= 0 else f" with signal {-code}"
+    return f"Problem on '{outcome.get('From')}': {text}"
+
+
+def _check_members(client: Client, wanted: list[str]) -> None:
+    """Reject an unknown member instead of waiting for its reply.
 
     Raises:
         ApiError: the agent does not answer.
         CommandError: there is no such member.
     """
-    if not name:
+    if not wanted:
         return
     members = known(client, "/v1/agent/members") or ()
     names = [str(member.get("Name")) for member in members if isinstance(member, dict)]
-    if names and name not in names:
-        raise CommandError(unknown("member", name, names, "gossip members"))
+    for name in wanted:
+        if names and name not in names:
+            raise CommandError(unknown("member", name, names, "gossip members"))
 
 
 def send_query(
@@ -91,10 +146,13 @@ COMMAND = Command(
     "query",
     "[options] name [payload]",
     "Sends a Serf query to the LAN pool and prints the responses. It ends when all members "
-    "have responded, or at the deadline. Members without a handler only acknowledge it.",
+    "have responded, or at the deadline. Members without a handler only acknowledge it.\n\n"
+    "Exits with 2 if no member matches or has a handler, a handler fails or is too slow, an answer "
+    "is too large, or a member does not reply. Serf and agents before 0.4.0 do not report how "
+    "their handlers fared.",
     flags=(
-        Flag("node", "Ask only this member.", value="name"),
-        Flag("tag", "Ask only members whose tag matches.", value="name=regexp"),
+        Flag("node", "Ask this member, and no member that is not named.", value="name", many=True),
+        Flag("tag", "Ask only members that match every -tag.", value="name=regexp", many=True),
         Flag("no-ack", "Do not ask for acknowledgements."),
         Flag(
             "relay-factor",

@@ -140,7 +140,6 @@ class _Process:
             self._http.ask, self._agent.user_events, config.events_dir, self._agent.readable_events
         )
         self._monitor.watches = self._watches
-        self._agent.answering.append(self._watches.may_answer)
         self._agent.local.use_catalog(self._http.ask)
         self._forward: ForwardListener | None = None
         self._dns: DnsServer | None = None

@@ -1,24 +1,28 @@
 """Runs the programs that answer queries: Serf event handlers and watches of the type ``query``.
 
 Queries bypass a handler's queue because their deadlines are short. The program's output is the
-response. No response is sent if the output is empty or the exit code is not 0.
+response. No response is sent if the output is empty or the exit code is not 0. A sender that
+asks for outcomes is told the reason and the exit code, never the output.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+from math import inf
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
 from agent.model.watches import ScriptHandler
 from agent.pools import witnesses
 from agent.process.captured import MAX_OUTPUT, Tail
-from agent.watches.outcomes import FAILED
-from agent.watches.script import run_logged
+from agent.watches.outcomes import FAILED, HANDLED
+from agent.watches.script import NotStartedError, run_logged
 from agent.watches.serf_handlers import query
-from gossip.errors import GossipError
-from gossip.events import Gap, QueryReceived
+from gossip.api.queries import unsent
+from gossip.errors import GossipError, LimitError
+from gossip.system.tasks import Tasks
+from gossip.wire.query_outcome import QueryOutcome, QueryState
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -26,6 +30,8 @@ if TYPE_CHECKING:
     from agent.model.watches import Plan
     from agent.watches.serf_handlers import Invocation
     from gossip.aio import Cluster
+    from gossip.api.queries import QueryRun
+    from gossip.events import QueryReceived
     from gossip.wire.receipt import Receipt
 
 __all__ = ["QueryHandlers"]
@@ -51,46 +57,78 @@ class QueryHandlers:
         self._count = count
 
     async def answer_all(self, plan: Plan) -> None:
-        """Answer queries until the cluster closes. Cancellation kills the programs."""
-        places = asyncio.Semaphore(MAX_ANSWERING)
-        cluster = self._cluster
-        async with (
-            asyncio.TaskGroup() as answering,
-            cluster.subscribe(limit=QUEUE, kinds=(QueryReceived,)) as queries,
-        ):
-            async for asked in queries:
-                if isinstance(asked, Gap):
-                    log.warning("query handler is too slow missed=%d", asked.missed)
-                elif asked.name != witnesses.QUERY:
-                    call = query(asked.name, asked.ltime, asked.payload)
-                    if _wants(plan, call):
-                        await places.acquire()
-                        task = answering.create_task(self._answer(plan, call, asked))
-                        task.add_done_callback(lambda _: places.release())
+        """Answer queries until cancelled. Cancellation ends the programs."""
+        places, tasks = asyncio.Semaphore(MAX_ANSWERING), Tasks(log)
+        unfinished: set[asyncio.Task[QueryOutcome]] = set()
 
-    async def _answer(self, plan: Plan, call: Invocation, asked: QueryReceived) -> None:
-        await self._count(self._run_and_respond(plan, call, asked))
+        def start(asked: QueryReceived) -> QueryRun | None:
+            call = query(asked.name, asked.ltime, asked.payload)
+            if asked.name == witnesses.QUERY or not _wants(plan, call):
+                return None
+            if len(unfinished) >= MAX_ANSWERING + QUEUE:
+                log.warning("query handler is too slow name=%s", Value(asked.name))
+                return QueryOutcome(QueryState.BUSY)
+            task = tasks.spawn(self._answer(plan, call, asked, places))
+            unfinished.add(task)
+            task.add_done_callback(unfinished.discard)
+            return task
 
-    async def _run_and_respond(self, plan: Plan, call: Invocation, asked: QueryReceived) -> Receipt:
-        output = _Answer()
-        outcome = await self._run(plan, call, output)
-        if not (outcome.state.is_good and output.total):
-            return outcome
+        handlers = self._cluster.query_handlers.others
+        handlers.append(start)
+        try:
+            await asyncio.Future()
+        finally:
+            handlers.remove(start)
+            await tasks.cancel()
+
+    async def _answer(
+        self, plan: Plan, call: Invocation, asked: QueryReceived, places: asyncio.Semaphore
+    ) -> QueryOutcome:
+        assert isinstance(plan.handler, ScriptHandler)  # noqa: S101 - see `agent.model.watches`
+        handler, outcome = plan.handler, QueryOutcome(QueryState.FAILED)
+
+        async def run() -> Receipt:
+            nonlocal outcome
+            output = _Answer()
+            outcome = await self._run(handler, call, output)
+            if outcome.state.is_failure:
+                return FAILED
+            if not output.total:
+                return HANDLED
+            outcome = await self._respond(asked, output)
+            return HANDLED if outcome.state is QueryState.ANSWERED else FAILED
+
+        async with places:
+            await self._count(run())
+        return outcome
+
+    async def _run(self, handler: ScriptHandler, call: Invocation, output: Tail) -> QueryOutcome:
+        """Run a program. Its outcome is `NO_ANSWER` if it succeeds."""
+        subject = "event", f"{call.kind}:{call.name}" if call.name else call.kind
+        env = call.environment(self._cluster.local_member())
+        clock = asyncio.get_running_loop().time
+        ends_at = clock() + (handler.timeout or inf)
+        try:
+            receipt = await run_logged(
+                subject, handler.args, output, call.stdin, env, timeout=handler.timeout
+            )
+        except NotStartedError:
+            return QueryOutcome(QueryState.NOT_STARTED)
+        if receipt.state.is_good:
+            return QueryOutcome(QueryState.NO_ANSWER)
+        if receipt.exit is not None:
+            return QueryOutcome(QueryState.FAILED, receipt.exit)
+        return QueryOutcome(QueryState.TIMED_OUT if clock() >= ends_at else QueryState.NOT_STARTED)
+
+    async def _respond(self, asked: QueryReceived, output: _Answer) -> QueryOutcome:
         try:
             if output.total > MAX_OUTPUT:
-                raise GossipError(f"the program printed {output.total} bytes")
+                raise LimitError(f"the program printed {output.total} bytes")
             await self._cluster.respond(asked, output.data)
         except GossipError as error:
             log.warning("query not answered name=%s error=%s", Value(asked.name), Value(error))
-            return FAILED
-        return outcome
-
-    async def _run(self, plan: Plan, call: Invocation, output: Tail) -> Receipt:
-        """Run a plan's program, log its output, and return its outcome."""
-        assert isinstance(plan.handler, ScriptHandler)  # noqa: S101 - see `agent.model.watches`
-        what = f"{call.kind}:{call.name}" if call.name else call.kind
-        env = call.environment(self._cluster.local_member())
-        return await run_logged(("event", what), plan.handler.args, output, call.stdin, env)
+            return unsent(error)
+        return QueryOutcome(QueryState.ANSWERED)
 
 
 def _wants(plan: Plan, call: Invocation) -> bool:

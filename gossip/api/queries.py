@@ -8,20 +8,24 @@ import logging
 from collections import deque
 from collections.abc import Awaitable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import TYPE_CHECKING, Self, TypeAlias
 
 from gossip.arguments import checked_text
-from gossip.errors import GossipError
+from gossip.errors import GossipError, LimitError
 from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply
 from gossip.serf.incoming_queries import INTERNAL_PREFIX
 from gossip.system.tasks import Tasks
+from gossip.wire.query_outcome import QueryOutcome, QueryState
 
 if TYPE_CHECKING:
     from collections import Counter
     from collections.abc import AsyncIterator, Callable
     from types import TracebackType
 
-__all__ = ["QueryHandler", "QueryHandlers", "QueryReplies"]
+    from gossip.serf.node import Node
+
+__all__ = ["QueryHandler", "QueryHandlers", "QueryReplies", "QueryRun", "unsent"]
 
 logger = logging.getLogger(__name__)
 
@@ -31,8 +35,12 @@ MAX_HANDLING = 64
 """Queries being handled at a time; further ones are not answered, and counted."""
 HANDLER_THREADS = 4
 """Threads for handlers that are plain functions."""
+SLOW_SHARE = 0.25
+"""Share of a query's time after which its sender is told that a handler is still running."""
 
 QueryHandler: TypeAlias = "Callable[[QueryReceived], bytes | Awaitable[bytes | None] | None]"
+QueryRun: TypeAlias = "asyncio.Future[QueryOutcome] | QueryOutcome"
+"""A handler's run for one query, or its outcome if that is known at once."""
 
 
 class QueryReplies:
@@ -43,10 +51,15 @@ class QueryReplies:
 
     Attributes:
         deadline: when the query expires, in ``time.monotonic`` seconds.
+        outcomes: the latest outcome by member, if the query asked for them. Serf and releases
+            before 0.4.0 send none. A member whose only handler answers quickly sends none either.
+        on_outcome: called soon after `outcomes` has changed, with the member's name.
     """
 
     def __init__(self, stats: Counter[str]) -> None:
         self.deadline = 0.0
+        self.outcomes: dict[str, QueryOutcome] = {}
+        self.on_outcome: Callable[[str], None] | None = None
         self._stats = stats
         self._items: deque[QueryReply] = deque()
         self._buffered = 0
@@ -99,6 +112,12 @@ class QueryReplies:
         self._items.append(reply)
         self._ready.set()
 
+    def receive_outcome(self, member: str, outcome: QueryOutcome) -> None:
+        """Store a member's outcome."""
+        self.outcomes[member] = outcome
+        if self.on_outcome is not None:  # not at once: it may close the query
+            asyncio.get_running_loop().call_soon(self.on_outcome, member)
+
     def ended(self, _now: float) -> None:
         """End the iteration after the buffered replies."""
         self._closed = True
@@ -118,15 +137,25 @@ class QueryHandlers:
 
     A coroutine function runs as a task and is cancelled at the query's deadline. A plain function
     runs in a thread, and a late result is discarded.
+
+    Attributes:
+        others: further handlers. Each starts a run for a query, or returns None if it is not its.
+        is_subscribed: whether a subscriber may answer queries with a given name.
     """
 
     def __init__(
         self,
         respond: Callable[[QueryReceived, bytes], Awaitable[None]],
+        usable: Callable[[], Node],
+        wake: Callable[[], None],
         clock: Callable[[], float],
         stats: Counter[str],
     ) -> None:
+        self.others: list[Callable[[QueryReceived], QueryRun | None]] = []
+        self.is_subscribed: Callable[[str], bool] = lambda _name: False
         self._respond = respond
+        self._usable = usable
+        self._wake = wake
         self._clock = clock
         self._stats = stats
         self._handlers: dict[str, QueryHandler] = {}
@@ -152,16 +181,11 @@ class QueryHandlers:
         return name in self._handlers
 
     def receive(self, query: QueryReceived) -> None:
-        """Start the handler for a query, if one is registered."""
-        handler = self._handlers.get(query.name)
-        if handler is None:
-            return
-        if self._running >= MAX_HANDLING:
-            self._stats["queries_unhandled"] += 1
-            return
-        self._running += 1
-        task = self._tasks.spawn(self._handle(handler, query))
-        task.add_done_callback(self._handled)  # runs even if the task never starts
+        """Start the handlers of a query, and report their outcome if its sender wants it."""
+        runs = [run for start in (self._start, *self.others) if (run := start(query)) is not None]
+        with suppress(GossipError):  # the cluster is closing
+            if self._usable().queries.wants_outcome(query):
+                self._tasks.spawn(self._report(query, runs))
 
     async def close(self) -> None:
         """Stop handling; threads that still run are left to end by themselves."""
@@ -169,23 +193,67 @@ class QueryHandlers:
         if self._threads is not None:
             self._threads.shutdown(wait=False, cancel_futures=True)
 
-    def _handled(self, _task: asyncio.Task[None]) -> None:
+    def _handled(self, _task: object) -> None:
         self._running -= 1
 
-    async def _handle(self, handler: QueryHandler, query: QueryReceived) -> None:
+    def _start(self, query: QueryReceived) -> QueryRun | None:
+        handler = self._handlers.get(query.name)
+        if handler is None:
+            return None
+        if self._running >= MAX_HANDLING:
+            self._stats["queries_unhandled"] += 1
+            return QueryOutcome(QueryState.BUSY)
+        self._running += 1
+        task = self._tasks.spawn(self._handle(handler, query))
+        task.add_done_callback(self._handled)  # runs even if the task never starts
+        return task
+
+    async def _handle(self, handler: QueryHandler, query: QueryReceived) -> QueryOutcome:
         limit = asyncio.timeout(max(query.deadline - self._clock(), 0))
+        answer = None
         try:
             async with limit:
                 answer = await self._call(handler, query)
-            if answer is not None:
-                await self._respond(query, answer)
+            if answer is None:
+                return QueryOutcome(QueryState.NO_ANSWER)
+            await self._respond(query, answer)
         except GossipError as error:
             logger.warning("query %r is not answered: %s", query.name, error)
+            if answer is not None:
+                return unsent(error)
         except Exception as error:  # application errors must not stop the cluster
             if isinstance(error, TimeoutError) and limit.expired():
                 logger.warning("query %r is not answered: its handler is too slow", query.name)
-            else:
-                logger.exception("query %r is not answered: its handler failed", query.name)
+                return QueryOutcome(QueryState.TIMED_OUT)
+            logger.exception("query %r is not answered: its handler failed", query.name)
+        else:
+            return QueryOutcome(QueryState.ANSWERED)
+        return QueryOutcome(QueryState.FAILED)
+
+    async def _report(self, query: QueryReceived, runs: list[QueryRun]) -> None:
+        """Send the worst outcome once all runs have ended.
+
+        `RUNNING` goes first if a run is slow, or if there are several: it keeps the sender waiting
+        after an answer. The quick answer of a single handler costs no further packet.
+        """
+        is_subscribed = self.is_subscribed(query.name)
+        running = {run for run in runs if isinstance(run, asyncio.Future)}
+        if running and len(runs) == 1:
+            patience = (query.deadline - self._clock()) * SLOW_SHARE
+            _, running = await asyncio.wait(running, timeout=patience)
+        if running:
+            self._send(query, QueryOutcome(QueryState.RUNNING))
+            if (await asyncio.wait(running, timeout=query.deadline - self._clock()))[1]:
+                return
+        least = QueryOutcome(QueryState.PASSED_ON if is_subscribed else QueryState.NO_HANDLER)
+        worst = max((least, *map(_outcome_of, runs)), key=lambda outcome: outcome.state)
+        if running or worst.state is not QueryState.ANSWERED:
+            self._send(query, worst)
+
+    def _send(self, query: QueryReceived, outcome: QueryOutcome) -> None:
+        with suppress(GossipError):  # the cluster is closing
+            self._usable().report_query(query.ltime, query.id, outcome.flags, self._clock())
+            self._wake()
 
     async def _call(self, handler: QueryHandler, query: QueryReceived) -> bytes | None:
         answer: bytes | Awaitable[bytes | None] | None
@@ -198,3 +266,15 @@ class QueryHandlers:
             answer = await loop.run_in_executor(self._threads, handler, query)
         # A plain function can return an awaitable too.
         return await answer if isinstance(answer, Awaitable) else answer
+
+
+def unsent(error: GossipError) -> QueryOutcome:
+    """Return the outcome of a handler whose answer was refused: too large, late, or the second."""
+    is_too_large = isinstance(error, LimitError)
+    return QueryOutcome(QueryState.TOO_LARGE if is_too_large else QueryState.NO_ANSWER)
+
+
+def _outcome_of(run: QueryRun) -> QueryOutcome:
+    if isinstance(run, QueryOutcome):
+        return run
+    return QueryOutcome(QueryState.FAILED) if run.cancelled() or run.exception() else run.result()

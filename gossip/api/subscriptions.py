@@ -111,11 +111,15 @@ class Subscription(Generic[_Item]):
             self._ready.set()
             self._on_close(self)
 
+    def takes(self, kind: type) -> bool:
+        """Whether events of this class are wanted."""
+        if self._kinds is None:
+            return not issubclass(kind, OptInEvent)
+        return issubclass(kind, self._kinds)
+
     def publish(self, event: _Item) -> None:
         """Queue an event that matches `kinds`, or count it as missed if the queue is full."""
-        if self._kinds is not None and not isinstance(event, self._kinds):
-            return
-        if self._kinds is None and isinstance(event, OptInEvent):
+        if not self.takes(type(event)):
             return
         if self.is_full:
             self._missed += 1

@@ -66,10 +66,12 @@ _OTHER_INPUTS: dict[str, _Arguments] = {
     ),
     "close_receipts": lambda number, now: (now, number),
     "query": lambda q, now, **_: (
-        now, q.name, q.payload, q.nodes, q.tags, q.request_ack, q.relay_factor, q.timeout
+        now, q.name, q.payload, q.nodes, q.tags, q.request_ack, q.relay_factor, q.timeout,
+        q.outcomes,
     ),
     "close_query": lambda query, now: (now, query.ltime, query.id),
     "respond": lambda query, payload, now: (now, query.name, payload, query.ltime, query.id),
+    "report_query": lambda ltime, query_id, flags, now: (now, ltime, query_id, flags),
     "skip_old_events": lambda skip, now: (now, skip),
     "set_tags": lambda tags, now: (now, dict(tags)),
     "set_reconnect_timeout": lambda seconds, now: (now, seconds),

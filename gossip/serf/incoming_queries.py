@@ -18,6 +18,7 @@ from gossip.serf.tags import tags_of
 from gossip.wire.address import format_address, is_usable, join_host_port
 from gossip.wire.messages import UserMessage
 from gossip.wire.packet import Secret
+from gossip.wire.query_outcome import QueryState, outcome_from
 from gossip.wire.serf import (
     KeyResponse,
     Query,
@@ -60,6 +61,8 @@ class Queries:
 
     `internal` maps the names of internal queries, without ``_serf_``, to their handlers.
     """
+
+    _unreported: dict[tuple[int, int], tuple[Query, float]] | None = None
 
     def __init__(self, node: Node, internal: Mapping[str, Callable[[Query, float], None]]) -> None:
         self._node = node
@@ -105,6 +108,20 @@ class Queries:
             raise QueryError(f"the deadline of query {query.name!r} has passed")
         self._send(asked, 0, payload, now, secret=False)
         del self._unanswered[key]
+
+    def wants_outcome(self, query: QueryReceived) -> bool:
+        """Whether the sender waits to hear how the handlers fared."""
+        return (query.ltime, query.id) in (self._unreported or ())
+
+    def report(self, ltime: int, query_id: int, flags: int, now: float) -> None:
+        """Send an outcome, given as its flags, if the sender still wants one."""
+        if self._unreported is None or (ltime, query_id) not in self._unreported:
+            return
+        asked, deadline = self._unreported[ltime, query_id]
+        if outcome_from(flags).state is not QueryState.RUNNING:
+            del self._unreported[ltime, query_id]
+        if now <= deadline:
+            self.answer(asked, b"", now, flags=flags)
 
     def answer(
         self, query: Query, payload: bytes, now: float, *, flags: int = 0, refused: bool = False
@@ -203,6 +220,11 @@ class Queries:
             self._node.stats["queries_given_up"] += 1
         kept = replace(query, filters=[], payload=b"")
         self._unanswered[query.ltime, query.id] = kept, deadline
+        if query.flags & QueryFlag.OUTCOME:
+            unreported = self._unreported = self._unreported or {}
+            if len(unreported) >= MAX_UNANSWERED:  # mostly answered ones, which need no report
+                del unreported[next(iter(unreported))]
+            unreported[query.ltime, query.id] = kept, deadline
         event = QueryReceived(
             query.id,
             query.ltime,

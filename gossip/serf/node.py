@@ -370,6 +370,10 @@ class Node:
         """
         self.queries.respond(query, payload, self.enter(now))
 
+    def report_query(self, ltime: int, query_id: int, flags: int, now: float) -> None:
+        """Tell a query's sender how the handlers fared; `flags` are those of a `QueryOutcome`."""
+        self.queries.report(ltime, query_id, flags, self.enter(now))
+
     def set_tags(self, tags: Mapping[str, str], now: float) -> None:
         """Change our tags; every member sees an update.
 

@@ -21,6 +21,7 @@ from gossip.errors import LimitError
 from gossip.events import MemberStatus, QueryAck, QueryAnswer, QueryReply
 from gossip.wire.address import join_host_port
 from gossip.wire.messages import UserMessage
+from gossip.wire.query_outcome import QueryOutcome, QueryState, outcome_from
 from gossip.wire.serf import KeyRequest, Query, QueryFlag, QueryResponse
 from gossip.wire.values import NodeFilter, TagFilter
 
@@ -66,20 +67,22 @@ class Question:
         name: selects the handler.
         payload: passed to the handler.
         nodes: names of the members that are asked; empty for all.
-        tags: unanchored RE2 patterns that a member's tags must match.
+        tags: unanchored RE2 patterns that a member's tags must match, one or several per tag.
         request_ack: have each matching member acknowledge receipt.
         relay_factor: number of other members that also relay each reply, 0 to 255. Most responders
             use at most 5.
         timeout: seconds that replies are waited for; None for Serf's default.
+        outcomes: have each matching member report how its handlers fared.
     """
 
     name: str
     payload: bytes = b""
     nodes: Sequence[str] = ()
-    tags: Mapping[str, str] | None = None
+    tags: Mapping[str, str | Sequence[str]] | None = None
     request_ack: bool = False
     relay_factor: int = 0
     timeout: float | None = None
+    outcomes: bool = False
 
 
 class OpenQuery:
@@ -90,7 +93,11 @@ class OpenQuery:
         id: distinguishes queries with the same Lamport time.
         deadline: local time at which it closes.
         secret: ignore unencrypted replies, which could be forged.
+        on_outcome: gets a member's name and its outcome, if the query asks for outcomes.
     """
+
+    on_outcome: Callable[[str, QueryOutcome], None] | None = None
+    _outcomes: dict[str, int] | None = None
 
     def __init__(
         self,
@@ -112,10 +119,13 @@ class OpenQuery:
         self.on_closed = on_closed
         self._acked: set[str] = set()
         self._answered: set[str] = set()
+        self._outcomes = {} if query.flags & QueryFlag.OUTCOME else None
         self.timer: Timer | None = None
 
     def receive(self, response: QueryResponse, now: float) -> str:
         """Handle a reply and return the name of the counter to increment."""
+        if self._outcomes is not None and response.flags & QueryFlag.OUTCOME and response.sender:
+            return self._receive_outcome(response, self._outcomes)
         is_ack = bool(response.flags & QueryFlag.ACK)
         kind = "acks" if is_ack else "responses"
         if (is_ack and not self._takes_acks) or not response.sender:
@@ -129,6 +139,18 @@ class OpenQuery:
         sender = response.sender
         self._on_reply(QueryAck(sender) if is_ack else QueryAnswer(sender, response.payload), now)
         return f"query_{kind}"
+
+    def _receive_outcome(self, response: QueryResponse, states: dict[str, int]) -> str:
+        """Accept a member's first outcome, and a second one that follows `RUNNING`."""
+        outcome, known = outcome_from(response.flags), states.get(response.sender)
+        if known is None and len(states) >= self._limit:
+            return "query_responses_over_limit"
+        if known not in {None, QueryState.RUNNING} or known == outcome.state:
+            return "query_duplicate_responses"
+        states[response.sender] = outcome.state.value
+        if self.on_outcome is not None:
+            self.on_outcome(response.sender, outcome)
+        return "query_outcomes"
 
 
 class QueryManager:
@@ -239,7 +261,9 @@ class QueryManager:
             )
         own = node.membership.own.info
         filters = [NodeFilter(list(question.nodes)).encode()] if question.nodes else []
-        filters += [TagFilter(tag, expr).encode() for tag, expr in (question.tags or {}).items()]
+        for tag, given in (question.tags or {}).items():
+            patterns = [given] if isinstance(given, str) else given
+            filters += [TagFilter(tag, pattern).encode() for pattern in patterns]
         return Query(
             node.query_clock.upcoming,
             self._rng.getrandbits(31),
@@ -247,7 +271,8 @@ class QueryManager:
             own.port,
             own.name,
             filters,
-            QueryFlag.ACK.value if question.request_ack else 0,
+            (QueryFlag.ACK.value if question.request_ack else 0)
+            | (QueryFlag.OUTCOME.value if question.outcomes else 0),
             question.relay_factor,
             ceil(timeout * 1e9),
             question.name,

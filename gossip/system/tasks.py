@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
     import logging
@@ -11,19 +11,21 @@ if TYPE_CHECKING:
 
 __all__ = ["Tasks"]
 
+T = TypeVar("T")
+
 
 class Tasks:
     """The running tasks of one owner. Their exceptions are reported to `logger`."""
 
     def __init__(self, logger: logging.Logger) -> None:
         self._logger = logger
-        self._running: dict[asyncio.Task[None], None] = {}  # ordered, for reproducible runs
+        self._running: dict[asyncio.Task[Any], None] = {}  # ordered, for reproducible runs
 
-    def spawn(self, work: Coroutine[object, object, None]) -> asyncio.Task[None]:
+    def spawn(self, work: Coroutine[object, object, T]) -> asyncio.Task[T]:
         """Run a coroutine until it finishes or `cancel` is called."""
         return self.adopt(asyncio.create_task(work))
 
-    def adopt(self, task: asyncio.Task[None]) -> asyncio.Task[None]:
+    def adopt(self, task: asyncio.Task[T]) -> asyncio.Task[T]:
         """Take ownership of an existing task."""
         self._running[task] = None
         task.add_done_callback(self._done)
@@ -36,7 +38,7 @@ class Tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def _done(self, task: asyncio.Task[None]) -> None:
+    def _done(self, task: asyncio.Task[Any]) -> None:
         self._running.pop(task, None)
         if not task.cancelled() and (error := task.exception()) is not None:
             self._logger.critical("a background task failed", exc_info=error)

@@ -81,6 +81,8 @@ class QueryFlag(IntEnum):
 
     ACK = 1
     NO_BROADCAST = 2
+    OUTCOME = 64
+    """Ours; see `gossip.wire.query_outcome`."""
 
 
 @dataclass(slots=True)

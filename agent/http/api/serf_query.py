@@ -6,6 +6,7 @@ Consul has no such endpoint. Its ``/v1/query`` (prepared queries) is unrelated.
 from __future__ import annotations
 
 import base64
+from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 from agent.durations import parse_duration
@@ -15,7 +16,7 @@ from agent.http.api.query_replies import Expected
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from gossip.events import QueryAck, QueryAnswer
-from gossip.patterns import PatternError, compile_pattern
+from gossip.patterns import Budget, PatternError, compile_pattern
 from gossip.serf.incoming_queries import INTERNAL_PREFIX
 
 if TYPE_CHECKING:
@@ -31,28 +32,39 @@ MAX_REPLY_BYTES = 4 * 1024 * 1024
 """Maximum total size of the replies. Beyond it, collection stops and `Truncated` is set."""
 PING = "_serf_ping"
 """The only internal query that clients may send. Members just acknowledge it."""
+ALL_TAGS = "all"
+"""A value of ``?tag=`` that selects nothing. Releases before 0.4.0 read only the first ``?tag=`` and
+``?node=``. They refuse this value, so a client with several selectors sends it first."""
+_NOT_SELECTORS = ("service", "filter", "node-meta")
 
 
 def routes() -> tuple[Route, ...]:
     """Return the route."""
     return (
-        Route("/v1/agent/query/", Methods.UPDATE, query, writes("event", in_path), check=_check),
+        Route(
+            "/v1/agent/query/",
+            Methods.UPDATE,
+            query,
+            writes("event", in_path),
+            check=_check,
+            combines=("node", "tag"),
+        ),
     )
 
 
 async def query(call: Call) -> Reply:
     """Send the body as a query, and collect replies until all have arrived or time is up.
 
-    ``?node=`` selects one member and ``?tag=key=expression`` filters by one tag. ``?ack`` requests
-    acknowledgements. ``?relay-factor=`` and ``?timeout=`` work as in Serf.
+    Each ``?node=`` adds a member, and every ``?tag=key=expression`` must match. ``?ack`` requests
+    acknowledgements. ``?relay-factor=`` and ``?timeout=`` work as in Serf. ``Outcomes`` tells how
+    the handlers fared, and ``Problem`` why the query did not succeed.
     """
     payload = await call.read_body(MAX_PAYLOAD)
-    name, expression = _tag(call)
-    nodes = (call.get("node"),) if call.get("node") else ()
-    tags = {name: expression} if name else None
+    nodes, tags = [name for name in dict.fromkeys(call.all("node")) if name], _tags(call)
+    is_ping = call.rest == PING
     replies: list[dict[str, Any]] = []
     size = 0
-    expected = Expected(call.agent, call.rest, nodes=nodes, tags=tags, acks=call.has("ack"))
+    expected = Expected(call.agent.cluster.members(), nodes, tags, acks=call.has("ack"))
     with call.agent.asking():
         async with call.agent.cluster.query(
             call.rest,
@@ -62,15 +74,18 @@ async def query(call: Call) -> Reply:
             request_ack=call.has("ack"),
             relay_factor=relay_factor_of(call),
             timeout=_timeout(call),
+            outcomes=not is_ping,
         ) as stream:
             # A ping waits until its deadline, because members that we do not consider alive may
             # acknowledge it too.
-            async for reply in stream if call.rest == PING else expected.read(stream):
+            async for reply in stream if is_ping else expected.read(stream):
                 size += len(reply.payload) if isinstance(reply, QueryAnswer) else 0
                 if size > MAX_REPLY_BYTES:
                     break
                 replies.append(_render(reply))
-    return Reply({"Name": call.rest, "Replies": replies, "Truncated": size > MAX_REPLY_BYTES})
+    is_truncated = size > MAX_REPLY_BYTES
+    result = {"Name": call.rest, "Replies": replies, "Truncated": is_truncated}
+    return Reply(result if is_ping else result | expected.verdict(is_truncated=is_truncated))
 
 
 def _check(call: Call) -> None:
@@ -80,21 +95,30 @@ def _check(call: Call) -> None:
         raise HttpError(
             400, f"Queries {INTERNAL_PREFIX}... belong to the protocol; only {PING} may be sent"
         )
-    _, expression = _tag(call)
+    if set(call.all("dc")) - {"", call.agent.config.datacenter}:
+        raise HttpError(400, "Invalid dc: a query reaches only this agent's datacenter")
+    if other := next((name for name in _NOT_SELECTORS if any(call.all(name))), ""):
+        raise HttpError(400, f"Invalid {other}: a query selects members only by node and tag")
+    budget = Budget()
     try:
-        if expression:
-            compile_pattern(expression)  # no member would answer an invalid pattern
+        for expression in chain.from_iterable(_tags(call).values()):
+            compile_pattern(expression, budget)  # no member would answer an invalid pattern
     except PatternError as error:
         raise HttpError(400, f"Invalid tag: {error}") from None
     _timeout(call)
     relay_factor_of(call)
 
 
-def _tag(call: Call) -> tuple[str, str]:
-    name, equals, expression = call.get("tag").partition("=")
-    if call.get("tag") and not (name and equals):
-        raise HttpError(400, "Invalid tag: it has to be name=expression")
-    return name, expression
+def _tags(call: Call) -> dict[str, list[str]]:
+    """Return the expressions by tag."""
+    tags: dict[str, list[str]] = {}
+    for text in dict.fromkeys(call.all("tag")):
+        name, equals, expression = text.partition("=")
+        if name and equals:
+            tags.setdefault(name, []).append(expression)
+        elif text not in {"", ALL_TAGS}:
+            raise HttpError(400, "Invalid tag: it has to be name=expression")
+    return tags
 
 
 def _timeout(call: Call) -> float | None:

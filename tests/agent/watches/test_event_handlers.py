@@ -40,7 +40,6 @@ async def handling(one: TestAgent, *plans: Plan | str) -> AsyncIterator[Watches]
     """Run an agent's watches with these plans or Serf handler entries."""
     watches = Watches(one.http.ask, one.agent.user_events, one.agent.config.events_dir)
     await watches.open()
-    one.agent.answering.append(watches.may_answer)
     watches.follow(
         [
             found

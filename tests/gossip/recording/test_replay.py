@@ -89,6 +89,7 @@ async def turmoil(pool, own):
         cluster.query("hidden-query", PAYLOAD, nodes=nodes, request_ack=True, relay_factor=2)
         await asyncio.sleep(1)
     own.query("hidden-query").close()
+    own.query("hidden-unhandled", tags={"hidden-tag": ["^$", ".*"]}, outcomes=True)
     await pool.partition(["node1", "node2"], ["node4"])
     await pool.pause("node2", 8)
     await asyncio.sleep(12)

@@ -64,7 +64,13 @@ async def test_a_pool_with_the_previous_release(tmp_path, tmp_path_factory, goss
             http_port=ports.take(),
             gossip_port=ports.take(),
             folder=tmp_path / "old",
-            arguments=["-dns-port=-1", "-tag=env=test", "-tag=tier=web", join, *handlers],
+            arguments=[
+                f"-config-file={tmp_path / 'shared.json'}",
+                "-tag=env=test",
+                "-tag=tier=web",
+                join,
+                *handlers,
+            ],
         )
 
         async def joined():

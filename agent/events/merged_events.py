@@ -1,9 +1,9 @@
 """Coalesces bursts of events for event handlers and Serf RPC streams.
 
 As in Serf's agent, member changes and coalescable user events are delayed until one second passes
-without another, or three seconds in total. Changes of the same kind become one record. A member
-that failed and recovered during the delay is not reported. Other user events and queries pass
-immediately. All subscribers see the same records.
+without another, or three seconds in total. Each member's net change is reported, so one that
+failed and returned unchanged during the delay is not. Changes of the same kind become one record.
+Other user events and queries pass immediately. All subscribers see the same records.
 """
 
 from __future__ import annotations
@@ -82,16 +82,20 @@ class MergedEvents:
         *,
         known: Iterable[Member] = (),
     ) -> None:
+        self._cluster = cluster
         self._source = cluster.subscribe(limit=BACKLOG, on_missed=on_missed)
         self._subscriptions: list[Subscription[Shown]] = []
         self._ready: list[Event | EventsMissed] = []
         self._loop = asyncio.get_running_loop()
+        self._turns = asyncio.Lock()
         self._timers = Timers()
         self._timer: asyncio.TimerHandle | None = None
         # Separate coalescers, as in Serf, so that member churn does not delay user events.
         self._members = Coalescer(PERIOD, QUIET, self._timers, self._ready.append)
         self._user = Coalescer(PERIOD, QUIET, self._timers, self._ready.append)
-        for member in known:
+        joining = {member.name: member for member in known}
+        self._members.assume(one for one in cluster.members() if one.name not in joining)
+        for member in joining.values():
             self._take(MemberJoined(member))
 
     def __len__(self) -> int:
@@ -102,6 +106,11 @@ class MergedEvents:
         subscription = Subscription[Shown](limit, self._subscriptions.remove, on_missed)
         self._subscriptions.append(subscription)
         return subscription
+
+    async def wait_turn(self) -> None:
+        """Admit one subscriber per turn of the loop, so that probes are answered between them."""
+        async with self._turns:
+            await asyncio.sleep(0)
 
     async def run(self) -> None:
         """Merge until the cluster is closed; then the subscriptions end."""
@@ -122,8 +131,10 @@ class MergedEvents:
 
     def _take(self, event: Event | Gap) -> None:
         match event:
-            case Gap() | NameConflictLost():
-                return  # gaps are already counted, and a lost name closes the cluster
+            case NameConflictLost():
+                return  # it closes the cluster
+            case Gap():  # already counted
+                self._members.catch_up(self._cluster.members(), self._loop.time())
             case UserEvent() | QueryReceived():
                 self._user.offer(event, self._loop.time())
             case _:
@@ -147,7 +158,10 @@ class MergedEvents:
 
 
 def _joined(events: list[Event | EventsMissed]) -> list[Shown]:
-    """Return user events and queries unchanged, then one record per kind of member change."""
+    """Return user events and queries unchanged, then one record per kind of member change.
+
+    The coalescer delivers kind after kind, so each member's changes stay in order.
+    """
     kinds: dict[type[MemberEvent], list[Member]] = {}
     shown: list[Shown] = []
     for event in events:

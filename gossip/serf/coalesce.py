@@ -1,19 +1,27 @@
 """Coalescing: merge bursts before the application sees them, as Serf's agent does.
 
-Only the last change per member is kept, and it is dropped if it repeats the last status delivered.
+Each member's events become its net change since the last delivery. Serf keeps only the last event,
+which hides a new address, or a join that a change of tags follows.
 Coalescable user events keep only the highest Lamport time per name. Events are delivered after the
 quiescent period passes without input, or after the coalesce period at the latest.
 """
 
 from __future__ import annotations
 
+from dataclasses import replace
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from gossip.events import (
     Event,
     EventsMissed,
+    Member,
     MemberEvent,
+    MemberFailed,
+    MemberJoined,
+    MemberLeft,
     MemberReaped,
+    MemberStatus,
     MemberUpdated,
     NameConflictLost,
     QueryReceived,
@@ -21,14 +29,50 @@ from gossip.events import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from gossip.swim.timers import Timer, Timers
 
-__all__ = ["MAX_USER_EVENTS", "Coalescer"]
+__all__ = ["MAX_USER_EVENTS", "Coalescer", "net_change"]
 
 MAX_USER_EVENTS = 1024
 """Number of buffered user events that forces immediate delivery."""
+
+_ORDER = (MemberUpdated, MemberLeft, MemberFailed, MemberReaped, MemberJoined)
+"""The order of one delivery. Joins come last, because one may take over a departed address."""
+_DEPARTURES: dict[MemberStatus, type[MemberLeft | MemberFailed]] = {
+    MemberStatus.LEFT: MemberLeft,
+    MemberStatus.FAILED: MemberFailed,
+}
+
+
+def net_change(
+    last: Member | None, now: Member, departure: MemberStatus = MemberStatus.FAILED
+) -> list[MemberEvent]:
+    """Return the events that lead from a member as last delivered to the member as it is now.
+
+    `departure` is how it gave up its old address, if it is alive at another one. A departure is
+    reported even if the join was not, because the consumer may have read the member list since.
+    """
+    gone = _DEPARTURES.get(now.status)
+    if last is None or last.status in _DEPARTURES:
+        return [] if last == now else [(gone or MemberJoined)(now)]
+    if (last.addr, last.port) != (now.addr, now.port):
+        old = replace(last, status=now.status if gone else departure)
+        return [_DEPARTURES[old.status](old), (gone or MemberJoined)(now)]
+    events: list[MemberEvent] = []
+    if (updated := replace(now, status=last.status)) != last:
+        events.append(MemberUpdated(updated if gone else now))
+    return [*events, gone(now)] if gone else events
+
+
+def _member_after(event: MemberEvent) -> Member:
+    """Return an event's member with the status that the event implies."""
+    member = event.member
+    if member.status in _DEPARTURES or isinstance(event, MemberJoined | MemberUpdated):
+        return member
+    is_failed = isinstance(event, MemberFailed)  # one that was pruned while alive counts as left
+    return replace(member, status=MemberStatus.FAILED if is_failed else MemberStatus.LEFT)
 
 
 class Coalescer:
@@ -53,11 +97,29 @@ class Coalescer:
         self._timers = timers
         self._deliver = deliver
         self._members: dict[str, MemberEvent] = {}
-        self._delivered: dict[str, type[MemberEvent]] = {}
+        self._delivered: dict[str, Member] = {}
         self._user: dict[str, list[UserEvent]] = {}
         self._user_events = 0
         self._quiet: Timer | None = None
         self._latest: Timer | None = None
+
+    @cached_property
+    def _departures(self) -> dict[str, MemberStatus]:
+        """How members first departed in this burst. Older flight records lack this field."""
+        return {}
+
+    def assume(self, members: Iterable[Member]) -> None:
+        """Treat members as delivered already."""
+        self._delivered.update((member.name, member) for member in members)
+
+    def catch_up(self, members: Iterable[Member], now: float) -> None:
+        """Make up for lost events, given the whole member list."""
+        missing = self._delivered | {name: event.member for name, event in self._members.items()}
+        for member in members:
+            missing.pop(member.name, None)
+            self.offer(MemberUpdated(member), now)
+        for member in missing.values():
+            self.offer(MemberReaped(member), now)
 
     def offer(self, event: Event | EventsMissed, now: float) -> None:
         """Buffer an event, or deliver it now if it cannot be merged."""
@@ -69,6 +131,8 @@ class Coalescer:
                 return
             case _:
                 self._members[event.member.name] = event
+                if event.member.status in _DEPARTURES:
+                    self._departures.setdefault(event.member.name, event.member.status)
         self._timers.cancel(self._quiet)
         self._quiet = self._timers.call_at(now + self._quiescent, self._flush)
         if self._latest is None:
@@ -91,13 +155,25 @@ class Coalescer:
         self._quiet = self._latest = None
         members, self._members = self._members, {}
         user, self._user, self._user_events = self._user, {}, 0
-        for name, event in members.items():
-            kind = type(event)
-            if kind is MemberUpdated or self._delivered.get(name) is not kind:
-                self._delivered[name] = kind
-                self._deliver(event)
-            if kind is MemberReaped:
-                del self._delivered[name]
+        changes = [change for event in members.values() for change in self._settle(event)]
+        for change in sorted(changes, key=lambda change: _ORDER.index(type(change))):
+            self._deliver(change)
         for events in user.values():
             for user_event in events:
                 self._deliver(user_event)
+
+    def _settle(self, event: MemberEvent) -> list[MemberEvent]:
+        """Return the net change that ends with a member's last event, and note it as delivered."""
+        member = _member_after(event)
+        last = self._delivered.pop(member.name, None)
+        changes = net_change(
+            last if isinstance(last, Member) else None,  # older flight records have a class here
+            member,
+            self._departures.pop(member.name, MemberStatus.FAILED),
+        )
+        if type(event) is MemberReaped:
+            return [*changes, event]
+        self._delivered[member.name] = member
+        if changes and type(changes[-1]) is type(event):
+            changes[-1] = event  # it has the evidence
+        return changes

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -11,6 +12,8 @@ from agent.events.merged_events import PERIOD, QUIET, MemberChange, MergedEvents
 from gossip.api.subscriptions import Subscription
 from gossip.events import (
     Event,
+    Gap,
+    MemberFailed,
     MemberJoined,
     MemberStatus,
     MemberUpdated,
@@ -23,7 +26,9 @@ from tests.support.rigs import info_of
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-ANN, BOB = (describe_member(info_of(name), MemberStatus.ALIVE) for name in ("ann", "bob"))
+ANN, BOB, OLD = (
+    describe_member(info_of(name), MemberStatus.ALIVE) for name in ("ann", "bob", "old")
+)
 QUERY = QueryReceived(1, 1, "uptime", b"", "ann", 0.0)
 
 
@@ -36,6 +41,10 @@ class FakeCluster:
 
     def __init__(self) -> None:
         self.subscription: Subscription[Event] | None = None
+        self.listed = [OLD]
+
+    def members(self):
+        return self.listed
 
     def subscribe(self, *, limit: int, on_missed: Callable[[], None]) -> Subscription[Event]:
         self.subscription = Subscription(limit, lambda _: None, on_missed)
@@ -105,12 +114,35 @@ async def test_members_are_shown_together_after_a_quiet_second(rig: Rig) -> None
 @pytest.mark.virtual_time
 async def test_continuous_member_changes_are_flushed_after_three_seconds(rig: Rig) -> None:
     shown = []
-    for _ in range(5):
-        await rig.publish(MemberUpdated(ANN))
+    for turn in range(5):
+        await rig.publish(MemberUpdated(replace(OLD, tags={"turn": str(turn)})))
         shown.append(await rig.pass_on(PERIOD / 4))
 
-    change = MemberChange(MemberUpdated, (ANN,))
+    change = MemberChange(MemberUpdated, (replace(OLD, tags={"turn": "3"}),))
     assert shown == [[], [], [], [change], []]
+
+
+@pytest.mark.virtual_time
+async def test_a_member_that_moved_fails_before_it_joins_with_others(rig: Rig) -> None:
+    failed, moved = replace(OLD, status=MemberStatus.FAILED), replace(OLD, port=9)
+    await rig.publish(MemberJoined(ANN), MemberFailed(failed), MemberJoined(moved))
+
+    assert await rig.pass_on(QUIET) == [
+        MemberChange(MemberFailed, (failed,)),
+        MemberChange(MemberJoined, (ANN, moved)),
+    ]
+
+
+@pytest.mark.virtual_time
+async def test_changes_that_were_dropped_are_taken_from_the_member_list(rig: Rig) -> None:
+    failed = replace(OLD, status=MemberStatus.FAILED)
+    rig.cluster.listed = [failed, ANN]
+    await rig.publish(Gap(2))
+
+    assert await rig.pass_on(QUIET) == [
+        MemberChange(MemberFailed, (failed,)),
+        MemberChange(MemberJoined, (ANN,)),
+    ]
 
 
 @pytest.mark.virtual_time

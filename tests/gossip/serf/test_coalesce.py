@@ -24,6 +24,15 @@ from tests.support.rigs import info_of
 
 ANN = describe_member(info_of("ann"), MemberStatus.ALIVE)
 BOB = replace(ANN, name="bob")
+TAGGED, MOVED = replace(ANN, tags={"v": "2"}), replace(ANN, addr="10.9.9.9")
+
+
+def failed(member):
+    return MemberFailed(replace(member, status=MemberStatus.FAILED))
+
+
+def left(member):
+    return MemberLeft(replace(member, status=MemberStatus.LEFT))
 
 
 class Rig:
@@ -104,7 +113,7 @@ def test_no_timer_is_left_afterwards() -> None:
 # Members
 
 
-def test_only_the_last_change_of_a_member_is_delivered() -> None:
+def test_a_member_that_came_and_went_is_delivered_as_gone() -> None:
     rig = Rig()
 
     rig.offer(MemberJoined(ANN), MemberFailed(ANN), MemberJoined(BOB), MemberLeft(ANN))
@@ -126,23 +135,63 @@ def test_repeated_status_is_not_delivered_again(kind: type[MemberEvent]) -> None
     assert rig.events() == []
 
 
-def test_updates_are_always_delivered() -> None:
+@pytest.mark.parametrize(
+    ("burst", "net"),
+    [
+        ([failed(ANN), MemberJoined(MOVED)], [failed(ANN), MemberJoined(MOVED)]),
+        ([left(ANN), MemberJoined(MOVED)], [left(ANN), MemberJoined(MOVED)]),
+        ([failed(ANN), MemberJoined(MOVED), left(MOVED)], [left(ANN), left(MOVED)]),
+        ([failed(ANN), MemberJoined(TAGGED)], [MemberUpdated(TAGGED)]),
+        ([failed(ANN), MemberJoined(ANN)], []),
+        ([MemberUpdated(TAGGED), MemberUpdated(ANN)], []),
+        ([MemberUpdated(TAGGED), failed(TAGGED)], [MemberUpdated(TAGGED), failed(TAGGED)]),
+        ([failed(ANN), MemberReaped(failed(ANN).member)],) * 2,
+        ([MemberReaped(ANN)], [left(ANN), MemberReaped(ANN)]),
+        (
+            [MemberJoined(BOB), MemberUpdated(replace(TAGGED, name="bob")), failed(ANN)],
+            [failed(ANN), MemberJoined(replace(TAGGED, name="bob"))],
+        ),
+    ],
+)
+def test_a_burst_becomes_the_net_change_since_the_last_delivery(burst, net) -> None:
     rig = Rig()
-    for turn in range(1, 3):
-        rig.offer(MemberUpdated(ANN))
-        rig.run(turn * 10.0)
+    rig.offer(MemberJoined(ANN))
+    rig.run(10.0)
+    rig.events()
 
-    assert rig.events() == [MemberUpdated(ANN)] * 2
+    rig.offer(*burst)
+    rig.run(20.0)
+
+    assert rig.events() == net
 
 
 def test_return_of_a_reaped_member_is_delivered() -> None:
     rig = Rig()
-    changes: list[Event] = [MemberJoined(ANN), MemberReaped(ANN), MemberJoined(ANN)]
+    changes: list[Event] = [
+        MemberJoined(ANN),
+        left(ANN),
+        MemberReaped(left(ANN).member),
+        MemberJoined(ANN),
+    ]
     for change in changes:
         rig.offer(change)
         rig.run(rig.now + 10.0)
 
     assert rig.events() == changes
+
+
+def test_a_coalescer_of_an_older_flight_record_still_runs() -> None:
+    timers, events = Timers(), []
+    coalescer = object.__new__(Coalescer)
+    vars(coalescer).update(
+        _period=3.0, _quiescent=1.0, _timers=timers, _deliver=events.append, _members={},
+        _delivered={"ann": MemberJoined}, _user={}, _user_events=0, _quiet=None, _latest=None,
+    )  # fmt: skip
+
+    coalescer.offer(failed(ANN), 0.0)
+    timers.run_due(1.0)
+
+    assert events == [failed(ANN)]
 
 
 # User events

@@ -101,6 +101,7 @@ async def send_lines(
     if request.method != "HEAD":
         async for line in lines:
             await response.write(f"{line}\n".encode("utf-8", "replace"))
+            del line  # the next one may be long in coming
             await request.writer.drain()
     await response.write_eof()
     return response

@@ -66,6 +66,8 @@ async def _send_events(
                 continue
             kind, name = _kind_of(event)
             if any(f.takes(kind, name) for f in filters):
+                if isinstance(event, UserEvent) and event.large:  # every stream copies it
+                    await session.events.wait_turn()
                 records.append(_record(event, kind, session))
         if records:
             await session.send_all(seq, records)

@@ -21,12 +21,14 @@ if TYPE_CHECKING:
     from gossip.serf.event_log.entries import Entries, Entry, Mark
     from gossip.serf.event_log.log import EventLog
 
-__all__ = ["NOW", "EventFeed", "LogSubscription"]
+__all__ = ["NOW", "OLDEST", "EventFeed", "LogSubscription"]
 
 logger = logging.getLogger(__name__)
 
 NOW = "now"
-"""Stands for the cursor after the newest entry. An empty text stands for the one before the oldest."""
+"""Stands for the cursor after the newest entry."""
+OLDEST = "oldest"
+"""Stands for the cursor before the oldest entry, as an empty text does."""
 PAGE = 256
 """Entries that a subscription reads before it lets other tasks run."""
 
@@ -196,7 +198,8 @@ class LogSubscription(Subscription[Any]):
         kinds: tuple[type[Any], ...] | None,
     ) -> None:
         super().__init__(limit, on_close, on_missed, kinds or (UserEvent,))
-        if checked_text("after", after) not in {"", NOW}:
+        after = "" if checked_text("after", after) == OLDEST else after
+        if after not in {"", NOW}:
             check_cursor(after)
         self._feed = feed
         self._after = feed.end if after == NOW and feed.is_open else after

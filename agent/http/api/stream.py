@@ -24,12 +24,14 @@ from agent.http.api.overview import pool_of, report_for, visible_members
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.guard import Guard
+from agent.http.shared_json import entry_key, shared_json
 from agent.monitoring.overview import Shows, round_trip
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterator
 
+    from agent.events.recent import UserEvent
     from agent.monitoring.feed import Feed
 
 __all__ = ["routes"]
@@ -87,6 +89,7 @@ class _Stream:
 
     def __init__(self, call: Call, feed: Feed, parts: set[str]) -> None:
         self._call, self._feed, self._parts = call, feed, parts
+        self._shared = shared_json(call.agent.cluster.feed)
         self._history, self._buffer = feed.pool.history, call.agent.events
         self._woken = asyncio.Event()
         self._overview: dict[str, Any] | None = None
@@ -116,13 +119,13 @@ class _Stream:
                 stack.callback(self._buffer.listeners.remove, self._woken)
             deadline = clock()
             while await self._is_authorized():
+                await self._shared.wait_turn()  # all streams wake at once
                 self._woken.clear()
                 news = await self._news()
                 if news or clock() >= deadline:
                     yield "\n".join(news) or f": idle\n{self._id()}"
                     deadline = clock() + HEARTBEAT_INTERVAL
-                if self._woken.is_set():
-                    await asyncio.sleep(0)  # catching up must not hold the loop
+                del news  # each idle stream would keep its last burst
                 with suppress(TimeoutError):
                     async with asyncio.timeout_at(deadline):
                         await self._woken.wait()
@@ -208,16 +211,21 @@ class _Stream:
             events, self._event_index = self._buffer.recent(), event_index([])
             yield self._message("gap", '{"Of":"events"}')
         name, rights = self._call.get("name"), self._call.rights
-        if detailed := self._call.has("detailed"):
+        if self._call.has("detailed"):
             noted, self._noted = self._noted, self._buffer.noted
             for notice in self._buffer.notices(noted):
                 yield self._message("notice", _json(render_entry(notice.entry, None, rights)))
         for event in events:
             self._event_index = event_index([event])
             if name in {"", event.name} and (rights is None or rights.reads("event", event.name)):
-                logged = self._buffer.logged.get(event.id) if detailed else None
-                data = render_entry(logged.entry, event, rights) if logged else render_event(event)
-                yield self._message("event", _json(data))
+                yield self._message("event", self._event_json(event))
+
+    def _event_json(self, event: UserEvent) -> str:
+        logged, rights = self._buffer.logged.get(event.id), self._call.rights
+        if logged and self._call.has("detailed"):
+            key = "message", entry_key(logged.entry, rights)
+            return self._shared.get(key, lambda: _json(render_entry(logged.entry, event, rights)))
+        return self._shared.get(event, lambda: _json(render_event(event)))
 
     def _message(self, kind: str, data: str) -> str:
         return f"event: {kind}\ndata: {data}\n{self._id()}"

@@ -11,6 +11,7 @@ import pytest
 
 from agent.logs.stream import KEPT, LogEntry
 from agent.rpc.command_error import RpcError as Refused
+from agent.rpc.session import Session
 from agent.rpc.stream_commands import QUEUE, Filter, parse_filters
 from gossip import MemberFailed, MemberJoined, MemberUpdated, UserEvent
 from simulations.peers import RpcError
@@ -143,6 +144,27 @@ async def test_only_the_last_coalesced_user_event_is_streamed(one: RpcAgent) -> 
         ("other", b"2"),
         ("deploy", b"2"),
     ]
+
+
+async def test_streams_take_turns_to_send_a_large_event(one: RpcAgent, monkeypatch) -> None:
+    seen, sent = [], []
+    async with one.client() as client:
+        for _ in range(5):
+            await client.subscribe("stream", {"Type": "user"}, seen.append)
+        await eventually(lambda: one.streams == 5)
+        send_all = Session.send_all
+        monkeypatch.setattr(Session, "send_all", lambda *args: sent.append(1) or send_all(*args))
+        cluster = one.test_agent.agent.cluster
+        firing = asyncio.create_task(cluster.fire("big", bytes(5000), coalesce=False, large=True))
+
+        counts = {0}  # after each turn of the loop
+        async with asyncio.timeout(60):
+            while len(seen) < 5:
+                await asyncio.sleep(0)
+                counts.add(len(sent))
+        await firing
+
+    assert counts == set(range(6))
 
 
 async def test_only_what_passes_the_filter_is_sent(one: RpcAgent, start_agent: StartAgent) -> None:

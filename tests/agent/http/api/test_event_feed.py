@@ -7,7 +7,9 @@ from datetime import datetime
 
 import pytest
 
-from agent.http.api import event_feed
+from agent.http import shared_json
+from agent.http.answers import to_json
+from agent.http.api import event_feed, stream
 from agent.http.gate import GateLimits
 from tests.support.agents import eventually, running
 from tests.support.event_logs import miss, receive_plain
@@ -105,6 +107,71 @@ async def test_a_scan_passes_other_names_and_lets_other_tasks_run(one, monkeypat
     assert turns == ["read", "other"] * 4
 
 
+async def test_oldest_names_the_start_of_the_log(one):
+    await fire(one, "a", "b")
+    assert await page(one, "after=oldest") == await page(one)
+    assert (await anext(one.agent.cluster.subscribe(after="oldest"))).seq == 1
+
+
+@pytest.mark.parametrize("query", ["", "after=now"])
+async def test_a_pretty_page_is_indented_like_other_answers(one, query):
+    await fire(one, "a", "b\nc")
+    compact = (await one.get(f"{FEED}?{query}")).json
+    assert (await one.get(f"{FEED}?{query}&pretty")).body == to_json(compact, pretty=True)
+
+
+def count_calls(monkeypatch, module, name):
+    """Return a list that gets the result of each call."""
+    function, results = getattr(module, name), []
+
+    def counted(*args, **options):
+        results.append(function(*args, **options))
+        return results[-1]
+
+    monkeypatch.setattr(module, name, counted)
+    return results
+
+
+@pytest.mark.parametrize("query", ["", "pretty", "name=big"])
+async def test_waiting_readers_share_one_encoding_and_take_turns(one, monkeypatch, query):
+    readers = [asyncio.create_task(page(one, f"after=now&wait=1m&{query}")) for _ in range(8)]
+    await eventually(lambda: one.http.gate.blocked == 8)
+    encoded = count_calls(monkeypatch, event_feed, "render_entry")
+    decoded = count_calls(monkeypatch, event_feed, "fired_event")
+    bodies = count_calls(monkeypatch, event_feed, "_page_json")
+    firing = asyncio.create_task(one.put("/v1/event/fire/big?large", bytes(50_000)))
+
+    answered = {0}  # after each turn of the loop
+    while not all(reader.done() for reader in readers):
+        await asyncio.sleep(0)
+        answered.add(len(bodies))
+
+    assert (await firing).status == 200
+    assert [names(reader.result()[0]) for reader in readers] == [["big"]] * 8
+    assert (len(encoded), len(set(map(id, bodies))), answered) == (1, 1, set(range(9)))
+    assert len(decoded) <= 1
+
+
+async def test_the_cache_of_encodings_is_bounded(one, monkeypatch):
+    await fire(one, *"abcde")
+    monkeypatch.setattr(shared_json, "MAX_BYTES", 1000)
+    encoded = count_calls(monkeypatch, event_feed, "render_entry")
+    assert await page(one) == await page(one)
+    assert len(encoded) == 10
+
+
+@pytest.mark.parametrize(("query", "render"), [("", "render_event"), ("detailed", "render_entry")])
+async def test_streams_share_one_encoding(one, monkeypatch, query, render):
+    encoded = count_calls(monkeypatch, stream, render)
+    answers = [await one.http.ask(f"/v1/event/stream?{query}") for _ in range(3)]
+    await fire(one, "a")
+    await eventually(lambda: len(one.agent.events))
+    for answer in answers:
+        assert '"Name":"a"' in await anext(answer.lines)
+        await answer.lines.aclose()
+    assert len(encoded) == 1
+
+
 async def test_a_wait_takes_a_slot_and_ends_with_an_event_of_its_name():
     async with running(limits=GateLimits(blocking=1)) as agent:
         await fire(agent, "b")
@@ -142,6 +209,7 @@ async def test_a_token_limits_events_and_origins_also_after_a_wait():
         await fire(lead, "a", "b")
         await miss(lead, "web-1", 1, 1)
         await miss(lead, "db-1", 1, 1)
+        assert (await page(lead, "token=master"))[0][0]["Origin"] == "lead"  # now it is cached
         entries, _ = await page(lead, "token=t")
         assert names(entries) == ["a", "missed", "missed"]
         assert [entry["Origin"] for entry in entries] == [None, "web-1", None]

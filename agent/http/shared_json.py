@@ -1,0 +1,64 @@
+"""Lets many readers of the same events share the work of encoding them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from typing import TYPE_CHECKING, Any, AnyStr
+from weakref import WeakKeyDictionary
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Hashable
+
+    from agent.acl.rights import Rights
+    from gossip.api.event_feed import EventFeed
+    from gossip.serf.event_log.entries import Entry
+
+__all__ = ["SharedJson", "entry_key", "shared_json"]
+
+MAX_BYTES = 16 * 1024 * 1024
+"""Maximum size of the cache. It holds the largest page of the feed together with its entries."""
+OVERHEAD = 256
+"""Bytes that a cached value counts for, besides its length."""
+
+
+class SharedJson:
+    """A cache that drops the least recently used value, and a queue for the readers that use it."""
+
+    def __init__(self) -> None:
+        self._values: OrderedDict[Hashable, Any] = OrderedDict()
+        self._size = 0
+        self._working = asyncio.Lock()
+
+    async def wait_turn(self) -> None:
+        """Admit one reader per turn of the loop, so that probes are answered between them."""
+        async with self._working:
+            await asyncio.sleep(0)
+
+    def get(self, key: Hashable, make: Callable[[], AnyStr]) -> AnyStr:
+        """Return the value of a key. `make` is called if it is not cached."""
+        value: AnyStr | None = self._values.get(key)
+        if value is not None:
+            self._values.move_to_end(key)
+            return value
+        value = self._values[key] = make()
+        self._size += OVERHEAD + len(value)
+        while self._size > MAX_BYTES:
+            self._size -= OVERHEAD + len(self._values.popitem(last=False)[1])
+        return value
+
+
+_BY_LOG: WeakKeyDictionary[EventFeed, SharedJson] = WeakKeyDictionary()
+
+
+def shared_json(log: EventFeed) -> SharedJson:
+    """Return what the readers of one agent's log share."""
+    return _BY_LOG.get(log) or _BY_LOG.setdefault(log, SharedJson())
+
+
+def entry_key(entry: Entry, rights: Rights | None) -> Hashable:
+    """Return a key that is equal for all tokens to which an entry of the log looks the same."""
+    origin = getattr(entry, "origin", None) or ""
+    # A gap has the cursor of the last entry that it stands for.
+    missed = getattr(entry, "missed", None)
+    return entry.cursor, missed, rights is None or rights.reads("node", origin)

@@ -4,7 +4,7 @@
 * ``notify_*`` dispatch member changes, name conflicts and Serf messages.
 * ``local_state`` and ``merge_remote_state`` exchange clocks, status times and recent events.
 * ``ack_payload`` supplies our network coordinate, and ``ack_digest`` the sum of our events.
-* ``answer_request`` serves the pulls of other members.
+* ``answer_request`` serves the pulls and receipt questions of other members.
 """
 
 from __future__ import annotations
@@ -131,18 +131,19 @@ class SerfDelegate:
             case ReceiptQuestion():
                 node.receipts.answer(message)
             case ReceiptAnswer():
+                node.receipts.over_tcp.needed.discard(message.sender)
                 node.receipts.receive(message, now)
             case _:
                 node.stats["messages_unexpected_serf"] += 1
 
     def answer_request(self, data: bytes, exchange: Exchange, now: float) -> bytes | None:
-        """Answer a pull."""
+        """Answer a pull, or a question for a receipt."""
         with suppress(WireError):  # `notify_message` counts it
-            if (
-                data[:1] == bytes((SerfType.PULL,))
-                and type(pull := decode_serf(data)) is PullRequest
-            ):
-                return self._node.user_events.answers.answer(pull, exchange, now)
+            match decode_serf(data) if data[:1] == bytes((SerfType.PULL,)) else None:
+                case PullRequest() as pull:
+                    return self._node.user_events.answers.answer(pull, exchange, now)
+                case ReceiptQuestion() as question:
+                    return self._node.receipts.answer(question, over_tcp=True)
         return None
 
     def local_state(self, *, join: bool) -> bytes:  # noqa: ARG002 - both kinds carry the same

@@ -250,7 +250,13 @@ class PushPullExchange(Exchange):
 
 
 class PingExchange(Exchange):
-    """A ping over TCP: the fallback of a probe, or the check of a remembered address."""
+    """A ping over TCP: the fallback of a probe, or the check of a remembered address.
+
+    Attributes:
+        digest: that of the ack, or 0.
+    """
+
+    digest = 0
 
     def __init__(
         self, membership: Membership, address: Address, deadline: float, ping: bytes, seq_no: int
@@ -280,7 +286,7 @@ class PingExchange(Exchange):
     def _handle(self, message: Message, now: float) -> None:
         match message:
             case Ack() if message.seq_no == self._seq_no:
-                self.answered = True
+                self.answered, self.digest = True, message.digest
                 self._finish(now)
             case ErrorReply(error):
                 self._fail(f"the peer refused: {error}", now)
@@ -380,7 +386,7 @@ class InboundExchange(Exchange):
                     self._fail(f"ping for {message.node!r}", now)
                     return
                 membership.examiner.drop(message.source_node)
-                self._send(Ack(message.seq_no).encode())
+                self._send(Ack(message.seq_no, digest=membership.delegate.ack_digest()).encode())
             case UserMessage():
                 if answer := membership.delegate.answer_request(message.payload, self, now):
                     self._answered = True

@@ -138,7 +138,11 @@ class Prober:
 
     def _on_tcp_done(self, exchange: Exchange, now: float) -> None:
         membership, probe = self._membership, self._probe
-        if probe is None or probe.tcp is not exchange or not exchange.refused:
+        if probe is None or probe.tcp is None or probe.tcp is not exchange:
+            return
+        if probe.tcp.digest:
+            membership.delegate.notify_digest(probe.record, probe.tcp.digest, now)
+        if not exchange.refused:
             return
         sooner = now + self._config.probe_timeout * REFUSED_SHARE
         if sooner < probe.deadline:

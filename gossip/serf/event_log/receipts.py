@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from gossip.errors import GossipError, LimitError
 from gossip.events import MemberStatus
+from gossip.serf.event_log.tcp_receipts import TcpReceipts
 from gossip.serf.tags import is_capable
 from gossip.swim.members import Status
 from gossip.wire.messages import UserMessage
@@ -99,16 +100,19 @@ class ReceiptDesk:
         """Return this member's state. Flight records store the result, since they omit the log."""
         return self._node.event_log.receipt(subject)
 
-    def answer(self, question: ReceiptQuestion) -> None:
-        """Answer a member."""
+    def answer(self, question: ReceiptQuestion, *, over_tcp: bool = False) -> bytes | None:
+        """Answer a member with a datagram, or return the answer to a question over TCP."""
         node = self._node
         record = node.membership.table.get(question.sender)
         if record is None or record.status is Status.LEFT or not is_capable(record.info.meta):
             node.stats["receipt_questions_refused"] += 1
-            return
+            return None
         subject = question.subject
         answer = ReceiptAnswer(node.config.name, subject, self.own_receipt(subject))
+        if over_tcp:
+            return answer.encode()
         node.membership.send_to(record, [UserMessage(answer.encode()).encode()])
+        return None
 
     # Asking
 
@@ -189,7 +193,7 @@ class ReceiptDesk:
         while self._asking and self._allowance:
             tally = self._asking.popleft()
             if tally.to_ask:
-                self._send_question(tally, tally.to_ask.pop())
+                self._send_question(tally, tally.to_ask.pop(), now)
             if tally.to_ask:
                 self._asking.append(tally)
             elif not tally.done:
@@ -199,7 +203,12 @@ class ReceiptDesk:
         if self._asking:
             self._timer = self._timers.call_at(self._window_end, self._ask)
 
-    def _send_question(self, tally: Tally, name: str) -> None:
+    @cached_property
+    def over_tcp(self) -> TcpReceipts:
+        """The questions that need TCP. Older flight records lack this field."""
+        return TcpReceipts(self._node.membership, self.receive)
+
+    def _send_question(self, tally: Tally, name: str, now: float) -> None:
         node, membership = self._node, self._node.membership
         record = membership.table.get(name) if name in tally.open else None
         if record and record is not membership.own and is_capable(record.info.meta):
@@ -207,3 +216,6 @@ class ReceiptDesk:
             membership.send_to(record, [UserMessage(question.encode()).encode()])
             node.stats["receipt_questions"] += 1
             self._allowance -= 1
+            is_overdue = tally.pause == LAST_PAUSE and tally.members[name] == _SILENT
+            if is_overdue or name in self.over_tcp.needed:
+                self.over_tcp.ask(record, tally.number, question, now)

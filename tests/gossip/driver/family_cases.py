@@ -96,6 +96,8 @@ async def test_r04_a_member_without_udp_is_kept_alive_by_pings_over_tcp(
                 await until(lambda: passed["streams"] >= rounds)
 
             assert alive(one) == {"one", "deaf"}
+            for sender in (one, deaf):
+                assert (await sender.deliver("deploy", b"v2", 20)).complete
             await deaf.close()
 
 

@@ -57,6 +57,42 @@ def test_receipts_wait_for_handlers_and_report_their_exit_status() -> None:
     }
 
 
+@pytest.mark.parametrize("is_sender", [False, True])
+def test_a_member_that_only_tcp_reaches_exchanges_events_and_receipts(is_sender) -> None:
+    pool = EventPool(push_pull_interval=3600)
+    hosts = pool.members(6)
+    for host in hosts:
+        pool.run_handlers(host)
+    pool.udp_cut = lambda a, b: hosts[1] in (a, b)
+    pool.run(5)
+
+    tally = pool.deliver(hosts[is_sender], "deploy", b"v2", 30, handled=True)
+
+    pool.wait_for(1, *hosts, within=6)
+    pool.run_until(lambda: tally.done, 6)
+    assert set(states(tally)) <= {"handled", "failed"}
+    assert len(states(tally)) == 6
+
+
+def test_tcp_is_asked_only_while_datagrams_bring_no_receipt() -> None:
+    pool = EventPool()
+    sender, _, _ = pool.members(3)
+
+    def questions_over_tcp():
+        before = pool.total("receipt_questions_tcp")
+        tally = pool.deliver(sender, "deploy", b"v2", 30)
+        pool.run_until(lambda: tally.done, 10)
+        assert tally.receipts().complete
+        return pool.total("receipt_questions_tcp") - before
+
+    assert not questions_over_tcp()
+    pool.udp_cut = lambda _a, _b: True
+    assert questions_over_tcp()
+    pool.udp_cut = lambda _a, _b: False
+    questions_over_tcp()
+    assert not questions_over_tcp()
+
+
 def test_all_tallies_share_one_pace_and_their_number_is_bounded() -> None:
     pool = EventPool()
     sender, *_ = pool.members(3)

@@ -1,0 +1,67 @@
+"""Asks for receipts over TCP where datagrams bring no answer.
+
+A member of 0.3.0 treats such a question as a datagram, and closes the connection.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING
+
+from gossip.errors import WireError
+from gossip.swim.exchange import RequestExchange
+from gossip.wire.receipt import ReceiptAnswer
+from gossip.wire.serf import decode_serf
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from gossip.swim.exchange import Exchange
+    from gossip.swim.members import Record
+    from gossip.swim.membership import Membership
+    from gossip.wire.receipt import ReceiptQuestion
+
+__all__ = ["MAX_ASKING", "TcpReceipts"]
+
+MAX_ASKING = 32
+"""Questions over TCP at a time. Others wait for a later round."""
+
+
+class TcpReceipts:
+    """The questions that one node asks over TCP. `receive` gets their answers.
+
+    Attributes:
+        needed: the members whose last answer came over TCP.
+    """
+
+    def __init__(
+        self, membership: Membership, receive: Callable[[ReceiptAnswer, float], None]
+    ) -> None:
+        self._membership = membership
+        self._receive = receive
+        self._asking: set[tuple[str, int]] = set()
+        self.needed: set[str] = set()
+
+    def ask(self, record: Record, tally: int, question: ReceiptQuestion, now: float) -> None:
+        """Ask a member, unless the last question of this tally to it is still open."""
+        membership, name = self._membership, record.info.name
+        if len(self._asking) < MAX_ASKING and (name, tally) not in self._asking:
+            self._asking.add((name, tally))
+            exchange = RequestExchange(membership, record.info.address, question.encode(), now)
+            exchange.on_done(partial(self._ended, name, tally))
+            membership.stats["receipt_questions_tcp"] += 1
+            membership.dial(exchange)
+
+    def _ended(self, name: str, tally: int, exchange: Exchange, now: float) -> None:
+        assert isinstance(exchange, RequestExchange)  # noqa: S101 - see `ask`
+        self._asking.remove((name, tally))
+        answer = None
+        with suppress(WireError):  # the member stays silent
+            answer = decode_serf(exchange.take_answer())
+        if isinstance(answer, ReceiptAnswer) and answer.sender == name:
+            table = self._membership.table
+            self.needed.add(name)
+            if len(self.needed) > len(table):
+                self.needed = set(filter(table.get, self.needed))
+            self._receive(answer, now)

@@ -17,6 +17,7 @@ from agent.commands.support.base import (
     write_error,
 )
 from agent.commands.support.client import ApiError
+from agent.commands.support.moments import local_moment
 from agent.commands.support.requests import WAIT, follow, heading, patiently
 from agent.flags import Flag, UsageError
 
@@ -49,7 +50,7 @@ def run(context: Context) -> int:
     context.following = context.flags.on("follow")
     with heading("Error listing events"):
         client = context.client()
-        if after:
+        if after:  # 0.3.0 does not know ?after=oldest
             _read_feed(context, client, query | ({} if after == OLDEST else {"after": after}))
         else:
             # Consul and earlier releases ignore this parameter.
@@ -67,8 +68,10 @@ def _list(context: Context, client: Client, query: dict[str, object]) -> None:
         context.print_json(events)
     elif events:
         origin = _shows_origin(context) and any(event.get("Origin") for event in events)
-        header = ["LTime", "ID", *(["Origin"] if origin else []), "Name", "Payload"]
-        context.print(columns([header, *(_row(event, origin=origin) for event in events)]))
+        fired = _shows_time(context) and any(event.get("FiredAt") for event in events)
+        header = ["LTime", "ID", *["Fired"] * fired, *["Origin"] * origin, "Name", "Payload"]
+        rows = (_row(event, origin=origin, fired=fired) for event in events)
+        context.print(columns([header, *rows]))
     for entry in entries:
         if not _is_event(entry):
             context.note(_notice(entry))
@@ -103,13 +106,19 @@ def _follow(context: Context, client: Client, query: dict[str, object]) -> None:
                 if context.json:
                     context.print_json(entry)
                 else:
-                    _print_line(context, _row(entry, origin=_shows_origin(context)))
+                    row = _row(entry, origin=_shows_origin(context), fired=_shows_time(context))
+                    _print_line(context, row)
         noted = {str(entry.get("Cursor")) for entry in entries if not _is_event(entry)}
 
 
 def _shows_origin(context: Context) -> bool:
     """Scripts expect four columns, with the payload as the rest of the line."""
     return context.flags.on("detailed") or sys.stdout.isatty()
+
+
+def _shows_time(context: Context) -> bool:
+    """Scripts also count the columns of ``-detailed`` and ``-after``."""
+    return context.flags.on("time") or sys.stdout.isatty()
 
 
 # The feed
@@ -162,7 +171,8 @@ def _print_entry(context: Context, entry: JsonObject) -> None:
     if context.json:
         context.print(json.dumps(entry))
     elif _is_event(entry):
-        _print_line(context, [str(entry.get("Cursor")), *_row(entry, origin=True)])
+        row = _row(entry, origin=True, fired=_shows_time(context))
+        _print_line(context, [str(entry.get("Cursor")), *row])
     else:
         context.note(_notice(entry))
 
@@ -191,10 +201,11 @@ def _print_line(context: Context, cells: list[str]) -> None:
     context.print("  ".join(map(printable, cells)).rstrip())
 
 
-def _row(event: JsonObject, *, origin: bool) -> list[str]:
+def _row(event: JsonObject, *, origin: bool, fired: bool) -> list[str]:
     return [
         str(event.get("LTime", "")),
         str(event.get("ID", "")),
+        *([local_moment(event.get("FiredAt"))] if fired else []),
         *([str(event.get("Origin") or "-")] if origin else []),
         str(event.get("Name", "")),
         _payload(event.get("Payload")),
@@ -216,12 +227,14 @@ COMMAND = Command(
     "events",
     "[options]",
     "Lists the agent's most recent user events, at most 256, oldest first. A payload that is "
-    "not printable text is shown in base64. A terminal and JSON also get each event's origin. "
+    "not printable text is shown in base64. A terminal and JSON also get each event's origin, "
+    "and when it was fired: a terminal in local time, JSON in UTC. "
     "Events that the agent never got are reported on stderr.\n\n"
     "With -follow, new events are printed until interrupted. If the agent restarted or its "
     "buffer overflowed, a line on stderr warns that some may be missing.\n\n"
     "With -after, it reads the agent's event log instead, which outlasts restarts. Each line has "
-    "the cursor, Lamport time, ID, origin, name and payload of an event. In JSON, each line is an "
+    "the cursor, Lamport time, ID, origin, name and payload of an event; on a terminal, the time "
+    "follows the ID. In JSON, each line is an "
     "entry of /v1/event/feed, notices included. At the end, stderr has the cursor to resume from.",
     flags=(
         Flag("name", "Only events of exactly this name.", value="name"),
@@ -233,6 +246,7 @@ COMMAND = Command(
             value="cursor",
         ),
         Flag("detailed", "Show the origin also if the output is not a terminal."),
+        Flag("time", "Show when each event was fired also if the output is not a terminal."),
         *HTTP_FLAGS,
     ),
     examples=(

@@ -205,6 +205,7 @@ SHOWS_THE_TIME = {
     "agent.commands.tls": {"now"},
     "agent.tls.contexts": {"now"},
     "agent.commands.members": {"strftime"},  # timestamps of -watch
+    "agent.commands.support.moments": {"now"},  # whether a timestamp is of today
     "agent.commands.top.frames": {"time"},  # the age of a change
     "agent.commands.top.model": {"now"},  # when an event arrived or the connection was lost
     "agent.agent": {"now"},  # the start time in the overview

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
 
+from agent.commands.support.moments import local_moment
 from tests.agent.commands.fake_agent import Answer, FakeAgent, event, event_index
 
 LIST = "/v1/event/list"
@@ -229,6 +231,27 @@ def test_a_pipe_gets_the_origin_only_on_request(fake: FakeAgent, gossip: Any) ->
     assert (out.split()[-5:], err) == (["1", event(1)["ID"], "deploy", "a", "b"], TOLD)
     assert gossip("events", "-detailed").out.split()[-4:] == ["w", "deploy", "a", "b"]
     assert json.loads(gossip("events", "-format=json").out) == [entry(1)]
+
+
+@pytest.mark.parametrize("flags", [[], ["-follow"], ["-after=oldest"]])
+@pytest.mark.parametrize("shown_by", ["terminal", "flag", None])
+def test_a_terminal_gets_the_local_time_of_firing(fake, gossip, monkeypatch, flags, shown_by):
+    fired = datetime(2020, 2, 3, 4, 5, 6).astimezone(UTC).isoformat()  # 04:05:06 in local time
+    entries = entry(1) | {"FiredAt": fired}, entry(2) | {"FiredAt": None}
+    fake.answer(LIST, Answer.of(list(entries), 5), Answer(403))
+    fake.answer(FEED, page("c-2", *entries), page("c-2"))
+    monkeypatch.setattr("sys.stdout.isatty", lambda: shown_by == "terminal")
+
+    out = gossip("events", *flags, *["-time"] * (shown_by == "flag")).out.split()
+
+    after_ids = [out[out.index(one["ID"]) + 1] for one in entries]
+    assert (after_ids == ["2020-02-03T04:05:06", "-"]) == bool(shown_by)
+
+
+def test_a_moment_of_today_has_no_date():
+    now = datetime.now().astimezone()
+    shown = local_moment(now.astimezone(UTC).isoformat())
+    assert shown == f"{now:%H:%M:%S}" or datetime.now().astimezone().date() != now.date()
 
 
 def test_following_reports_a_notice_once(fake: FakeAgent, gossip: Any, no_sleep: Any) -> None:

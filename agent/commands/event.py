@@ -134,8 +134,6 @@ def _query(flags: ParsedFlags) -> dict[str, object]:
     for key in ("serf", "coalesce"):
         if key in flags.values:
             query[key] = "true" if flags.on(key) else "false"
-    if len(set(_given(flags, "datacenter"))) > 1:
-        raise UsageError(["flag -datacenter: give it once, with one name or with '*' for all"])
     if datacenter := flags.text("datacenter"):
         query["dc"] = datacenter
     return query

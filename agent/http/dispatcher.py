@@ -21,6 +21,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from time import perf_counter
 from typing import TYPE_CHECKING
@@ -38,7 +39,7 @@ from agent.http.cached import answer_cached, is_cached
 from agent.http.endpoint import EVERY_DATACENTER, NOTHING, Forwards
 from agent.http.error_responses import HttpError
 from agent.http.guard import Caller, Guard
-from agent.http.query import blocking, check_repeats, check_scope, parse_parameters, token_of
+from agent.http.query import blocking, check_scope, parse_parameters, repeated_selector, token_of
 from agent.http.reading import JITTER, confirm_read, store_of, with_own_name
 from agent.http.routing import Router, Target
 from agent.model.definitions import DefinitionError
@@ -124,11 +125,12 @@ class Dispatcher:
                 return Answer(403, IN_THE_CLEAR.encode())
             if target.query:
                 call.parameters = parse_parameters(target.query)
-                check_repeats(target.query, call.parameters, route.combines)
                 if caller is not None and call.get("token"):
                     self._warn_about_url_token()
             began = perf_counter()
             try:
+                if name := repeated_selector(target.query, call.parameters, route.combines):
+                    return await self._run_with_repeat(route, call, name)
                 return await self._run(route, call)
             finally:
                 if caller is not None:
@@ -158,6 +160,16 @@ class Dispatcher:
         if not self._warned_about_url_token:
             self._warned_about_url_token = True
             log.warning("a client sends its token in the URL, where logs and proxies keep it")
+
+    async def _run_with_repeat(self, route: Route, call: Call, name: str) -> Answer:
+        """Refuse a write that would ignore a selector's second value. Answer a read as Consul does."""
+        problem = f'"{name}" - Given twice with different values'
+        if route.writes:
+            raise HttpError(400, f"Invalid query parameter: {problem}")
+        log.warning("a read gives a parameter twice, and only the first counts name=%s", name)
+        answer = await self._run(route, call)
+        warning = {"X-Gossip-Warning": f"{problem}; only the first counts"}
+        return replace(answer, headers=answer.headers | warning)
 
     async def _run(self, route: Route, call: Call) -> Answer:
         if call.parameters and not route.writes:

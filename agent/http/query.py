@@ -22,12 +22,12 @@ __all__ = [
     "SELECTORS",
     "Blocking",
     "blocking",
-    "check_repeats",
     "check_scope",
     "consistency",
     "parse_all",
     "parse_parameters",
     "parse_truth",
+    "repeated_selector",
     "token_of",
     "unquote",
 ]
@@ -77,7 +77,7 @@ def unquote(text: str) -> str:
 def parse_parameters(query: str) -> dict[str, str]:
     """Parse a query string. The first value of a repeated parameter wins, as in Consul.
 
-    For `SELECTORS`, see `check_repeats`.
+    For `SELECTORS`, see `repeated_selector`.
 
     Raises:
         HttpError: it cannot be decoded (500 without a text, as Consul answers).
@@ -137,21 +137,14 @@ def parse_all(query: str, name: str) -> list[str]:
     return [unquote(value) for key, _, value in pairs if unquote(key) == name]
 
 
-def check_repeats(query: str, parameters: Mapping[str, str], combined: Collection[str]) -> None:
-    """Reject a second, different value of a selector, unless it is one of `combined`.
-
-    Consul ignores that value, and so acts on something that the client excluded.
-
-    Raises:
-        HttpError: 400.
-    """
+def repeated_selector(query: str, parameters: Mapping[str, str], combined: Collection[str]) -> str:
+    """Return a selector that has a second, different value and is not in `combined`, or ""."""
     if query.count("&") < len(parameters):  # no name occurs twice
-        return
+        return ""
     for name in sorted(SELECTORS.intersection(parameters).difference(combined)):
         if set(parse_all(query, name)) - {parameters[name], ""}:
-            raise HttpError(
-                400, f'Invalid query parameter: "{name}" - Given twice with different values'
-            )
+            return name
+    return ""
 
 
 def parse_truth(text: str, *, empty: bool) -> bool:

@@ -111,6 +111,7 @@ class LogHandler(logging.Handler):
         watched: receives every record, including those below the configured level.
         as_json: write one JSON object per line.
         file: an optional log file, which is written even before `open`.
+        secrets: the texts that are redacted; see `hide`.
     """
 
     def __init__(self, stream: IO[str] | None = None, *, secrets: Iterable[str] = ()) -> None:
@@ -126,7 +127,7 @@ class LogHandler(logging.Handler):
         """Replace the set of secrets to redact."""
         long_enough = {secret for secret in secrets if len(secret) >= MIN_SECRET}
         # Longest first: replacing a secret contained in another would leave the rest visible.
-        self._secrets = tuple(sorted(long_enough, key=len, reverse=True))
+        self.secrets = tuple(sorted(long_enough, key=len, reverse=True))
 
     def set_level(self, level: str) -> None:
         """Set the minimum level to write. Raise `ValueError` if it is unknown."""
@@ -189,7 +190,7 @@ class LogHandler(logging.Handler):
         )
 
     def _without_secrets(self, text: str) -> str:
-        for secret in self._secrets:
+        for secret in self.secrets:
             text = text.replace(secret, HIDDEN)
         return text.encode("utf-8", "replace").decode()
 

@@ -142,4 +142,4 @@ def _end_of(text: str) -> str:
 def _secrets() -> list[str]:
     """Return the secrets that the process's log redacts at the moment."""
     logs = (one for one in logging.getLogger().handlers if isinstance(one, LogHandler))
-    return [secret for one in logs for secret in one._secrets]  # noqa: SLF001 - only read
+    return [secret for one in logs for secret in one.secrets]

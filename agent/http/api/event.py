@@ -11,7 +11,6 @@ from agent.events.rendering import render_event
 from agent.http.access import lists
 from agent.http.answers import to_json
 from agent.http.endpoint import Call, Methods, Reply, Route
-from agent.http.error_responses import HttpError
 from agent.http.query import blocking
 from gossip.consul_events import fired_event
 from gossip.events import EventsMissed, Gap
@@ -40,8 +39,6 @@ async def recent(call: Call) -> Reply:
 
     ``?detailed`` gives the events as entries of the feed, with the latest 32 notices among them.
     """
-    if len(set(call.all("name"))) > 1:
-        raise HttpError(400, "The list has the events of one name, or all: give ?name once")
     query, detailed = blocking(call.parameters), call.has("detailed")
     events, index = await call.agent.events.query(
         call.get("name"), index=query.index, wait=query.wait, notices=detailed
@@ -49,7 +46,8 @@ async def recent(call: Call) -> Reply:
     ends = (events[0].id, events[-1].id, len(events)) if events else None
     headers = {"X-Consul-Index": str(index)}
     if detailed:
-        return Reply(partial(_detailed_json, call), headers)
+        version = call.get("name"), (index, ends), "detailed"
+        return Reply(partial(_detailed_json, call), headers, version=version)
     return Reply(
         lambda: _list_json(call.visible(events), pretty=call.pretty),
         headers,

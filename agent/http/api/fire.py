@@ -59,6 +59,7 @@ def routes() -> tuple[Route, ...]:
             check=prepare_fire,
             waits=lambda call: fire_options(call).wait,
             fans_out=True,
+            combines=(*FILTERS, "dc"),
         ),
     )
 

@@ -11,8 +11,6 @@ import pytest
         ("put", "/v1/kv/a?acquire=x&acquire=y"),
         ("put", "/v1/agent/maintenance?enable=true&enable=false"),
         ("put", "/v1/event/fire/deploy?id=a&id=b"),
-        ("get", "/v1/event/list?name=a&name=b"),
-        ("get", "/v1/agent/services?filter=Port==1&filter=Port==2"),
     ],
 )
 async def test_a_second_value_is_refused(one, method, target):
@@ -23,8 +21,21 @@ async def test_a_second_value_is_refused(one, method, target):
 
 
 @pytest.mark.parametrize(
+    "target", ["/v1/event/list?name=a&name=b", "/v1/agent/services?filter=Port==1&filter=Port==2"]
+)
+async def test_a_read_warns_of_a_second_value(one, target, caplog):
+    answer = await one.get(target)
+
+    assert answer.status == 200
+    assert answer.headers["x-gossip-warning"].endswith("only the first counts")
+    assert "only the first counts" in caplog.text
+
+
+@pytest.mark.parametrize(
     "query",
     ["name=a&name=a", "name=a&name=", "wait=1s&wait=2s", "tag=a&tag=b&node-meta=a&node-meta=b"],
 )
 async def test_a_repeat_that_loses_no_selector_is_accepted(one, query):
-    assert (await one.get(f"/v1/event/list?{query}")).status == 200
+    answer = await one.get(f"/v1/event/list?{query}")
+
+    assert (answer.status, answer.headers.get("x-gossip-warning")) == (200, None)

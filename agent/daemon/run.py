@@ -3,6 +3,9 @@
     SIGINT    leave, unless skip_leave_on_interrupt      SIGTERM   leave if leave_on_terminate
     SIGHUP    read the configuration again               a second SIGINT or SIGTERM: stop at once
 
+A running handler gets some seconds to end after the leave; see `agent.watches.runner`. A second
+signal sends it SIGTERM at once, and a third SIGKILL.
+
 Exit code 0 means that the agent stopped on request. By default a client leaves the pool and a
 server stays a member. Exit code 1 means that the agent gave up, or that its leave did not complete.
 """
@@ -137,7 +140,11 @@ class _Process:
         self._monitor = Monitor(self._agent)
         self._http = HttpServer(self._monitor)
         self._watches = Watches(
-            self._http.ask, self._agent.user_events, config.events_dir, self._agent.readable_events
+            self._http.ask,
+            self._agent.user_events,
+            config.events_dir,
+            self._agent.readable_events,
+            lambda: self._agent.leaving,
         )
         self._monitor.watches = self._watches
         self._agent.answering.append(self._watches.may_answer)
@@ -170,7 +177,7 @@ class _Process:
         finally:
             self._manager.stopping()
             await self._tasks.cancel()
-            await self._watches.close()
+            await self._stop_watches()
             if self._dns is not None:
                 await self._dns.close()
             await self._http.close()
@@ -271,14 +278,31 @@ class _Process:
                     number = await self._signal_or_end()
                     if number is not None and number is not signal.SIGHUP:
                         log.warning("second signal, stopping before the leave completes")
+                        self._watches.hurry()
                         return 1
         except TimeoutError:
             log.warning("the leave timed out seconds=%g", LEAVE_TIMEOUT)
+            self._watches.hurry()
             return 1
         finally:
             leaving.cancel()
             await asyncio.gather(leaving, return_exceptions=True)
         return self._agent.finished.result()
+
+    async def _stop_watches(self) -> None:
+        """Let the handlers end, while they can still use the listeners. Signals hurry them."""
+
+        async def follow_signals() -> None:
+            while True:
+                if await self._signals.get() is not signal.SIGHUP:
+                    log.warning("another signal, ending the handlers now")
+                    self._watches.hurry()
+
+        self._tasks.spawn(follow_signals())
+        try:
+            await self._watches.close()
+        finally:
+            await self._tasks.cancel()
 
     async def _follow_hangups(self) -> None:
         """Reload once for all pending SIGHUPs, without delaying other signals."""

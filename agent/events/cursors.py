@@ -1,7 +1,8 @@
 """Stores how far each watch and event handler has read the event log.
 
 Each has a file ``cursors/IDENTITY-NUMBER``. Its first line is a CRC-32 in eight hex digits, a space,
-and the JSON object that the checksum covers: ``version`` and the fields of `Place`. The line is
+and the JSON object that the checksum covers: ``version`` and the first fields of `Place`. A second
+line of the same form has the others. Release 0.3.0 neither writes nor reads that one. The file is
 overwritten in place without a sync, and whatever a kill leaves behind it is ignored. No older place
 is kept, because going back to one would repeat events.
 """
@@ -17,7 +18,7 @@ import re
 import zlib
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from agent.logs.lines import Value
 from gossip.errors import CursorError
@@ -37,7 +38,10 @@ log = logging.getLogger(__name__)
 
 VERSION = 1
 MAX_LINE = 512
-"""Bytes. A line fits one disk sector, so a kill cannot tear it."""
+"""Bytes. The first line fits one disk sector, so a kill cannot tear it."""
+MAX_FILE = 8192
+MAX_NAMES = 640
+"""Bytes of stored names. With more, none is stored, so that a file never needs a second block."""
 MAX_WAIT = 0.25
 """Seconds that a handler waits for the disk at most."""
 RETRY_INTERVAL = 1.0
@@ -58,6 +62,11 @@ class Place(NamedTuple):
         repeats: how often that run has been repeated.
         delayed_after: events that wait to be coalesced follow this cursor.
         delayed: the number of those events.
+        traits: identify the plan after an edit; see `agent.watches.identity`.
+        names: those of the events that the plan takes; none if they are unknown.
+        marks: identify the events that the handler has had; see `agent.watches.marks`.
+        is_ahead: nothing was waiting when the reader ended, but writes of the log had failed. If
+            the log now ends too early, the handler has lost nothing by that.
     """
 
     after: str
@@ -67,8 +76,13 @@ class Place(NamedTuple):
     repeats: int = 0
     delayed_after: str = ""
     delayed: int = 0
+    traits: tuple[str, ...] = ()
+    names: tuple[str, ...] = ()
+    marks: tuple[tuple[str, int], ...] = ()
+    is_ahead: bool = False
 
 
+_FIRST_LINE = Place._fields[: Place._fields.index("traits")]
 UNKNOWN = Place("")
 """Stands for a file that cannot be used."""
 
@@ -123,6 +137,12 @@ class Cursor:
         if path is not None and self._worker is not None:
             self._worker.submit(partial(path.unlink, missing_ok=True), _report_not_removed)
 
+    def move(self, path: Path | None) -> None:
+        """Give the file another name."""
+        if self._path is not None and path is not None and self._worker is not None:
+            self._worker.submit(partial(_move, self._path, path), _report_not_removed)
+            self._path, self._submitted = path, None
+
     def _cancel_timer(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
@@ -169,13 +189,26 @@ class Cursors:
             for name, place in (await asyncio.to_thread(_read_all, self._folder)).items():
                 self._add(name, place)
 
-    def find(self, identity: str, taken: Collection[Cursor | None]) -> Cursor:
-        """Return the first cursor of an identity that is not taken, or else a new one."""
-        for name, cursor in self._cursors.items():
-            if name.startswith(f"{identity}-") and cursor not in taken:
-                return cursor
-        names = (f"{identity}-{number}" for number in count(1))
-        return self._add(next(name for name in names if name not in self._cursors), None)
+    def find(self, identity: str, taken: Collection[Cursor | None]) -> Cursor | None:
+        """Return the first cursor of an identity that is not taken."""
+        own = (one for name, one in self._cursors.items() if name.startswith(f"{identity}-"))
+        return next((cursor for cursor in own if cursor not in taken), None)
+
+    def others(self, taken: Collection[Cursor | None]) -> list[Cursor]:
+        """Return the cursors that are not taken."""
+        return [cursor for cursor in self._cursors.values() if cursor not in taken]
+
+    def create(self, identity: str) -> Cursor:
+        """Return a new cursor."""
+        return self._add(self._free_name(identity), None)
+
+    def rename(self, cursor: Cursor, identity: str) -> None:
+        """Give a cursor to another identity."""
+        old = next(name for name, one in self._cursors.items() if one is cursor)
+        if not old.startswith(f"{identity}-"):
+            name = self._free_name(identity)
+            self._cursors[name] = self._cursors.pop(old)
+            cursor.move(self._folder and self._folder / name)
 
     def keep(self, wanted: Collection[Cursor | None]) -> None:
         """Delete all other cursors."""
@@ -203,6 +236,10 @@ class Cursors:
         finally:
             worker.end(lambda: None)
 
+    def _free_name(self, identity: str) -> str:
+        names = (f"{identity}-{number}" for number in count(1))
+        return next(name for name in names if name not in self._cursors)
+
     def _add(self, name: str, place: Place | None) -> Cursor:
         if self._folder is not None and self._worker is None:
             self._worker = machine_of().worker("cursors")
@@ -219,24 +256,43 @@ def _report_not_removed(error: OSError | None) -> None:
 
 
 def _encode(place: Place) -> bytes:
-    data = json.dumps({"version": VERSION} | place._asdict()).encode()
-    return b"%08x %b\n" % (zlib.crc32(data), data)
+    if len(json.dumps(place.names)) > MAX_NAMES:
+        place = place._replace(names=())
+    fields = place._asdict()
+    first = {"version": VERSION} | {name: fields.pop(name) for name in _FIRST_LINE}
+    lines = (json.dumps(one).encode() for one in (first, fields))
+    return b"".join(b"%08x %b\n" % (zlib.crc32(data), data) for data in lines)
+
+
+def _fields(line: bytes) -> dict[str, Any]:
+    checksum, _, data = line.partition(b" ")
+    if checksum != b"%08x" % zlib.crc32(data) or not isinstance(fields := json.loads(data), dict):
+        raise ValueError("it is damaged")
+    return fields
 
 
 def _decode(content: bytes) -> Place:
-    """Parse a file, or raise `ValueError`. Unknown keys are ignored."""
-    checksum, _, data = content.partition(b"\n")[0].partition(b" ")
-    if checksum != b"%08x" % zlib.crc32(data) or not isinstance(fields := json.loads(data), dict):
-        raise ValueError("it is damaged")
+    """Parse a file, or raise `ValueError`. Unknown keys and an unusable second line are ignored."""
+    first, second, *_ = *content.split(b"\n", 2), b""
+    fields = _fields(first[:MAX_LINE])
     if fields.get("version") != VERSION:
         raise ValueError("another release wrote it")
-    values = [fields.get(name) for name in Place._fields]
-    for value, example in zip(values, UNKNOWN, strict=True):
+    values: list[Any] = [fields.get(name) for name in _FIRST_LINE]
+    for value, example in zip(values, UNKNOWN, strict=False):
         if type(value) is not type(example) or (isinstance(value, int) and value < 0):
             raise ValueError("it is damaged")
         if isinstance(value, str) and value:
             check_cursor(value)
-    return Place._make(values)
+    try:
+        more = _fields(second)
+        return Place(*values)._replace(
+            traits=tuple(map(str, more["traits"])),
+            names=tuple(map(str, more["names"])),
+            marks=tuple((str(key), int(number)) for key, number in more["marks"]),
+            is_ahead=more["is_ahead"] is True,
+        )
+    except (ValueError, TypeError, KeyError):
+        return Place(*values)
 
 
 # These functions block
@@ -258,7 +314,7 @@ def _read(path: Path) -> Place:
         # A file that cannot be written may be out of date.
         file = os.open(path, os.O_RDWR | os.O_NOFOLLOW)
         try:
-            return _decode(os.pread(file, MAX_LINE, 0))
+            return _decode(os.pread(file, MAX_FILE, 0))
         finally:
             os.close(file)
     except (OSError, ValueError, CursorError) as error:
@@ -283,6 +339,11 @@ def _write(path: Path, line: bytes) -> None:
     except OSError:
         _invalidate(path)
         raise
+
+
+def _move(old: Path, new: Path) -> None:
+    with contextlib.suppress(FileNotFoundError):  # it was never written
+        old.rename(new)
 
 
 def _invalidate(path: Path) -> None:

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from agent.monitoring.feed import Feed
     from agent.monitoring.member_texts import MemberTexts
     from agent.monitoring.survey import Survey
+    from agent.watches.holdup import Holdup
     from agent.watches.watcher import Watches
 
 __all__ = ["Monitor"]
@@ -37,7 +38,7 @@ class Monitor:
     def __init__(self, agent: Agent) -> None:
         self.agent = agent
         self._tasks = Tasks(log)
-        self.metrics = Measurements(self._tasks)
+        self.metrics = Measurements(self._tasks, lambda: self.watches)
         self.member_texts: dict[tuple[str, bool], MemberTexts] = {}
         self.connections: dict[str, Callable[[], Mapping[str, int]]] = {}
         self.http_port = agent.config.ports.http
@@ -48,6 +49,10 @@ class Monitor:
     def dns_port(self) -> int:
         """The port at which DNS is served, or -1."""
         return self.dns_addresses[0][1] if self.dns_addresses else -1
+
+    def holdups(self) -> list[Holdup]:
+        """Return the handlers that have held up their events for too long, the worst first."""
+        return [one for one in self.watches.holdups() if one.is_reported] if self.watches else []
 
     @cached_property
     def survey(self) -> Survey:
@@ -61,7 +66,7 @@ class Monitor:
         """What the streams of a pool share, by the pool's name."""
         from agent.monitoring.feed import Feed  # noqa: PLC0415 - at first use
 
-        return {pool.name: Feed(self.agent, pool) for pool in self.agent.pools}
+        return {pool.name: Feed(self.agent, pool, self.holdups) for pool in self.agent.pools}
 
     async def close(self) -> None:
         """Stop the background work of surveys and metrics. Idempotent."""

@@ -1,4 +1,4 @@
-"""Words the problems beyond a pool's members: leader, disk, datacenters and critical checks."""
+"""Words the problems beyond a pool's members: leader, disk, datacenters, checks and handlers."""
 
 from __future__ import annotations
 
@@ -10,18 +10,19 @@ from agent.acl.rights import Need
 from agent.acl.rules import Policy
 from agent.model.entries import Status, folded
 from agent.monitoring.critical import is_maintenance, subject_of
-from agent.pools.phrases import counted, shorten, some_names
+from agent.pools.phrases import counted, roughly, shorten, some_names
 from gossip.stories import listing
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from agent.agent import Agent
     from agent.model.entries import CheckEntry
     from agent.monitoring.critical import Critical
     from agent.monitoring.survey import Report
     from agent.pools.pool import Pool
+    from agent.watches.holdup import Holdup
 
 __all__ = ["MAX_NAMED", "Finding", "Outages", "check_story"]
 
@@ -30,6 +31,7 @@ MAX_NAMED = 10
 MAX_QUOTED = 120
 """Characters of a check's output in a sentence."""
 _ALL_SERVICES = Need("service", Policy.READ, tree=True)
+_ALL_EVENTS = Need("event", Policy.READ, tree=True)
 _DATACENTERS = {
     "lost": (
         ("is lost", "are lost"),
@@ -67,7 +69,8 @@ class Finding(NamedTuple):
 class Outages:
     """The findings of one report. `pool` is the one whose failed members are reported already."""
 
-    def __init__(self, agent: Agent, pool: Pool, report: Report) -> None:
+    def __init__(self, agent: Agent, pool: Pool, report: Report, holdups: Sequence[Holdup]) -> None:
+        self._holdups = holdups
         self._agent, self._pool, self._report = agent, pool, report
         self._own = agent.config.datacenter
         self._is_leaderless = report.is_leaderless or agent.lacks_leader()
@@ -94,7 +97,7 @@ class Outages:
 
     def lesser(self) -> list[Finding]:
         """Return the findings that rank just below a failed member."""
-        return [*self._critical(), *self._unknown()]
+        return [*self._critical(), *self._handlers(), *self._unknown()]
 
     def deliberate(self) -> list[Finding]:
         """Return the finding about maintenance mode, which ranks last."""
@@ -187,6 +190,23 @@ class Outages:
         reason += check_story(listed[0]) if listed else ""
         step = f"Look at {subjects[0]} on {listed[0].node}." if listed else ""
         yield Finding("critical", headline, reason, step, named)
+
+    def _handlers(self) -> Iterator[Finding]:
+        if not self._holdups:
+            return
+        first, node, rights = self._holdups[0], self._agent.config.node_name, self._report.rights
+        may_name = rights is None or rights.grants(_ALL_EVENTS)
+        names = [shorten(one.name, MAX_QUOTED) for one in self._holdups if may_name]
+        count, named = len(self._holdups), some_names(names, MAX_NAMED) if names else ""
+        headline = f"{count} handlers on {node} hold up events"
+        if count == 1:
+            headline, named = f"A handler on {node} holds up events{named and ': '}{named}", ""
+        reason = f"They are {named}. " if named else ""
+        reason += (
+            f"The oldest event has waited {roughly(first.age)} for its handler: {first.cause}."
+        )
+        step = f"Read the log of {node}. Repair or end the handler, or give it a timeout."
+        yield Finding("handler", headline, reason, step, named)
 
     def _unknown(self) -> Iterator[Finding]:
         report, step = self._report, "Check that the servers run, and that their port is open."

@@ -17,11 +17,12 @@ from gossip.swim.evidence import Path, State, Tcp
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from agent.agent import Agent
     from agent.monitoring.survey import Report
     from agent.pools.pool import Pool
+    from agent.watches.holdup import Holdup
     from gossip.aio import Cluster
     from gossip.swim.evidence import Change
 
@@ -52,7 +53,9 @@ def round_trip(cluster: Cluster, name: str) -> float | None:
 class Overview:
     """A pool at one moment. Members that `shows` hides are neither named nor counted."""
 
-    def __init__(self, agent: Agent, pool: Pool, shows: Shows, report: Report) -> None:
+    def __init__(
+        self, agent: Agent, pool: Pool, shows: Shows, report: Report, holdups: Sequence[Holdup]
+    ) -> None:
         self._agent, self._pool, self._shows = agent, pool, shows
         self._cluster = pool.cluster
         self._own = pool.cluster.config.name
@@ -61,7 +64,7 @@ class Overview:
         self._size = len(self._last) - self._counts[State.LEFT]
         comparison = pool.agreement.current
         self._agreement = comparison.render(shows) if comparison else None
-        self._outages = Outages(agent, pool, report)
+        self._outages = Outages(agent, pool, report, holdups)
         self._datacenters = report.federation.datacenters
         flapping = pool.history.flapping()
         self._flaps = {name: flapping[name] for name in sorted(filter(shows, flapping))}

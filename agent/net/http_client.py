@@ -18,7 +18,7 @@ from agent.net.dial import ClientTls
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+    from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 
     from agent.net.dial import Dialer
 
@@ -90,8 +90,12 @@ class Response:
 
 
 @asynccontextmanager
-async def send(dialer: Dialer, request: Request) -> AsyncGenerator[Response]:
+async def send(
+    dialer: Dialer, request: Request, before: Callable[[], Awaitable[None]] | None = None
+) -> AsyncGenerator[Response]:
     """Send a request and yield the response once its headers are read.
+
+    `before` is awaited once the connection stands, before any of the request is sent.
 
     Raises:
         DialError: the connection failed.
@@ -103,6 +107,8 @@ async def send(dialer: Dialer, request: Request) -> AsyncGenerator[Response]:
         url.hostname or "", url.port or (443 if secure else 80), request.tls if secure else None
     )
     try:
+        if before is not None:
+            await before()
         writer.write(_head(request) + request.body)
         try:
             status, reason, fields = await _answer(reader)

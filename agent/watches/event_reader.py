@@ -1,36 +1,45 @@
 """Reads user events from the log for one watch or event handler, and records its runs.
 
-A run's range is saved before the handler starts. A range that is still open at the next start was
-interrupted. It is not repeated, because the handler may have restarted the machine itself: its
-events count as missed. Only an idempotent watch gets them again.
+A run's range is saved just before the handler gets its input. A range that is still open at the
+next start was interrupted. It is not repeated, because the handler may have restarted the machine
+itself: its events count as missed. Only an idempotent watch gets them again.
+
+The events of a handler that did not start are put back, and are taken again after a pause.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
-from hashlib import blake2b
-from typing import TYPE_CHECKING, NamedTuple
+from functools import partial
+from typing import TYPE_CHECKING, TypeAlias
 
 from agent.events.cursors import Place
 from agent.logs.lines import Value
-from agent.model.event_filters import USER
-from agent.model.watches import EVENT, POOL, HttpHandler, ScriptHandler
-from agent.watches.outcomes import FAILED, RECEIVED, RUNNING, Outcomes
+from agent.model.watches import POOL
+from agent.watches.arrivals import Arrivals
+from agent.watches.identity import describe, names_of, traits_of
+from agent.watches.marks import is_marked, marked, unmarked_count
+from agent.watches.outcomes import FAILED, RECEIVED, RUNNING, Outcomes, failure
+from agent.watches.script import NotStartedError
+from agent.watches.selection import Selection
 from gossip.consul_events import fired_event
-from gossip.events import EventsMissed, UserEvent
+from gossip.events import EventsMissed, Gap, UserEvent
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator, Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
     from agent.events.cursors import Cursor
-    from agent.model.watches import Plan
-    from gossip.api.event_feed import EventFeed
-    from gossip.consul_events import FiredEvent
+    from agent.watches.marks import Marks
+    from agent.watches.runner import Runner
+    from agent.watches.selection import Taken
+    from gossip.aio import Cluster
     from gossip.wire.receipt import Receipt
 
-__all__ = ["EventReader", "Taken", "identity_of", "warn_missed"]
+    Begin: TypeAlias = Callable[[], Awaitable[None]]
+    """Must be awaited just before a handler gets its input."""
+
+__all__ = ["EventReader", "warn_missed"]
 
 log = logging.getLogger(__name__)
 
@@ -44,65 +53,83 @@ PAGE = 256
 """Entries that are read before other tasks get a turn."""
 
 
-class Taken(NamedTuple):
-    """An event for a handler. `position` counts the log's entries up to and including it."""
-
-    position: int
-    event: FiredEvent
-    logged: UserEvent
-
-
 class EventReader:
-    """The events of one plan. Use it in a ``with`` block.
+    """The events of one runner's plan, until `close`.
 
     A new reader starts at position `first`. One with a saved place resumes there.
 
     Attributes:
-        wake: set when the log has new entries.
+        wake: set when the log has new entries, and after an edit.
         missed: the losses since the last run. A loss of unknown size counts as 1.
         again: the events of an interrupted run that must be repeated, or None.
         delayed: events that were taken and wait for a later run, oldest first. The caller keeps
             this up to date, and finds them here again after a restart.
     """
 
-    def __init__(self, feed: EventFeed, cursor: Cursor, plan: Plan, first: int) -> None:
-        self._feed = feed
+    def __init__(self, cluster: Cluster, cursor: Cursor, runner: Runner, first: int) -> None:
+        self._cluster, self._feed = cluster, cluster.feed
         self._cursor = cursor
-        self._plan = plan
-        self._name = dict(plan.query).get("name", "")
+        self._runner = runner
+        self._selection = Selection(self._feed, names_of(runner.plan))
+        self._traits = traits_of(runner.plan)
         self._position = first
         self._repeats = 0
-        self.wake = asyncio.Event()
+        self._begun: Place | None = (
+            None  # while a handler has its input; `missed` is what it was told
+        )
+        self._is_attempting = False
+        self._marks: Marks = cursor.place.marks if cursor.place else ()
+        self._had = dict(self._marks)  # before this start
+        self._harmless_gap = -1
+        self.wake = Arrivals(lambda: self.end)
         self.missed = 0
         self.again: list[Taken] | None = None
         self.delayed: list[Taken] = []
         self._outcomes = Outcomes(first)
-        self._closed_at: int | None = None
+        self._last: int | None = None  # see `limit`
+        self._is_closed = False
         if cursor.place is not None:
             self._resume(cursor.place)
             self._resume_outcomes()
         if self.again is None:
             cursor.save(self._place(), 0.0)
-
-    def __enter__(self) -> EventReader:  # noqa: PYI034 - it has no subclasses
         self._feed.listeners.add(self.wake)
-        return self
+        runner.on_edit.append(self._follow_edit)
 
-    def __exit__(self, *_exception: object) -> None:
+    def limit(self) -> None:
+        """Note that the entries from now on are not for this handler."""
+        if self._last is None:
+            self._last = self.end
+
+    def close(self) -> None:
+        """End after the last run. Without a stored cursor, what is unfinished is missed."""
         self._feed.listeners.discard(self.wake)
-        self._closed_at = self.end
-        if self._cursor.is_deleted and (place := self._cursor.place):
-            waiting = sum(1 for _ in self._between(place.after, self.end))
-            lost = place.running + place.delayed + waiting
-            warn_missed(self._plan, lost, "stopped before the handler had dealt with them")
+        self._is_closed = True
+        self.limit()
+        if (place := self._cursor.place) is None:
+            return
+        if self._cursor.is_deleted:
+            lost = place.running + place.delayed + len(self._waiting())
+            self._lose(lost, "stopped before the handler had dealt with them")
+        elif "event_log_errors" in self._cluster.stats() and not self._waiting():
+            self._cursor.save(place._replace(is_ahead=True), 0.0)
 
     @property
     def end(self) -> int:
         """The position of the newest entry."""
         return self._feed.position(self._feed.end) or 0
 
-    async def take(self, until: int) -> Taken | None:
-        """Return the plan's next event up to a position, and count the losses on the way."""
+    @property
+    def waiting_since(self) -> float | None:
+        """The loop's time at which the oldest event arrived that has not been taken, if any."""
+        waiting = self.again or self._waiting()
+        return self.wake.time_of(waiting[0].position) if waiting else None
+
+    async def take(self, until: int, *, past_losses: bool = True) -> Taken | None:
+        """Return the plan's next event up to a position, and count the losses on the way.
+
+        The events of one run must have no loss between them, because they may be put back.
+        """
         feed = self._feed
         while self._position < until:
             if self._position % PAGE == PAGE - 1:
@@ -110,18 +137,19 @@ class EventReader:
             (entry,) = feed.read(feed.cursor(self._position), 1)
             if isinstance(entry, UserEvent):
                 self._position += 1
-                if taken := self._wanted(self._position, entry):
-                    if self._coalesces(entry):
-                        self._outcomes.delay(taken.event.name, taken.position)
-                    return taken
-                continue
+                if not (taken := self._selection.wanted(self._position, entry)):
+                    continue
+                if self._had and is_marked(self._had, entry):
+                    self._outcomes.forget(self._position)
+                    continue
+                if self._coalesces(entry):
+                    self._outcomes.delay(taken.event.name, taken.position)
+                    self._marks = marked(self._marks, [entry])  # it may never get a run
+                return taken
+            if not past_losses:
+                break
             self._position = feed.position(entry.cursor or "") or 0
-            if isinstance(entry, EventsMissed):
-                self._lose(entry.count, "this agent never got them")
-            elif entry.missed:
-                self._lose(entry.missed, "they expired before the handler got them")
-            else:
-                self._lose(1, "the log was damaged; the true count is unknown")
+            self._count_loss(entry)
         return None
 
     def put_back(self) -> None:
@@ -131,48 +159,108 @@ class EventReader:
     def rest(self) -> None:
         """Save the progress, when each taken event is handled, delayed or not for this handler."""
         self._outcomes.settled = self._position
+        self.again = None
         self._cursor.save(self._place(), SKIP_DELAY)
+        if not self.delayed:
+            self.wake.forget(self._position)
 
     def outcome_of(self, logged: UserEvent) -> Receipt:
         """Return how this handler fared with an event of the log."""
-        position = self._feed.position(logged.cursor or "") or 0
-        taken, closed_at = self._wanted(position, logged), self._closed_at
-        if taken is None or (closed_at is not None and position > closed_at):
+        position, name = self._feed.position(logged.cursor or "") or 0, fired_event(logged).name
+        is_late = self._last is not None and position > self._last
+        if is_late or not self._selection.was_wanted(position, name):
             return RECEIVED
-        found = self._outcomes.of(
-            position, taken.event.name, is_coalescable=self._coalesces(logged)
-        )
-        return FAILED if found == RUNNING and closed_at is not None else found
+        found = self._outcomes.of(position, name, is_coalescable=self._coalesces(logged))
+        return FAILED if found == RUNNING and self._is_closed else found
+
+    # Runs
 
     async def run(
-        self, events: Sequence[Taken], handle: Callable[[int], Awaitable[Receipt]]
+        self, events: Sequence[Taken], handle: Callable[[int, Begin], Awaitable[Receipt]]
     ) -> None:
-        """Run the handler for some events. Every run passes here, with its range and outcome.
+        """Make one attempt to run the handler for some events, and record its range and outcome.
 
-        `handle` gets the number of losses, and returns the handler's outcome.
+        `handle` gets the number of losses, and returns the handler's outcome. If the handler does
+        not start, this returns after a pause, and the caller takes the events again.
         """
-        cursor, missed, before = self._cursor, self.missed, self._cursor.place
-        after = events[0].position - 1 if events else self._position
-        begun = self._place()._replace(
-            missed=missed if self._plan.idempotent else 0,
-            running_after=self._feed.cursor(after),
-            running=len(events),
-            repeats=self._repeats,
-        )
+        runner, missed, marks = self._runner, self.missed, self._marks
+        since = self.wake.time_of(events[0].position if events else self.end + 1)
+        if events or not runner.holdup.age:
+            runner.holdup.hold(since)
+        self.again, self._is_attempting = None, True
         try:
-            await cursor.save_now(begun)
+            outcome = await runner.run(
+                partial(handle, missed, partial(self._begin, events, missed))
+            )
+        except NotStartedError as error:
+            self._begun, self._marks, self._is_attempting = None, marks, False
+            await self._retry(events, error)
+            return
         except asyncio.CancelledError:
-            if cursor.place is begun and before is not None:  # the handler has not started
-                cursor.save(before, 0.0)
+            if self._begun is None:
+                self._put_back(events)
             raise
-        outcome = await handle(missed)
-        log.debug("run ended after=%d events=%d outcome=%s", after, len(events), outcome.state)
+        self._is_attempting = False
+        if outcome is not None:
+            self._finish(events, outcome, missed)
+        elif self._begun is None:
+            self._put_back(events)
+        elif runner.is_stopping:
+            await asyncio.Event().wait()  # until cancelled; the range stays open for the next start
+        elif runner.plan.idempotent and self._repeats < MAX_REPEATS:
+            self._begun, self._marks, self._repeats = None, marks, self._repeats + 1
+            self._put_back(events)
+        else:
+            self._lose(len(events), "the handler was interrupted")
+            self._finish(events, failure("interrupted by a stop or reload"), missed)
+
+    async def _begin(self, events: Sequence[Taken], missed: int) -> None:
+        after = self._feed.cursor(events[0].position - 1 if events else self._position)
+        marks, told = self._marks, 0 if self._runner.plan.idempotent else missed
+        self._begun = Place("", told, after, len(events), self._repeats)
+        if not self._runner.plan.idempotent:
+            self._marks = marked(marks, (taken.logged for taken in events))
+        try:
+            await self._cursor.save_now(self._place())
+        except asyncio.CancelledError:
+            self._begun, self._marks = None, marks
+            raise
+
+    def _finish(self, events: Sequence[Taken], outcome: Receipt, missed: int) -> None:
+        log.debug(
+            "run ended at=%d events=%d outcome=%s", self._position, len(events), outcome.state
+        )
         self._note_outcome(events, outcome)
-        self.missed, self.again, self._repeats = 0, None, 0
-        cursor.save(self._place(), END_DELAY)
+        self._marks = marked(self._marks, (taken.logged for taken in events))
+        self.missed, self._repeats, self._begun = self.missed - missed, 0, None
+        self._cursor.save(self._place(), END_DELAY)
+
+    async def _retry(self, events: Sequence[Taken], error: NotStartedError) -> None:
+        """Give up the events that have expired. Put the others back, and pause."""
+        now, retention = asyncio.get_running_loop().time(), self._cluster.config.event_retention
+        left = [self.wake.time_of(taken.position) + retention - now for taken in events]
+        expired = sum(seconds <= 0 for seconds in left)
+        self._lose(expired, "they expired while the handler could not be started or reached")
+        self._marks = marked(self._marks, (taken.logged for taken in events[:expired]))
+        self._put_back(events[expired:])
+        self._note_outcome(events[:expired], failure(f"never started: {error.reason}"))
+        if expired < len(events):
+            await self._runner.pause(left[expired])
+        elif self._runner.plan.idempotent and self.missed:  # it runs for a loss alone
+            await self._runner.pause()
+
+    def _put_back(self, events: Sequence[Taken]) -> None:
+        """Let the events of a run be taken again, and save that they have had no run."""
+        if events and not self._coalesces(events[0].logged):
+            self._position = events[0].position - 1
+        else:
+            self.delayed[:0] = filter(self._is_wanted, events)
+        self._drop_unwanted(events)
+        self.again = None
+        self._cursor.save(self._place(), 0.0)
 
     def _coalesces(self, logged: UserEvent) -> bool:
-        return logged.coalesce and self._plan.kind == POOL
+        return logged.coalesce and self._runner.plan.kind == POOL
 
     def _note_outcome(self, events: Sequence[Taken], outcome: Receipt) -> None:
         outcomes, names = self._outcomes, [taken.event.name for taken in events]
@@ -183,95 +271,107 @@ class EventReader:
         elif events:
             outcomes.add(events[0].position, events[-1].position, names, outcome)
 
-    def _resume_outcomes(self) -> None:
-        outcomes = self._outcomes
-        outcomes.forgotten = self._position
-        outcomes.settled = self.again[0].position - 1 if self.again else self._position
-        for taken in self.delayed:
-            outcomes.delay(taken.event.name, taken.position)
+    # Edits
+
+    def _follow_edit(self) -> None:
+        if self.again is not None:
+            self._put_back(self.again)
+        self._traits = traits_of(self._runner.plan)
+        self._select(names_of(self._runner.plan), self.end)
+        if not self._is_attempting:  # else the place has passed events that may be put back
+            self._cursor.save(self._place(), 0.0)
+        self.wake.set()
+
+    def _select(self, names: tuple[str, ...], until: int) -> None:
+        """Change the filter after a position, and count the waiting events that it excludes."""
+        if names != self._selection.names:
+            waiting = [*self.delayed, *self._waiting(until)]
+            self._selection.change(names, until)
+            self.delayed[:] = filter(self._is_wanted, self.delayed)
+            self._drop_unwanted(waiting)
+
+    def _is_wanted(self, taken: Taken) -> bool:
+        return self._selection.wanted(taken.position, taken.logged) is not None
+
+    def _drop_unwanted(self, waiting: Sequence[Taken]) -> None:
+        events = [taken for taken in waiting if not self._is_wanted(taken)]
+        self._lose(len(events), "its edited filter excludes them")
+        for taken in events:
+            self._outcomes.forget(taken.position, taken.event.name)
+
+    # The place
 
     def _place(self) -> Place:
-        cursor, delayed = self._feed.cursor, self.delayed
-        delayed_after = cursor(delayed[0].position - 1) if delayed else ""
-        return Place(
-            cursor(self._position), self.missed, delayed_after=delayed_after, delayed=len(delayed)
+        cursor, delayed, begun = self._feed.cursor, self.delayed, self._begun or Place("")
+        return begun._replace(
+            after=cursor(self._position),
+            missed=self.missed - begun.missed,  # the run has been told of those
+            delayed_after=cursor(delayed[0].position - 1) if delayed else "",
+            delayed=len(delayed),
+            traits=self._traits,
+            names=self._selection.names,
+            marks=self._marks,
         )
 
     def _resume(self, place: Place) -> None:
         feed = self._feed
-        self.missed = place.missed
+        self.missed, start = place.missed, feed.position(feed.start) or 0
+        self._harmless_gap = start if place.is_ahead else -1
         position = feed.position(place.after) if place.after else None
         if position is None:  # the older entries may have been handled
-            self._position = feed.position(feed.start) or 0
+            self._position = start
             known = place.running + place.delayed
-            self._lose(known or 1, "its place in the log is lost; the true count is unknown")
+            reason = "its place in the log is lost; the true count is unknown"
+            self._lose(known or int(not place.is_ahead), reason)
             return
-        self._position = position
+        names, self._position = self._selection.names, position
+        self._selection = Selection(feed, place.names or names)
         if place.delayed_after:
-            found = self._between(place.delayed_after, position)
+            found = self._selection.between(place.delayed_after, position)
             self.delayed = [taken for taken in found if taken.logged.coalesce]
             self._lose(place.delayed - len(self.delayed), "they expired while the agent was down")
+        self._select(names, start)
         if not (place.running_after and (place.running or place.missed)):
             return
-        if self._plan.idempotent and place.repeats < MAX_REPEATS:
+        if self._runner.plan.idempotent and place.repeats < MAX_REPEATS:
             self._repeats = place.repeats + 1
-            self.again = list(self._between(place.running_after, position))
+            self.again = list(self._selection.between(place.running_after, position))
             self._lose(place.running - len(self.again), "they expired while the agent was down")
         else:
-            self.missed = 0  # the interrupted run was told
+            self.missed -= place.missed if place.repeats else 0  # the interrupted run was told
             self._lose(place.running, "the handler was interrupted")
 
-    def _between(self, after: str, until: int) -> Iterator[Taken]:
-        """Yield the plan's events that the log still has, from a cursor to a position."""
-        start = self._feed.position(after)
-        for entry in self._feed.read(after, until - start) if start is not None else ():
-            position = self._feed.position(entry.cursor or "") or 0
-            if isinstance(entry, UserEvent) and position <= until:
-                yield from filter(None, [self._wanted(position, entry)])
+    def _resume_outcomes(self) -> None:
+        outcomes = self._outcomes
+        outcomes.forget(self._position)
+        outcomes.settled = self.again[0].position - 1 if self.again else self._position
+        for taken in self.delayed:
+            outcomes.delay(taken.event.name, taken.position)
 
-    def _wanted(self, position: int, logged: UserEvent) -> Taken | None:
-        event = fired_event(logged)
-        if self._plan.kind == POOL:
-            is_wanted = any(one.takes(USER, event.name) for one in self._plan.filters)
-        else:
-            is_wanted = self._name in {"", event.name}
-        return Taken(position, event, logged) if is_wanted else None
+    # The log
+
+    def _waiting(self, until: int | None = None) -> list[Taken]:
+        """Return the plan's events that have not been taken."""
+        until = next(one for one in (until, self._last, self.end) if one is not None)
+        found = self._selection.between(self._feed.cursor(self._position), until)
+        return [taken for taken in found if not is_marked(self._had, taken.logged)]
+
+    def _count_loss(self, entry: EventsMissed | Gap) -> None:
+        if isinstance(entry, EventsMissed):
+            self._lose(unmarked_count(self._had, entry), "this agent never got them")
+        elif entry.missed:
+            self._lose(entry.missed, "they expired before the handler got them")
+        elif self._position != self._harmless_gap:
+            self._lose(1, "the log was damaged; the true count is unknown")
 
     def _lose(self, count: int, reason: str) -> None:
         self.missed += max(count, 0)
-        warn_missed(self._plan, count, reason)
+        warn_missed(describe(self._runner.plan), count, reason)
 
 
-def identity_of(plan: Plan) -> str | None:
-    """Return the hash that names a plan's cursor, or None if the plan takes no user events.
-
-    It is part of the stored format. The token is left out, so that a new one keeps the place.
-    """
-    if plan.kind != EVENT and not any(one.kind in {USER, "*"} for one in plan.filters):
-        return None
-    parts: list[object] = [plan.kind, dict(plan.query).get("name", "")]
-    parts.append([(one.kind, one.name) for one in plan.filters])
-    if isinstance(plan.handler, ScriptHandler):
-        parts.append(plan.handler.args)
-    elif isinstance(plan.handler, HttpHandler):
-        parts += (plan.handler.method, plan.handler.url, sorted(plan.handler.headers))
-    return blake2b(json.dumps(parts).encode(), digest_size=12).hexdigest()
-
-
-def warn_missed(plan: Plan, count: int, reason: str) -> None:
-    """Warn that a plan has missed events, if it has."""
+def warn_missed(watch: str, count: int, reason: str) -> None:
+    """Warn that the described plan has missed events, if it has."""
     if count > 0:
-        watch = Value(_describe(plan))
-        log.warning("watch missed events count=%d watch=%s reason=%s", count, watch, Value(reason))
-
-
-def _describe(plan: Plan) -> str:
-    """Name a plan by its filter and program. Arguments and URLs may hold secrets."""
-    if plan.kind == POOL:
-        names = (f"{one.kind}:{one.name}" if one.name else one.kind for one in plan.filters)
-        return f"event handler for {','.join(names)}"
-    name = dict(plan.query).get("name")
-    events = f"event {name}" if name else "all events"
-    if isinstance(plan.handler, ScriptHandler):
-        return f"{events} to {plan.handler.args[0]}"
-    return f"{events} by HTTP" if isinstance(plan.handler, HttpHandler) else events
+        log.warning(
+            "watch missed events count=%d watch=%s reason=%s", count, Value(watch), Value(reason)
+        )

@@ -10,11 +10,14 @@ from typing import TYPE_CHECKING, TypeAlias
 from agent.events.recent import RING_SIZE, event_index
 from agent.events.rendering import render_event
 from agent.watches.progress import News
+from agent.watches.serf_handlers import event_variables
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from agent.watches.event_reader import EventReader, Taken
+    from agent.watches.event_reader import Begin, EventReader
+    from agent.watches.runner import Runner
+    from agent.watches.selection import Taken
     from gossip.wire.receipt import Receipt
 
     Shows: TypeAlias = Callable[[str], bool]
@@ -32,24 +35,30 @@ BURST = 20
 
 
 async def watch_events(
+    runner: Runner,
     reader: EventReader,
     rights: Callable[[], Awaitable[Shows]],
-    handle: Callable[[News], Awaitable[Receipt]],
-    *,
-    idempotent: bool,
+    handle: Callable[[News, Begin], Awaitable[Receipt]],
 ) -> None:
-    """Run `handle` at once, and then for new events, until cancelled.
+    """Run `handle` at once, after each edit and for new events, until cancelled.
 
     `rights` is asked before each run, because the token may have changed.
     """
-    index, is_first = event_index(()), True
+    index, tried = event_index(()), None
     clock, next_at = asyncio.get_running_loop().time, -math.inf
 
-    async def run(missed: int) -> Receipt:
-        return await handle(News(index, None, b"[%b]\n" % b",".join(parts), missed))
+    async def run(missed: int, begin: Begin) -> Receipt:
+        data, variables = (
+            b"[%b]\n" % b",".join(parts),
+            event_variables(events[-1] if events else None),
+        )
+        return await handle(News(index, None, data, missed, variables), begin)
 
     while True:
+        plan = runner.plan
         shows = await rights()
+        if plan is not runner.plan:
+            continue
         reader.wake.clear()
         if reader.again is None:
             events, parts = await _next_run(reader, shows)
@@ -58,8 +67,8 @@ async def watch_events(
             parts = [_json(taken) for taken in events]
         if events:
             index = event_index([events[-1].event])
-        if events or is_first or (idempotent and reader.missed):
-            is_first = False
+        if events or plan is not tried or (plan.idempotent and reader.missed):
+            tried = plan
             next_at = max(next_at, clock() - BURST * RUN_INTERVAL) + RUN_INTERVAL
             await reader.run(events, run)
             if len(events) == MAX_EVENTS:  # more are waiting
@@ -67,6 +76,7 @@ async def watch_events(
             await asyncio.sleep(next_at - clock())
         else:
             reader.rest()
+            runner.rest()
             await reader.wake.wait()
 
 
@@ -75,7 +85,7 @@ async def _next_run(reader: EventReader, shows: Shows) -> tuple[list[Taken], lis
     events: list[Taken] = []
     parts: list[bytes] = []
     size, end = len(b"[\n"), reader.end
-    while len(events) < MAX_EVENTS and (taken := await reader.take(end)):
+    while len(events) < MAX_EVENTS and (taken := await reader.take(end, past_losses=not events)):
         if shows(taken.event.name):
             part = _json(taken)
             size += len(part) + 1

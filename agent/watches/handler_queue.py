@@ -3,6 +3,8 @@
 User events stay in the log until their turn. Only member changes and the ends of bursts are queued,
 each with the position that the log had at that moment. A busy handler therefore gets the same runs,
 in the same order, as a fast one. After a restart, all coalescable events that wait are one burst.
+
+A member change whose handler does not start is tried again, like a user event and for as long.
 """
 
 from __future__ import annotations
@@ -10,17 +12,19 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from agent.watches.event_reader import warn_missed
-from agent.watches.serf_handlers import user_event
+from agent.watches.script import NotStartedError
+from agent.watches.serf_handlers import event_variables, user_event
 from gossip.serf.coalesce import MAX_USER_EVENTS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from agent.model.watches import Plan
-    from agent.watches.event_reader import EventReader, Taken
+    from agent.watches.event_reader import Begin, EventReader
+    from agent.watches.runner import Runner
+    from agent.watches.selection import Taken
     from agent.watches.serf_handlers import Invocation
     from gossip.wire.receipt import Receipt
 
@@ -31,29 +35,50 @@ QUEUE = 4096
 oldest burst joins the next."""
 
 
+class _Change(NamedTuple):
+    position: int
+    arrived_at: float
+    call: Invocation
+
+
 class HandlerQueue:
-    """What waits for one handler. `reader` is None if the plan takes no user events."""
+    """What waits for one handler. `reader` is None if the plan takes no user events.
+
+    `retention` is the age in seconds at which a change is given up if the handler does not start.
+    """
 
     def __init__(
         self,
-        plan: Plan,
+        runner: Runner,
         reader: EventReader | None,
         handle: Callable[[Invocation], Awaitable[Receipt]],
+        retention: float,
     ) -> None:
-        self._plan = plan
+        self._runner = runner
         self._reader = reader
         self._handle = handle
+        self._retention = retention
+        self._clock = asyncio.get_running_loop().time
         self._wake = reader.wake if reader else asyncio.Event()
-        self._changes: deque[tuple[int, Invocation]] = deque(maxlen=QUEUE)
+        self._changes: deque[_Change] = deque(maxlen=QUEUE)
         self._bursts: deque[int] = deque(maxlen=QUEUE)
         self._dropped = 0
         self.end_burst()
 
-    def put(self, change: Invocation) -> None:
-        """Queue a member change."""
-        self._dropped += len(self._changes) == QUEUE
-        self._changes.append((self._reader.end if self._reader else 0, change))
-        self._wake.set()
+    def put(self, call: Invocation) -> None:
+        """Queue a member change, if the plan takes it."""
+        if self._wants(call):
+            self._dropped += len(self._changes) == QUEUE
+            self._changes.append(
+                _Change(self._reader.end if self._reader else 0, self._clock(), call)
+            )
+            self._wake.set()
+
+    def close(self) -> None:
+        """Report the member changes that will get no run."""
+        self._warn(
+            self._dropped + len(self._changes), "stopped before these member events had a run"
+        )
 
     def end_burst(self) -> None:
         """Let the coalescable events that the log has now be handled."""
@@ -70,20 +95,39 @@ class HandlerQueue:
                 _coalesce(reader.delayed, taken)
         while True:
             self._wake.clear()
-            if bursts and reader and not (changes and changes[0][0] < bursts[0]):
+            if bursts and reader and not (changes and changes[0].position < bursts[0]):
                 await self._read(reader, bursts.popleft())
                 await self._flush(reader)
             elif changes:
-                position, change = changes.popleft()
                 if reader:
-                    await self._read(reader, position)
-                dropped, self._dropped = self._dropped, 0
-                warn_missed(self._plan, dropped, "the handler is too slow for member events")
-                await self._handle(change)
+                    await self._read(reader, changes[0].position)
+                await self._run_change()
             else:
                 if reader:
                     await self._read(reader, reader.end)
+                self._runner.rest()
                 await self._wake.wait()
+
+    async def _run_change(self) -> None:
+        """Make one attempt with the oldest change. It stays queued if the handler does not start."""
+        dropped, self._dropped = self._dropped, 0
+        self._warn(dropped, "the handler is too slow for member events")
+        change, runner = self._changes[0], self._runner
+        runner.holdup.hold(change.arrived_at)
+        try:
+            if not self._wants(change.call):
+                self._warn(1, "its edited filter excludes this member event")
+            elif not await runner.run(partial(self._handle, change.call), while_leaving=True):
+                self._warn(1, "the handler was interrupted in a member event")
+        except NotStartedError:
+            if (left := change.arrived_at + self._retention - self._clock()) > 0:
+                await runner.pause(left)
+                return
+            self._warn(1, "a member event expired while the handler could not be started")
+        if self._changes[0] is change:
+            self._changes.popleft()
+        else:  # it left the full queue during its run
+            self._dropped -= 1
 
     async def _read(self, reader: EventReader, until: int) -> None:
         """Handle or delay the user events up to a position."""
@@ -101,9 +145,18 @@ class HandlerQueue:
             taken = reader.delayed.pop(0)
             await reader.run([taken], partial(self._handle_event, taken))
 
-    async def _handle_event(self, taken: Taken, missed: int) -> Receipt:
-        event = taken.event
-        return await self._handle(user_event(event.name, event.ltime, event.payload, missed))
+    async def _handle_event(self, taken: Taken, missed: int, begin: Begin) -> Receipt:
+        event, variables = taken.event, event_variables(taken)
+        await begin()
+        return await self._handle(
+            user_event(event.name, event.ltime, event.payload, missed, variables)
+        )
+
+    def _wants(self, call: Invocation) -> bool:
+        return any(one.takes(call.kind, call.name) for one in self._runner.plan.filters)
+
+    def _warn(self, count: int, reason: str) -> None:
+        warn_missed(self._runner.holdup.name, count, reason)
 
 
 def _coalesce(delayed: list[Taken], new: Taken) -> None:

@@ -11,19 +11,30 @@ from gossip.wire.receipt import Receipt, ReceiptState
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-__all__ = ["FAILED", "HANDLED", "RECEIVED", "RUNNING", "Outcomes", "worst"]
+__all__ = ["FAILED", "HANDLED", "RECEIVED", "RUNNING", "Outcomes", "failure", "worst"]
 
 MAX_RUNS = 4096
+"""Runs whose outcomes are kept. A failed one has up to 512 bytes of standard error."""
 
 RECEIVED, HANDLED = Receipt(ReceiptState.RECEIVED), Receipt(ReceiptState.HANDLED)
 RUNNING, FAILED = Receipt(ReceiptState.RUNNING), Receipt(ReceiptState.FAILED)
 _WORSE = [one.state for one in (RECEIVED, HANDLED, RUNNING, FAILED)]
 
 
+def failure(reason: str) -> Receipt:
+    """Return the receipt for a run that failed without an exit status."""
+    return Receipt(ReceiptState.FAILED, stderr=reason)
+
+
 def worst(receipts: Iterable[Receipt]) -> Receipt:
-    """Return the receipt for several handlers or runs. Without any, the event was only received."""
+    """Return the receipt for several handlers or runs. Without any, the event was only received.
+
+    Among those of the worst state, it is the one that explains most.
+    """
     return max(
-        receipts, key=lambda one: (_WORSE.index(one.state), one.exit is not None), default=RECEIVED
+        receipts,
+        key=lambda one: (_WORSE.index(one.state), bool(one.stderr), one.exit is not None),
+        default=RECEIVED,
     )
 
 
@@ -54,19 +65,28 @@ class Outcomes:
         """Note a coalescable event. The next run for its name covers it, even if it is dropped."""
         self._delayed[name] = self._delayed.get(name, (position,))[0], position
 
+    def forget(self, position: int, name: str | None = None) -> None:
+        """Count the events up to a position as failed, unless a run covers them.
+
+        `name` is that of delayed events that will get no run.
+        """
+        self.forgotten = max(self.forgotten, position)
+        if name in self._delayed:
+            self.add_coalesced(name, FAILED, is_last=True)
+
     def add(self, first: int, last: int, names: Iterable[str], receipt: Receipt) -> None:
         """Note a run that got the events with these names between two positions."""
         self._add(_Run(first, last, tuple(set(names)), False, self.settled, receipt))  # noqa: FBT003
 
     def add_coalesced(self, name: str, receipt: Receipt, *, is_last: bool) -> None:
         """Note a run for the delayed events of a name. Equal Lamport times give several."""
-        first, last = self._delayed.pop(name) if is_last else self._delayed[name]
-        self._add(_Run(first, last, (name,), True, self.settled, receipt))  # noqa: FBT003
+        if span := self._delayed.pop(name, None) if is_last else self._delayed.get(name):
+            self._add(_Run(*span, (name,), True, self.settled, receipt))  # noqa: FBT003
 
     def _add(self, run: _Run) -> None:
         self._runs.append(run)
         if len(self._runs) > MAX_RUNS:
-            self.forgotten = max(self.forgotten, self._runs.popleft().last)
+            self.forget(self._runs.popleft().last)
 
     def of(self, position: int, name: str, *, is_coalescable: bool) -> Receipt:
         """Return the receipt for an event that passes the handler's filter."""

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -16,15 +17,13 @@ from agent.process.captured import Tail
 from agent.watches.event_reader import warn_missed
 from agent.watches.handler_queue import HandlerQueue
 from agent.watches.script import run_logged
-from agent.watches.serf_handlers import member_event
+from agent.watches.serf_handlers import ID_VARIABLE, member_event
 from gossip.events import Gap, MemberStatus, UserEvent
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from agent.model.watches import Plan
     from agent.watches.event_reader import EventReader
+    from agent.watches.runner import Runner
     from agent.watches.serf_handlers import Invocation
     from gossip.aio import Cluster
     from gossip.wire.receipt import Receipt
@@ -37,15 +36,11 @@ log = logging.getLogger(__name__)
 class PoolEvents:
     """Runs the programs that handle the events of an agent's pool.
 
-    The cluster must be started before the first plan runs. `count` awaits a handler, and records
-    and returns its outcome.
+    The cluster must be started before the first plan runs.
     """
 
-    def __init__(
-        self, cluster: Cluster, count: Callable[[Awaitable[Receipt]], Awaitable[Receipt]]
-    ) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._count = count
         self._merged: MergedEvents | None = None
         self._tasks = Tasks(log)
 
@@ -53,29 +48,25 @@ class PoolEvents:
         """Stop merging events. Idempotent."""
         await self._tasks.cancel()
 
-    async def handle_all(self, plan: Plan, reader: EventReader | None) -> None:
-        """Run an event handler until the cluster closes. Cancellation kills its program."""
-        queue = HandlerQueue(plan, reader, partial(self._handle, plan))
-        async with (
-            asyncio.TaskGroup() as group,
-            self._events().subscribe(BACKLOG, lambda: None) as events,
-        ):
-            handling = group.create_task(queue.run())
-            async for event in events:
-                match event:
-                    case MemberChange():
-                        call = member_event(MEMBER_KINDS[event.kind], event.members)
-                        if _wants(plan, call):
-                            queue.put(call)
-                    case UserEvent(coalesce=True):  # the handler reads it from the log
-                        queue.end_burst()
-                    case Gap():
-                        warn_missed(plan, event.missed, "the agent is too busy")
-                        queue.end_burst()
-            handling.cancel()
-
-    async def _handle(self, plan: Plan, call: Invocation) -> Receipt:
-        return await self._count(self._run(plan, call, Tail()))
+    async def handle_all(self, runner: Runner, reader: EventReader | None) -> None:
+        """Run an event handler until cancelled."""
+        retention = self._cluster.config.event_retention
+        queue = HandlerQueue(runner, reader, partial(self._run, runner), retention)
+        with closing(queue):
+            async with (
+                asyncio.TaskGroup() as group,
+                self._events().subscribe(BACKLOG, lambda: None) as events,
+            ):
+                group.create_task(queue.run())
+                async for event in events:
+                    match event:
+                        case MemberChange():
+                            queue.put(member_event(MEMBER_KINDS[event.kind], event.members))
+                        case UserEvent(coalesce=True):  # the handler reads it from the log
+                            queue.end_burst()
+                        case Gap():
+                            warn_missed(runner.holdup.name, event.missed, "the agent is too busy")
+                            queue.end_burst()
 
     def _events(self) -> MergedEvents:
         if self._merged is None:
@@ -86,13 +77,12 @@ class PoolEvents:
             self._tasks.spawn(self._merged.run())
         return self._merged
 
-    async def _run(self, plan: Plan, call: Invocation, output: Tail) -> Receipt:
+    async def _run(self, runner: Runner, call: Invocation) -> Receipt:
         """Run a plan's program, log its output, and return its outcome."""
-        assert isinstance(plan.handler, ScriptHandler)  # noqa: S101 - see `agent.model.watches`
-        what = f"{call.kind}:{call.name}" if call.name else call.kind
-        env = call.environment(self._cluster.local_member())
-        return await run_logged(("event", what), plan.handler.args, output, call.stdin, env)
-
-
-def _wants(plan: Plan, call: Invocation) -> bool:
-    return any(one.takes(call.kind, call.name) for one in plan.filters)
+        handler = runner.plan.handler
+        assert isinstance(handler, ScriptHandler)  # noqa: S101 - see `agent.model.watches`
+        subject = "event", f"{call.kind}:{call.name}" if call.name else call.kind
+        env, ident = call.environment(self._cluster.local_member()), call.env.get(ID_VARIABLE, "")
+        return await run_logged(
+            subject, handler.args, Tail(), call.stdin, env, timeout=handler.timeout, event_id=ident
+        )

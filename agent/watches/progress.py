@@ -14,7 +14,7 @@ This module has no clock and does no I/O. `agent.watches.watcher` and ``gossip w
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
@@ -58,18 +58,20 @@ class News:
         value: the decoded result, if it came from a response; for event watches, the new events.
         data: the result as one line of JSON, ending in a newline.
         missed: the events lost since the last run; None if the watch is not for events.
+        variables: describe the last event of an agent's event watch.
     """
 
     index: int
     value: Any
     data: bytes
     missed: int | None = None
+    variables: dict[str, str] = field(default_factory=dict)
 
     @property
     def environment(self) -> dict[str, str]:
         """The variables for a handler's program."""
         missed = {} if self.missed is None else {MISSED_VARIABLE: str(self.missed)}
-        return {"CONSUL_INDEX": str(self.index)} | missed
+        return {"CONSUL_INDEX": str(self.index)} | missed | self.variables
 
 
 class Progress:

@@ -4,6 +4,8 @@ SERF_EVENT        member-{join,leave,failed,update,reap}, user or query
 SERF_SELF_NAME    this node's name; SERF_SELF_ROLE is its ``role`` tag, SERF_TAG_X its tag ``x``
 SERF_USER_EVENT   a user event's name; SERF_USER_LTIME is its Lamport time
                   GOSSIP_EVENTS_MISSED, an addition, counts the losses since the last user event
+GOSSIP_EVENT_ID   a user event's ID; GOSSIP_EVENT_ORIGIN and GOSSIP_EVENT_FIRED_AT are its sender and
+                  time, or empty if it came from Serf, Consul or release 0.2.0
 SERF_QUERY_NAME   a query's name; SERF_QUERY_LTIME is its Lamport time
 stdin             the payload, or one tab-separated line per member: name, address, role, tags
 """
@@ -12,18 +14,21 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from agent.model.event_filters import QUERY, USER
 from agent.watches.progress import MISSED_VARIABLE
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
+    from agent.watches.selection import Taken
     from gossip.events import Member
 
-__all__ = ["Invocation", "member_event", "query", "user_event"]
+__all__ = ["ID_VARIABLE", "Invocation", "event_variables", "member_event", "query", "user_event"]
 
+ID_VARIABLE = "GOSSIP_EVENT_ID"
 _NOT_IN_NAMES = re.compile("[^A-Z0-9_]")
 
 
@@ -52,10 +57,27 @@ class Invocation:
         return tags | names | {"SERF_EVENT": self.kind} | self.env
 
 
-def user_event(name: str, ltime: int, payload: bytes, missed: int = 0) -> Invocation:
+def user_event(
+    name: str,
+    ltime: int,
+    payload: bytes,
+    missed: int = 0,
+    variables: Mapping[str, str] | None = None,
+) -> Invocation:
     """Build the handler input for a user event. `missed` counts the losses since the last one."""
     env = {"SERF_USER_EVENT": name, "SERF_USER_LTIME": str(ltime), MISSED_VARIABLE: str(missed)}
-    return Invocation(USER, name, env, _line(payload))
+    return Invocation(USER, name, {**env, **(variables or {})}, _line(payload))
+
+
+def event_variables(taken: Taken | None) -> dict[str, str]:
+    """Return an event's ID, origin and time as the feed shows them. What is unknown is empty."""
+    origin, fired_at = "", ""
+    if taken and taken.logged.fired_at is not None:
+        origin = (taken.logged.origin or "").replace("\0", "\ufffd")
+        moment = datetime.fromtimestamp(taken.logged.fired_at, UTC)
+        fired_at = moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    ident = taken.event.id if taken else ""
+    return {ID_VARIABLE: ident, "GOSSIP_EVENT_ORIGIN": origin, "GOSSIP_EVENT_FIRED_AT": fired_at}
 
 
 def query(name: str, ltime: int, payload: bytes) -> Invocation:

@@ -2,6 +2,8 @@
 
 Requests are dispatched and forwarded like a client's, but in process. Watches therefore work even
 when the HTTP listener is disabled. Event watches and event handlers read the event log instead.
+
+When one of those is edited, it keeps its reader and its queue, and only its plan is replaced.
 """
 
 from __future__ import annotations
@@ -9,37 +11,43 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter, deque
-from contextlib import contextmanager
+from contextlib import suppress
 from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple, assert_never
 
-from agent.events.cursors import Cursors
-from agent.events.recent import RING_SIZE
+from agent.events.cursors import UNKNOWN, Cursors
 from agent.logs.lines import Value
-from agent.model.watches import EVENT, KV_TYPES, QUERY, HttpHandler, ScriptHandler
+from agent.model.watches import EVENT, KV_TYPES, POOL, QUERY, HttpHandler, ScriptHandler
 from agent.net.dial import Dialer
 from agent.net.names import Names
-from agent.watches.event_reader import EventReader, identity_of
+from agent.watches.event_reader import EventReader, warn_missed
 from agent.watches.event_watch import watch_events
-from agent.watches.outcomes import RECEIVED, RUNNING, worst
+from agent.watches.holdup import REFUSED
+from agent.watches.identity import identity_of, predecessors, traits_of
+from agent.watches.outcomes import FAILED, RECEIVED, RUNNING, worst
 from agent.watches.pool_events import PoolEvents
 from agent.watches.progress import AnswerError, Progress, retry_delay
 from agent.watches.query_handler import QueryHandlers
-from agent.watches.script import run_handler
+from agent.watches.runner import OUTCOMES, Runner
+from agent.watches.script import NotStartedError, run_handler
+from agent.watches.selection import count_unfinished
+from agent.watches.serf_handlers import ID_VARIABLE
 from agent.watches.webhook import call_handler
 from gossip.errors import GossipError
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Iterator
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
     from pathlib import Path
 
     from agent.events.cursors import Cursor
     from agent.events.user_events import UserEvents
     from agent.forward.messages import Answer
     from agent.model.watches import Plan
+    from agent.watches.event_reader import Begin
     from agent.watches.event_watch import Shows
+    from agent.watches.holdup import Holdup
     from agent.watches.progress import News
     from gossip.events import UserEvent
     from gossip.wire.receipt import Receipt
@@ -61,9 +69,9 @@ MAX_REMOVED = 16
 
 
 class _Running(NamedTuple):
-    plan: Plan
-    task: asyncio.Task[None]
+    runner: Runner
     cursor: Cursor | None
+    reader: EventReader | None
 
 
 class Watches:
@@ -74,6 +82,7 @@ class Watches:
         user_events: required for plans that handle events or queries.
         folder: stores the cursors of those plans. Call `open` before `follow`.
         readable: finds which events a token may read. Without it, every token reads all.
+        is_leaving: while it is true, only member events and their handlers start a run.
     """
 
     def __init__(
@@ -82,22 +91,22 @@ class Watches:
         user_events: UserEvents | None = None,
         folder: Path | None = None,
         readable: Callable[[str], Awaitable[Shows]] | None = None,
+        is_leaving: Callable[[], bool] = lambda: False,
     ) -> None:
         self._ask = ask
         self._readable = readable
+        self._is_leaving = is_leaving
         self._cursors = Cursors(folder)
-        self._feed = user_events.cluster.feed if user_events else None
-        self._pool = PoolEvents(user_events.cluster, self._count) if user_events else None
-        self._queries = QueryHandlers(user_events.cluster, self._count) if user_events else None
+        self._cluster = user_events.cluster if user_events else None
+        self._pool = PoolEvents(user_events.cluster) if user_events else None
         self._starting = True
         self._names = Names()
         self._dialer = Dialer(self._names)
         self._running: list[_Running] = []
-        self._counts: Counter[str] = Counter(errors=0, handled=0, handlers_failed=0)
-        self._handling = 0
+        self._stopping: list[_Running] = []
+        self._counts: Counter[str] = Counter()
         self._closed = False
         self._tasks = Tasks(log)
-        self._readers: dict[Cursor, EventReader] = {}
         self._removed: deque[EventReader] = deque(maxlen=MAX_REMOVED)
         if user_events is not None:
             user_events.outcome_of = self._outcome_of
@@ -109,118 +118,202 @@ class Watches:
     def follow(self, plans: Iterable[Plan]) -> None:
         """Run exactly these plans. Those already running continue undisturbed.
 
-        The handler of a removed plan is killed with its child processes, and its cursor is
-        deleted. Does nothing after `close`.
+        An edited event watch or event handler keeps its place. The cursor of a removed one is
+        deleted. In both cases a current run gets some time to end. Does nothing after `close`.
         """
         if self._closed:
             return
-        wanted = list(plans)
-        previous, self._running = self._running, []
+        wanted, previous, self._running = list(plans), self._running, []
+        changed = []
         for one in previous:
-            if one.plan in wanted and not one.task.done():
-                wanted.remove(one.plan)
+            if one.runner.task.done():  # it failed, and starts again from its cursor
+                continue
+            if one.runner.plan in wanted:
+                wanted.remove(one.runner.plan)
                 self._running.append(one)
             else:
-                one.task.cancel()
-        for plan in wanted:
-            identity, taken = identity_of(plan), [one.cursor for one in self._running]
-            cursor = self._cursors.find(identity, taken) if identity else None
-            task = self._tasks.spawn(self._run(plan, cursor, from_start=self._starting))
-            self._running.append(_Running(plan, task, cursor))
-        self._cursors.keep([one.cursor for one in self._running])
+                changed.append(one)
+        edits = predecessors(
+            {at: traits_of(plan) for at, plan in enumerate(wanted) if plan.kind in {EVENT, POOL}},
+            {one: traits_of(one.runner.plan) for one in changed},
+        )
+        for one in changed:
+            if one not in edits.values():
+                self._remove(one)
+        self._cursors.keep(self._cursors.others([one.cursor for one in self._stopping]))
+        for at, one in edits.items():
+            if one.cursor is not None:
+                self._cursors.rename(one.cursor, identity_of(wanted[at]) or "")
+            one.runner.edit(wanted[at])
+            self._running.append(one)
+        added = [plan for at, plan in enumerate(wanted) if at not in edits]
+        for plan, cursor in zip(added, self._cursors_for(added), strict=True):
+            self._start(plan, cursor)
         self._starting = False
 
     async def close(self) -> None:
-        """Stop all watches and their handlers. Idempotent."""
+        """Stop all watches, after the time that their current runs get. Idempotent."""
         self._closed = True
-        self._running.clear()
         self._cursors.keep_stored()
+        self._stopping += self._running
+        self._running = []
+        for one in self._stopping:
+            one.runner.stop()
         try:
-            await self._tasks.cancel()
+            if tasks := [one.runner.task for one in self._stopping]:
+                await asyncio.wait(tasks)
             if self._pool is not None:
                 await self._pool.close()
             await self._cursors.close()
         finally:
+            await self._tasks.cancel()
             self._names.close()
+
+    def hurry(self) -> None:
+        """Cut the time short that the current runs get. A second call kills their programs."""
+        for one in (*self._running, *self._stopping):
+            one.runner.hurry()
 
     def stats(self) -> dict[str, int]:
         """Return the gauges ``watching`` and ``handling``, and the cumulative counters."""
-        return {"watching": len(self._running), "handling": self._handling, **self._counts}
+        counts = self._counts
+        return {
+            "watching": len(self._running),
+            "handling": counts["begun"] - sum(self.runs().values()),
+            "errors": counts["errors"],
+            "handled": counts["begun"],
+            "handlers_failed": counts["failed"] + counts["not_started"],
+        }
+
+    def runs(self) -> dict[str, int]:
+        """Return the number of ended runs for each outcome."""
+        return {outcome: self._counts[outcome] for outcome in OUTCOMES}
+
+    def holdups(self) -> list[Holdup]:
+        """Return the state of each handler, beginning with the one whose events are oldest."""
+        return sorted((one.runner.holdup for one in self._running), key=lambda one: -one.age)
 
     def may_answer(self, name: str) -> bool:
         """Whether a running plan takes queries with this name."""
-        return any(one.takes(QUERY, name) for plan, _, _ in self._running for one in plan.filters)
-
-    async def _run(self, plan: Plan, cursor: Cursor | None, *, from_start: bool) -> None:
-        if plan.kind != EVENT and not plan.filters:
-            await self._watch(plan)
-            return
-        assert self._pool is not None  # noqa: S101 - such plans require the pool
-        if plan.kind == QUERY:
-            assert self._queries is not None  # noqa: S101 - as above
-            await self._queries.answer_all(plan)
-        elif cursor is None:
-            await self._pool.handle_all(plan, None)
-        else:
-            with self._reading(plan, cursor, from_start=from_start) as reader:
-                if plan.kind == EVENT:
-                    rights, handle = partial(self._rights, plan), partial(self._handle, plan)
-                    await watch_events(reader, rights, handle, idempotent=plan.idempotent)
-                else:
-                    await self._pool.handle_all(plan, reader)
+        return any(f.takes(QUERY, name) for one in self._running for f in one.runner.plan.filters)
 
     def _outcome_of(self, logged: UserEvent) -> Receipt:
         """Return how the handlers fared with an event of the log."""
-        is_changing = any(one.cursor and one.cursor not in self._readers for one in self._running)
-        if self._starting or self._closed or is_changing:
+        if self._starting or self._closed:
             return RUNNING
-        readers = (*self._readers.values(), *self._removed)
-        return worst(reader.outcome_of(logged) for reader in readers)
+        readers = (*(one.reader for one in (*self._running, *self._stopping)), *self._removed)
+        return worst(reader.outcome_of(logged) for reader in readers if reader)
 
-    @contextmanager
-    def _reading(self, plan: Plan, cursor: Cursor, *, from_start: bool) -> Iterator[EventReader]:
-        """Make a reader. A watch that a reload adds begins with the list, a handler at the end."""
-        feed = self._feed
-        assert feed is not None  # noqa: S101 - see `_run`
-        first = feed.position(feed.start) or 0
-        if not from_start:
-            listed = RING_SIZE if plan.kind == EVENT else 0
-            first = max(first, (feed.position(feed.end) or 0) - listed)
-        with EventReader(feed, cursor, plan, first) as reader:
-            self._readers[cursor] = reader
-            try:
-                yield reader
-            finally:
-                self._removed.append(reader)
-                if self._readers.get(cursor) is reader:  # a changed plan may have taken the cursor
-                    del self._readers[cursor]
+    # Starting and stopping
 
-    async def _rights(self, plan: Plan) -> Shows:
+    def _cursors_for(self, plans: Sequence[Plan]) -> list[Cursor | None]:
+        """Find the cursors of plans that are to start, and delete those that no plan needs."""
+        cursors, taken = self._cursors, [one.cursor for one in self._running]
+        identities = {at: one for at, plan in enumerate(plans) if (one := identity_of(plan))}
+        found: dict[int, Cursor] = {}
+        for at, identity in identities.items():
+            if cursor := cursors.find(identity, [*taken, *found.values()]):
+                found[at] = cursor
+        new = {at: traits_of(plans[at]) for at in identities if at not in found}
+        old = {one: one.place or UNKNOWN for one in cursors.others([*taken, *found.values()])}
+        heirs = predecessors(new, {one: place.traits for one, place in old.items()})
+        if len(new) == len(old) == 1 and all(one.after and not one.traits for one in old.values()):
+            heirs = dict(zip(new, old, strict=True))  # release 0.3.0 stores no traits
+        for cursor, place in old.items():
+            if cursor not in heirs.values() and self._cluster is not None:
+                lost = count_unfinished(self._cluster.feed, place)
+                warn_missed("a removed watch or handler", lost, "no other has taken its place")
+        cursors.keep([*taken, *found.values(), *heirs.values()])
+        for at, cursor in heirs.items():
+            cursors.rename(cursor, identities[at])
+        found |= {at: heirs.get(at) or cursors.create(identities[at]) for at in new}
+        return [found.get(at) for at in range(len(plans))]
+
+    def _start(self, plan: Plan, cursor: Cursor | None) -> None:
+        # It may succeed any stopping plan of its kind. Queries cannot wait, and run side by side.
+        stopping = [one.runner for one in self._stopping if plan.kind != QUERY]
+        after = [runner.task for runner in stopping if runner.plan.kind == plan.kind]
+        runner, reader = Runner(plan, self._counts, after, self._is_leaving), None
+        if cursor is not None:
+            assert self._cluster is not None  # noqa: S101 - such plans require the pool
+            feed = self._cluster.feed
+            first = feed.position(feed.start if self._starting else feed.end) or 0
+            reader = EventReader(self._cluster, cursor, runner, first)
+        one = _Running(runner, cursor, reader)
+        runner.task = self._tasks.spawn(self._run(runner, reader))
+        runner.task.add_done_callback(lambda _: self._end(one))
+        self._running.append(one)
+
+    def _remove(self, one: _Running) -> None:
+        if one.reader is not None:
+            one.reader.limit()
+        one.runner.stop()
+        self._stopping.append(one)
+
+    def _end(self, one: _Running) -> None:
+        if self._closed:
+            one.runner.holdup.close()
+        else:
+            one.runner.holdup.release()
+        with suppress(ValueError):
+            self._stopping.remove(one)
+        if one.reader is not None:
+            one.reader.close()
+            self._removed.append(one.reader)
+
+    # Running
+
+    async def _run(self, runner: Runner, reader: EventReader | None) -> None:
+        plan = runner.plan
+        if plan.kind != EVENT and not plan.filters:
+            await self._watch(runner)
+            return
+        assert self._pool is not None and self._cluster is not None  # noqa: S101, PT018 - see `_start`
+        if plan.kind == QUERY:
+            await QueryHandlers(self._cluster, partial(_answer, runner)).answer_all(plan)
+        elif plan.kind == EVENT and reader is not None:
+            rights, handle = partial(self._rights, runner, reader), partial(self._handle, runner)
+            await watch_events(runner, reader, rights, handle)
+        else:
+            await self._pool.handle_all(runner, reader)
+
+    async def _rights(self, runner: Runner, reader: EventReader) -> Shows:
         """Find which events a watch may read. Its events wait while the token is refused."""
         failures = count(1)
         while self._readable is not None:
             try:
-                return await self._readable(plan.token)
+                return await self._readable(runner.plan.token)
             except GossipError as error:
-                await self._back_off(plan, error, retry_delay(next(failures)))
+                if (since := reader.waiting_since) is not None:
+                    runner.holdup.cause = REFUSED
+                    runner.holdup.hold(since)
+                await self._back_off(runner, error, retry_delay(next(failures)))
         return lambda _name: True
 
-    async def _watch(self, plan: Plan) -> None:
+    async def _watch(self, runner: Runner) -> None:
+        plan, clock = runner.plan, asyncio.get_running_loop().time
         progress = Progress(plan, wait=WAIT)
         while True:
             try:
                 news = await self._next(progress, plan)
             except GossipError as error:
-                await self._back_off(plan, error, progress.failed())
+                await self._back_off(runner, error, progress.failed())
                 continue
             if news is not None:
-                await self._handle(plan, news)
+                runner.holdup.hold(clock() - runner.holdup.age)
+                try:
+                    await runner.run(partial(self._handle, runner, news, _nothing))
+                except NotStartedError:
+                    await runner.pause()
+                    progress = Progress(plan, wait=WAIT)  # the next attempt gets the newest result
+                    continue
+                runner.rest()
             await asyncio.sleep(progress.pause)
 
-    async def _back_off(self, plan: Plan, error: GossipError, delay: float) -> None:
+    async def _back_off(self, runner: Runner, error: GossipError, delay: float) -> None:
         self._counts["errors"] += 1
-        log.error("watch failed type=%s error=%s retry=%gs", plan.kind, Value(error), delay)
-        await asyncio.sleep(delay)
+        log.error("watch failed type=%s error=%s retry=%gs", runner.plan.kind, Value(error), delay)
+        await runner.sleep(delay)
 
     async def _next(self, progress: Progress, plan: Plan) -> News | None:
         """Send one request. Raise `GossipError` if the response is unusable."""
@@ -238,27 +331,33 @@ class Watches:
             return progress.answered(index, answer.body, elapsed)
         return await asyncio.to_thread(progress.answered, index, answer.body, elapsed)
 
-    async def _handle(self, plan: Plan, news: News) -> Receipt:
-        match plan.handler:
+    async def _handle(self, runner: Runner, news: News, begin: Begin) -> Receipt:
+        match runner.plan.handler:
             case ScriptHandler() as handler:
-                return await self._count(run_handler(handler, news))
+                await begin()
+                event_id = news.variables.get(ID_VARIABLE, "")
+                return await run_handler(handler, news, event_id=event_id)
             case HttpHandler() as handler:
-                return await self._count(call_handler(self._dialer, handler, news))
+                return await call_handler(self._dialer, handler, news, begin)
             case None:
                 return RECEIVED
             case _:
-                assert_never(plan.handler)
+                assert_never(runner.plan.handler)
 
-    async def _count(self, handling: Awaitable[Receipt]) -> Receipt:
-        """Await a handler, and count and return its outcome."""
-        self._counts["handled"] += 1
-        self._handling += 1
-        try:
-            outcome = await handling
-        finally:
-            self._handling -= 1
-        self._counts["handlers_failed"] += not outcome.state.is_good
-        return outcome
+
+async def _nothing() -> None:
+    """Begin the run of a watch that has no cursor."""
+
+
+async def _answer(runner: Runner, answering: Awaitable[Receipt]) -> Receipt:
+    """Run a query's handler. It is not tried again, because the query would be over by then."""
+    try:
+        return await runner.run(lambda: answering) or FAILED
+    except NotStartedError:
+        return FAILED
+    finally:
+        if asyncio.iscoroutine(answering):  # it may not have been started
+            answering.close()
 
 
 def _index_of(answer: Answer) -> int:

@@ -16,12 +16,14 @@ from agent.net.dial import ClientTls, DialError
 from agent.net.http_client import AnswerError, Request, send
 from agent.process.captured import Tail
 from agent.secrets.in_urls import url_secrets
-from agent.watches.outcomes import FAILED, HANDLED
+from agent.watches.outcomes import HANDLED, failure
 from agent.watches.progress import MISSED_HEADER
+from agent.watches.script import NotStartedError
 
 if TYPE_CHECKING:
     from agent.model.watches import HttpHandler
     from agent.net.dial import Dialer
+    from agent.watches.event_reader import Begin
     from agent.watches.progress import News
     from gossip.wire.receipt import Receipt
 
@@ -33,27 +35,43 @@ MAX_BODY = 1024 * 1024
 """Maximum bytes of a response body to read."""
 
 
-async def call_handler(dialer: Dialer, handler: HttpHandler, news: News) -> Receipt:
-    """Send the result, log the response, and return the outcome. Only 2xx is a success."""
+async def call_handler(dialer: Dialer, handler: HttpHandler, news: News, begin: Begin) -> Receipt:
+    """Send the result, log the response, and return the outcome. Only 2xx is a success.
+
+    Raises:
+        NotStartedError: the request was not sent.
+    """
     where = Value(urlsplit(handler.url).hostname)  # the rest of a URL may hold secrets
+    is_sent = False
+
+    async def before() -> None:
+        nonlocal is_sent
+        await begin()
+        is_sent = True
+
     try:
         async with asyncio.timeout(handler.timeout):
-            status, output = await _send(dialer, handler, news)
+            status, output = await _send(dialer, handler, news, before)
     except TimeoutError:
-        reason = f"no answer within {format_duration(handler.timeout)}"
-    except (DialError, AnswerError) as error:
-        reason = str(error)
+        lacking = "answer" if is_sent else "connection"
+        reason = detail = f"no {lacking} within {format_duration(handler.timeout)}"
+    except DialError as error:  # a receipt leaves this machine, and names no part of the URL
+        reason, detail = "no connection", str(error)
+    except AnswerError as error:
+        reason = detail = str(error)
     else:
         if 200 <= status < 300:
             log.debug("watch handler said host=%s output=%s", where, Value(output))
             return HANDLED
         log.error("watch handler failed host=%s status=%d output=%s", where, status, Value(output))
-        return FAILED
-    log.error("watch handler not reached host=%s error=%s", where, Value(reason))
-    return FAILED
+        return failure(f"HTTP {status}")
+    log.error("watch handler not reached host=%s error=%s", where, Value(detail))
+    if not is_sent:
+        raise NotStartedError(reason)
+    return failure(reason)
 
 
-async def _send(dialer: Dialer, handler: HttpHandler, news: News) -> tuple[int, str]:
+async def _send(dialer: Dialer, handler: HttpHandler, news: News, before: Begin) -> tuple[int, str]:
     headers = [("Content-Type", "application/json"), ("X-Consul-Index", str(news.index))]
     if news.missed is not None:
         headers.append((MISSED_HEADER, str(news.missed)))
@@ -65,7 +83,7 @@ async def _send(dialer: Dialer, handler: HttpHandler, news: News) -> tuple[int, 
         news.data,
         ClientTls(verify=not handler.skip_verify),
     )
-    async with send(dialer, request) as response:
+    async with send(dialer, request, before) as response:
         output = Tail(url_secrets(handler.url))
         async for piece in response.body():
             output.add(piece)

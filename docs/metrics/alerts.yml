@@ -82,3 +82,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write its event log."
           description: Check the space and permissions of its data directory. A restart may repeat events.
+
+      - alert: GossipHandlerHoldsUpEvents
+        expr: gossip_handler_oldest_event_age_seconds > 60
+        labels: {severity: warning}
+        annotations:
+          summary: "Events have waited over a minute for a handler on {{ $labels.instance }}."
+          description: Run `gossip top` on that agent to see which handler hangs or cannot be started.
+
+      - alert: GossipHandlerFails
+        expr: increase(gossip_handler_runs_total{outcome="failed"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A handler has failed on {{ $labels.instance }}."
+          description: Its log has the exit status and the end of the standard error.

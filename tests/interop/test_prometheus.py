@@ -32,8 +32,12 @@ TROUBLE = [
     ("GossipEventsMissed", "gossip_events_missed_total", "", "0x15 3x5"),
     ("GossipEventsMissed", "gossip_events_missed_total", 'job="new"', "_x18 3x2"),
     ("GossipEventLogFails", "gossip_event_log_errors_total", "", "0+1x20"),
+    ("GossipHandlerHoldsUpEvents", "gossip_handler_oldest_event_age_seconds", "", "0x18 30 90"),
+    ("GossipHandlerFails", "gossip_handler_runs_total", 'outcome="failed"', "0x15 1x5"),
 ]
 CALM = [
+    {"series": 'gossip_handler_oldest_event_age_seconds{instance="b"}', "values": "45x20"},
+    {"series": 'gossip_handler_runs_total{instance="b",outcome="handled"}', "values": "0+9x20"},
     {"series": 'gossip_events_missed_total{instance="b"}', "values": "9x20"},
     {"series": 'process_start_time_seconds{instance="b"}', "values": "0x20"},
     {"series": 'process_start_time_seconds{instance="a",job="new"}', "values": "_x18 1070x2"},

@@ -39,7 +39,8 @@ def routes() -> tuple[Route, ...]:
 async def overview(call: Call) -> Reply:
     """Tell whether all is well. ``?coordinates`` adds the members' positions."""
     pool, shows = pool_of(call), visible_members(call)
-    data = Overview(call.agent, pool, shows, await report_for(call)).render()
+    report = await report_for(call)
+    data = Overview(call.agent, pool, shows, report, call.monitor.holdups()).render()
     if not call.has("coordinates"):
         return Reply(data)
     known, positions = pool.cluster.coordinates(), {}

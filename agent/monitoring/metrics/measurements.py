@@ -11,7 +11,10 @@ from agent.monitoring.metrics.stability import Stability
 from gossip.swim.meter import Meter
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from agent.monitoring.metrics.reporter import Reporter
+    from agent.watches.watcher import Watches
     from gossip.system.tasks import Tasks
 
 __all__ = ["Measurements"]
@@ -22,12 +25,14 @@ class Measurements:
 
     Attributes:
         tasks: the agent's background tasks.
+        watches: returns the agent's watches, if they run.
         meter: samples under Consul's names and in Consul's units.
         reporter: created by the first scrape.
     """
 
-    def __init__(self, tasks: Tasks) -> None:
+    def __init__(self, tasks: Tasks, watches: Callable[[], Watches | None]) -> None:
         self.tasks = tasks
+        self.watches = watches
         self.meter = Meter()
         self.gc = _gc_timer()
         self.stability = Stability()

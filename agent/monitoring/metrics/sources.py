@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from agent.monitoring.metrics.series import Series, counter, gauge
 from agent.monitoring.overview import SCORE_DELAY
+from agent.watches.runner import OUTCOMES
 from gossip.consul_events import EVENT_PREFIX
 from gossip.swim.meter import Sample
 
@@ -124,6 +125,11 @@ def _agent_series(agent: Agent, measured: Measurements) -> Iterator[Series]:
     dropped = {"stdout": 0} | {outlet.name: outlet.dropped for outlet in agent.logs.outlets}
     for name, count in dropped.items():
         yield counter("gossip.log_lines_dropped_total", count, destination=name)
+    watches = measured.watches()
+    for outcome, count in (watches.runs() if watches else dict.fromkeys(OUTCOMES, 0)).items():
+        yield counter("gossip.handler_runs_total", count, outcome=outcome)
+    ages = [one.age for one in watches.holdups()] if watches else []
+    yield gauge("gossip.handler_oldest_event_age_seconds", round(max(ages, default=0), 3))
     if agent.config.server:
         yield gauge("consul.server.isLeader", agent.leads)
     yield gauge("consul.runtime.num_goroutines", len(asyncio.all_tasks()))

@@ -52,6 +52,7 @@ async def handling(one: TestAgent, *plans: Plan | str) -> AsyncIterator[Watches]
     try:
         yield watches
     finally:
+        watches.hurry()
         await watches.close()
 
 
@@ -178,6 +179,7 @@ async def test_removing_a_handler_kills_its_program(one: TestAgent, tmp_path: Pa
         one.agent.cluster.query("x", timeout=10)
         pid = await pid_in(file)
         watches.follow(event_handler_plans("query=echo new"))
+        watches.hurry()
         await eventually(lambda: not is_alive(pid))
         assert await answers(one, "x") == [b"new\n"]
 

@@ -14,11 +14,11 @@ import pytest
 
 from agent.events.cursors import Cursors, Place
 from agent.model.watches import event_handler_plans
-from agent.watches.event_reader import identity_of
+from agent.watches.identity import identity_of
 from tests.agent.daemon.test_run import client, started
 from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_missed import busy, counts, fire, losses
-from tests.agent.watches.test_watches import plan, shell, told
+from tests.agent.watches.test_watches import NO_GRACE, plan, shell, told
 from tests.support.agents import eventually, running
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ async def test_waiting_events_survive_the_agent_and_an_interrupted_run_is_repeat
     argv = client(tmp_path, f"-config-file={settings}")
     gate.touch()
     try:
-        with started(*argv, before=ENDLESS_BURSTS) as agent:
+        with started(*argv, before=ENDLESS_BURSTS + NO_GRACE) as agent:
             agent.until("Log data")
             agent.get("/v1/event/fire/a", "PUT", b"0")
             await eventually(lambda: "a" in names(plain) and "a" in names(again) and told(handled))
@@ -225,7 +225,7 @@ async def test_equal_watches_are_numbered_and_a_reload_deletes_only_removed_curs
         await idle(watches, 9)
         assert len(cursor_files(data)) == 3
 
-    assert (names(file), names(added)) == (["", "", "a", "a", "", "b"], ["a", "b"])
+    assert (names(file), names(added)) == (["", "", "a", "a", "", "b"], ["", "b"])
     assert told(handled) == [1]
     async with running(data_dir=str(data)) as one, handling(one):
         await eventually(lambda: cursor_files(data) == [])

@@ -15,6 +15,7 @@ import pytest
 from agent.decode import Body
 from agent.http.app import HttpServer
 from agent.model.watches import watch_definition
+from agent.watches import runner
 from agent.watches.watcher import Watches
 from tests.agent.daemon.test_run import client, started
 from tests.support.agents import TestAgent, eventually, running
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from agent.model.watches import Plan
+
+NO_GRACE = "import agent.watches.runner as r\nr.GRACE = 0\n"
 
 
 def plan(kind: str = "event", **keys: Any) -> Plan:
@@ -46,6 +49,7 @@ async def watching(one: TestAgent, *plans: Plan) -> AsyncIterator[Watches]:
     try:
         yield watches
     finally:
+        watches.hurry()
         await watches.close()
 
 
@@ -325,7 +329,7 @@ async def test_a_watch_needs_no_listener_and_is_exempt_from_client_rules(tmp_pat
 
 
 async def test_a_reload_starts_and_stops_watches_and_leaves_the_others_alone(
-    tmp_path: Path,
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stays, goes, comes = (
         shell(f"echo $$ >>{tmp_path / name}; cat >/dev/null; exec sleep 1000")
@@ -335,6 +339,7 @@ async def test_a_reload_starts_and_stops_watches_and_leaves_the_others_alone(
         leaving = await pid_in(tmp_path / "goes")
         await eventually((tmp_path / "stays").exists)
         await eventually(lambda: len((tmp_path / "stays").read_text().split()) == 2)
+        monkeypatch.setattr(runner, "GRACE", 0.0)
         watches.follow([stays, comes, stays])
         await pid_in(tmp_path / "comes")
         await eventually(lambda: not is_alive(leaving))
@@ -358,7 +363,7 @@ def test_configured_watches_start_reload_and_stop_with_the_process(
         return asyncio.run(pid_in(tmp_path / name))
 
     write("first")
-    with started(*client(tmp_path, f"-config-file={settings}")) as agent:
+    with started(*client(tmp_path, f"-config-file={settings}"), before=NO_GRACE) as agent:
         agent.until("Log data")
         first = child("first")
         write("second")

@@ -1,0 +1,77 @@
+"""Measures how long a handler has held up its events, and logs when that is too long."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+
+from agent.logs.lines import Value
+
+__all__ = ["BUSY", "HOLD_LIMIT", "NOT_STARTED", "REFUSED", "Holdup"]
+
+log = logging.getLogger(__name__)
+
+HOLD_LIMIT = 60.0
+"""Seconds after which log and overview name the handler."""
+
+BUSY = "it is still running"
+NOT_STARTED = "it cannot be started or reached"
+REFUSED = "its token is refused"
+
+
+class Holdup:
+    """The state of one handler. It has a timer only while something waits.
+
+    Attributes:
+        name: describes the handler, without secrets.
+        cause: why the events wait.
+        is_reported: they have waited for `HOLD_LIMIT`.
+    """
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.cause = BUSY
+        self.is_reported = False
+        self._loop = asyncio.get_running_loop()
+        self._since: float | None = None
+        self._timer: asyncio.TimerHandle | None = None
+
+    @property
+    def age(self) -> float:
+        """Seconds since the oldest event or change arrived that waits or is being handled."""
+        return 0.0 if self._since is None else self._loop.time() - self._since
+
+    def hold(self, since: float) -> None:
+        """Note the loop's time at which the oldest unfinished event arrived."""
+        self._since = since
+        # Half, so that a handler that stays about a minute behind is not reported again and again.
+        if self.age < HOLD_LIMIT / 2:
+            self._end_report()
+        if not self.is_reported and self._timer is None:
+            self._timer = self._loop.call_at(since + HOLD_LIMIT, self._check, since)
+
+    def release(self) -> None:
+        """Note that nothing waits."""
+        self._since = None
+        self._end_report()
+        self.close()
+
+    def close(self) -> None:
+        """Stop the timer."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _check(self, since: float) -> None:
+        self._timer = None
+        if self._since is not None and self._since > since:
+            self.hold(self._since)
+            return
+        self.is_reported = True
+        name, cause = Value(self.name), Value(self.cause)
+        log.warning("handler holds up events watch=%s seconds=%d cause=%s", name, self.age, cause)
+
+    def _end_report(self) -> None:
+        if self.is_reported:
+            self.is_reported = False
+            log.info("handler no longer holds up events watch=%s", Value(self.name))

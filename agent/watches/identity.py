@@ -1,0 +1,111 @@
+"""Tells which plan is which: for its cursor, after an edit, and in the log."""
+
+from __future__ import annotations
+
+import json
+import re
+from hashlib import blake2b
+from typing import TYPE_CHECKING, TypeVar
+from urllib.parse import urlsplit
+
+from agent.model.event_filters import USER
+from agent.model.watches import EVENT, POOL, HttpHandler, ScriptHandler
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from agent.model.watches import Plan
+
+__all__ = ["describe", "identity_of", "names_of", "predecessors", "traits_of"]
+
+_Old = TypeVar("_Old")
+_TRAITS = 4
+_USERS = frozenset({USER, "*"})
+_PROGRAM = re.compile(r"\s*([\w./+-]{1,200})(?:[\s;]|$)")
+"""The first word of a shell command, unless it is more than a path."""
+
+
+def names_of(plan: Plan) -> tuple[str, ...]:
+    """Return the names of the user events that a plan takes. An empty name stands for all."""
+    if plan.kind == EVENT:
+        return (dict(plan.query).get("name", ""),)
+    return tuple(one.name if one.kind == USER else "" for one in plan.filters if one.kind in _USERS)
+
+
+def identity_of(plan: Plan) -> str | None:
+    """Return the hash that names a plan's cursor, or None if the plan takes no user events.
+
+    It is part of the stored format. It leaves out token, timeout and ``idempotent``.
+    """
+    return _hash([*_selection(plan), *_handler(plan)]) if names_of(plan) else None
+
+
+def traits_of(plan: Plan) -> tuple[str, ...]:
+    """Return hashes of what an edit may leave the same, the most telling first. They are stored.
+
+    These are filter and handler; the filter and the program or URL; the filter; the handler.
+    """
+    selection, handler = _selection(plan), _handler(plan)
+    is_http = isinstance(plan.handler, HttpHandler)
+    target = str(handler[1]).partition("?")[0].rpartition("@")[2] if is_http else _program(plan)
+    kind = plan.kind, bool(names_of(plan))
+    parts = [selection, handler], [selection, target], [selection], [handler]
+    return tuple(_hash([kind, *one]) for one in parts)
+
+
+def predecessors(
+    new: Mapping[int, Sequence[str]], old: Mapping[_Old, Sequence[str]]
+) -> dict[int, _Old]:
+    """Pair new plans with the old ones that they were edited from, given the traits of each.
+
+    Plans with the same first trait pair in order. A later trait must single out one on each side.
+    """
+    pairs: dict[int, _Old] = {}
+    left = {one: traits for one, traits in old.items() if len(traits) >= _TRAITS}
+    for at in range(_TRAITS):
+        for key, traits in new.items():
+            found = [one for one in left if left[one][at] == traits[at]]
+            rivals = [one for one in new if one not in pairs and new[one][at] == traits[at]]
+            if key in rivals and found and (at == 0 or len(found) == len(rivals) == 1):
+                pairs[key] = found[0]
+                del left[found[0]]
+    return pairs
+
+
+def describe(plan: Plan) -> str:
+    """Name a plan by its filter, and its program or host. Arguments and URLs may hold secrets."""
+    if plan.filters:
+        names = (f"{one.kind}:{one.name}" if one.name else one.kind for one in plan.filters)
+        what = f"{'event' if plan.kind == POOL else plan.kind} handler for {','.join(names)}"
+    elif plan.kind == EVENT:
+        what = f"event {name}" if (name := names_of(plan)[0]) else "all events"
+    else:
+        what = f"{plan.kind} watch"
+    if isinstance(plan.handler, HttpHandler):
+        return f"{what} by HTTP to {urlsplit(plan.handler.url).hostname}"
+    return f"{what} to {program}" if (program := _program(plan)) else what
+
+
+def _program(plan: Plan) -> str:
+    match plan.handler:
+        case ScriptHandler(args=("sh" | "/bin/sh", "-c", command, *_)):
+            return found[1] if (found := _PROGRAM.match(command)) else "sh"
+        case ScriptHandler(args=args):
+            return args[0]
+        case _:
+            return ""
+
+
+def _selection(plan: Plan) -> list[object]:
+    filters = [(one.kind, one.name) for one in plan.filters]
+    return [plan.kind, dict(plan.query).get("name", ""), filters]
+
+
+def _handler(plan: Plan) -> list[object]:
+    if isinstance(plan.handler, HttpHandler):
+        return [plan.handler.method, plan.handler.url, sorted(plan.handler.headers)]
+    return [plan.handler.args] if plan.handler else []
+
+
+def _hash(parts: list[object]) -> str:
+    return blake2b(json.dumps(parts).encode(), digest_size=12).hexdigest()

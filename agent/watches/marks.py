@@ -1,0 +1,53 @@
+"""Recognizes the events that a handler has had, whatever their positions in the log.
+
+A full disk lets a cursor be overwritten while the log cannot grow. After a restart, other members
+supply the lost entries again. A cursor therefore has a mark for each recent run of a sender: the
+highest number that the handler got. An event without a stamp has a mark of its own.
+"""
+
+from __future__ import annotations
+
+from hashlib import blake2b
+from typing import TYPE_CHECKING, TypeAlias
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from gossip.events import EventsMissed, UserEvent
+
+__all__ = ["Marks", "is_marked", "marked", "unmarked_count"]
+
+MAX_MARKS = 80
+"""The oldest marks are dropped beyond this, so that a cursor fits one block of the disk."""
+
+Marks: TypeAlias = tuple[tuple[str, int], ...]
+
+
+def marked(marks: Marks, events: Iterable[UserEvent]) -> Marks:
+    """Return the marks with those of some more events."""
+    numbers = dict(marks)
+    for key, number in map(_mark, events):
+        numbers[key] = max(numbers.pop(key, 0), number)
+    return tuple(numbers.items())[-MAX_MARKS:]
+
+
+def is_marked(marks: Mapping[str, int], event: UserEvent) -> bool:
+    """Whether the handler has had an event."""
+    key, number = _mark(event)
+    return number <= marks.get(key, 0)
+
+
+def unmarked_count(marks: Mapping[str, int], notice: EventsMissed) -> int:
+    """Return how many events of a notice come after those that the handler has had."""
+    return max(min(notice.count, notice.last - marks.get(_key(notice.run), 0)), 0)
+
+
+def _mark(event: UserEvent) -> tuple[str, int]:
+    if event.run is not None and event.seq:
+        return _key(event.run), event.seq
+    name = event.name.encode("utf-8", "surrogateescape")
+    return _key(b"%d\0%b\0%b" % (event.ltime, name, event.payload)), 1
+
+
+def _key(data: bytes) -> str:
+    return blake2b(data, digest_size=8).hexdigest()

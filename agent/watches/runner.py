@@ -1,0 +1,156 @@
+"""Starts, retries and ends the runs of one watch or event handler.
+
+A handler that never got its input is tried again after growing pauses. When its plan is edited or
+stopped, a run gets `GRACE` to end. It is then cancelled, which sends SIGTERM and later SIGKILL.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import math
+from typing import TYPE_CHECKING
+
+from agent.logs.lines import Value
+from agent.watches.holdup import BUSY, NOT_STARTED, Holdup
+from agent.watches.identity import describe
+from agent.watches.script import NotStartedError
+
+if TYPE_CHECKING:
+    from collections import Counter
+    from collections.abc import Awaitable, Callable, Collection
+
+    from agent.model.watches import Plan
+    from gossip.wire.receipt import Receipt
+
+__all__ = ["GRACE", "OUTCOMES", "Runner"]
+
+log = logging.getLogger(__name__)
+
+GRACE = 5.0
+"""Seconds that a run may go on after the agent has begun to stop, or a reload has changed its plan."""
+FIRST_PAUSE, LAST_PAUSE = 0.5, 15.0
+"""The pause between two attempts doubles between these many seconds."""
+OUTCOMES = ("handled", "failed", "interrupted", "not_started")
+
+
+class Runner:
+    """Every run of one plan passes through here.
+
+    Args:
+        plan: `edit` replaces it.
+        counts: counts the runs that are ``begun``, and those that ended by their `OUTCOMES`.
+        after: tasks that must end before the first run.
+        is_leaving: whether the agent is leaving its pool.
+
+    Attributes:
+        task: follows the plan. The owner sets it, and `stop` cancels it.
+        on_edit: each is called after an edit.
+    """
+
+    task: asyncio.Task[None]
+
+    def __init__(
+        self,
+        plan: Plan,
+        counts: Counter[str],
+        after: Collection[asyncio.Task[None]],
+        is_leaving: Callable[[], bool],
+    ) -> None:
+        self.plan = plan
+        self.holdup = Holdup(describe(plan))
+        self.on_edit: list[Callable[[], None]] = []
+        self.is_stopping = False
+        self._counts = counts
+        self._after = after
+        self._is_leaving = is_leaving
+        self._clock = asyncio.get_running_loop().time
+        self._runs: dict[asyncio.Timeout, asyncio.Task[object] | None] = {}
+        self._pause = 0.0
+        self._edited = asyncio.Event()
+
+    async def run(
+        self, handle: Callable[[], Awaitable[Receipt]], *, while_leaving: bool = False
+    ) -> Receipt | None:
+        """Make one attempt. Return its outcome, or None if it outlasted `GRACE`.
+
+        Once the plan stops or the agent leaves, this starts nothing and waits to be cancelled.
+
+        Raises:
+            NotStartedError: the handler did not get its input.
+        """
+        if self._after:
+            await asyncio.wait(self._after)
+            self._after = ()
+        if self.is_stopping or (self._is_leaving() and not while_leaving):
+            await asyncio.Event().wait()
+        self._counts["begun"] += 1
+        self._edited.clear()
+        self.holdup.cause = BUSY
+        ending, deadline, name = "interrupted", asyncio.timeout(None), self.holdup.name
+        try:
+            async with deadline:
+                self._runs[deadline] = asyncio.current_task()
+                outcome = await handle()
+        except NotStartedError:
+            ending, self.holdup.cause = "not_started", NOT_STARTED
+            raise
+        except TimeoutError:
+            if not deadline.expired():
+                raise
+            log.warning("handler was interrupted by a stop or reload watch=%s", Value(name))
+            return None
+        else:
+            ending, self._pause = "handled" if outcome.state.is_good else "failed", 0.0
+            return outcome
+        finally:
+            self._counts[ending] += 1
+            del self._runs[deadline]
+            if self.is_stopping and not self._runs:
+                self.task.cancel()  # at its next wait, so the caller still records the outcome
+
+    async def pause(self, at_most: float = math.inf) -> None:
+        """Wait for the next attempt, after one that did not start."""
+        self._pause = min(2 * self._pause or FIRST_PAUSE, LAST_PAUSE)
+        await self.sleep(min(self._pause, max(at_most, FIRST_PAUSE)))
+
+    async def sleep(self, seconds: float) -> None:
+        """Wait, but not beyond an edit, which may have repaired the plan."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._edited.wait()
+        self._edited.clear()
+
+    def rest(self) -> None:
+        """Note that nothing waits for the handler."""
+        self._pause = 0.0
+        self.holdup.release()
+
+    def edit(self, plan: Plan) -> None:
+        """Use another plan from the next run on."""
+        self.plan, self.holdup.name, self._pause = plan, describe(plan), 0.0
+        self._limit_runs(GRACE)
+        self._edited.set()
+        for notify in self.on_edit:
+            notify()
+
+    def stop(self) -> None:
+        """Start no more runs, and cancel `task` when none is left. Idempotent."""
+        if not self.is_stopping:
+            self.is_stopping = True
+            self._limit_runs(GRACE)
+            if not self._runs:
+                self.task.cancel()
+
+    def hurry(self) -> None:
+        """Take the next step to end the runs now: SIGTERM, or SIGKILL if they have had that."""
+        for deadline, task in self._runs.items():
+            if deadline.expired() and task is not None:
+                task.cancel()
+        self._limit_runs(0.0)
+
+    def _limit_runs(self, seconds: float) -> None:
+        for deadline in self._runs:
+            if not deadline.expired():
+                deadline.reschedule(min(deadline.when() or math.inf, self._clock() + seconds))

@@ -1,0 +1,75 @@
+"""Finds the events in the log that are meant for one watch or event handler."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING, NamedTuple
+
+from gossip.consul_events import fired_event
+from gossip.events import UserEvent
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from agent.events.cursors import Place
+    from gossip.api.event_feed import EventFeed
+    from gossip.consul_events import FiredEvent
+
+__all__ = ["Selection", "Taken", "count_unfinished"]
+
+MAX_FORMER = 16
+"""Earlier filters of an edited plan that are kept."""
+
+
+class Taken(NamedTuple):
+    """An event for a handler. `position` counts the log's entries up to and including it."""
+
+    position: int
+    event: FiredEvent
+    logged: UserEvent
+
+
+class Selection:
+    """A filter by `names`, among which an empty one stands for all.
+
+    An event that was logged before an edit must pass the old filter and the new one.
+    """
+
+    def __init__(self, feed: EventFeed, names: tuple[str, ...]) -> None:
+        self.names = names
+        self._feed = feed
+        self._former: deque[tuple[int, tuple[str, ...]]] = deque(maxlen=MAX_FORMER)
+
+    def change(self, names: tuple[str, ...], until: int) -> None:
+        """Use other names. `until` is the position of the last entry before the edit."""
+        self._former.append((until, self.names))
+        self.names = names
+
+    def wanted(self, position: int, logged: UserEvent) -> Taken | None:
+        """Return an event if it is for the handler."""
+        event = fired_event(logged)
+        is_wanted = all("" in names or event.name in names for names in self._since(position))
+        return Taken(position, event, logged) if is_wanted else None
+
+    def was_wanted(self, position: int, name: str) -> bool:
+        """Whether an event was for the handler when it was logged."""
+        names = self._since(position)[0]
+        return "" in names or name in names
+
+    def between(self, after: str, until: int) -> Iterator[Taken]:
+        """Yield the handler's events that the log still has, from a cursor to a position."""
+        start = self._feed.position(after)
+        for entry in self._feed.read(after, until - start) if start is not None else ():
+            position = self._feed.position(entry.cursor or "") or 0
+            if isinstance(entry, UserEvent) and position <= until:
+                yield from filter(None, [self.wanted(position, entry)])
+
+    def _since(self, position: int) -> list[tuple[str, ...]]:
+        return [*(names for until, names in self._former if until >= position), self.names]
+
+
+def count_unfinished(feed: EventFeed, place: Place) -> int:
+    """Return the events that a reader of an earlier start has left unfinished."""
+    selection, start = Selection(feed, place.names or ("",)), feed.position(feed.start) or 0
+    waiting = sum(1 for _ in selection.between(place.after, start)) if place.after else 0
+    return place.running + place.delayed + waiting

@@ -147,7 +147,6 @@ class _Process:
             lambda: self._agent.leaving,
         )
         self._monitor.watches = self._watches
-        self._agent.answering.append(self._watches.may_answer)
         self._agent.local.use_catalog(self._http.ask)
         self._forward: ForwardListener | None = None
         self._dns: DnsServer | None = None

@@ -182,6 +182,42 @@ async def test_a_cursor_that_could_not_be_written_is_not_used_again(
     assert caplog.text.count("cannot write a handler's cursor") == 1
 
 
+@pytest.mark.parametrize("torn", [0, 5])
+async def test_events_that_a_full_disk_kept_from_the_log_do_not_run_again(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, torn: int
+) -> None:
+    def full(file: int, data: bytes) -> int:
+        if threading.current_thread().name == "event log":
+            write(file, data[:torn])
+            raise OSError(errno.ENOSPC, "No space left on device")
+        return write(file, data)
+
+    file, handled, data, write = tmp_path / "told", tmp_path / "handled", tmp_path / "d", os.write
+    plans = shell(busy(file, tmp_path)), f"user={busy(handled, tmp_path)}"
+
+    async def deploy(number: int) -> None:
+        await two.agent.user_events.sender.fire(str(number), b"%d" % number)
+        await eventually(lambda: number in told(handled) and str(number) in "".join(names(file)))
+        await eventually(lambda: not watches.stats()["handling"])
+
+    async with running("two", dev=True) as two:
+        async with running(data_dir=str(data)) as one, handling(one, *plans) as watches:
+            await one.agent.join(two.gossip)
+            await deploy(1)
+            monkeypatch.setattr(os, "write", full)
+            await deploy(2)
+            await deploy(3)
+            await one.agent.leave()
+        monkeypatch.undo()
+        async with running(data_dir=str(data)) as one, handling(one, *plans) as watches:
+            await one.agent.join(two.gossip)
+            await deploy(4)
+            assert [event.name for event in one.agent.events.recent()] == ["2", "3", "4"]
+
+    assert (told(handled), "".join(names(file))) == ([1, 2, 3, 4], "1234")
+    assert ({*losses(file), *losses(handled)}, counts(caplog.text)) == ({0}, [])
+
+
 async def test_handlers_run_while_the_disk_hangs(
     one: TestAgent,
     tmp_path: Path,

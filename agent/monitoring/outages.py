@@ -69,7 +69,9 @@ class Finding(NamedTuple):
 class Outages:
     """The findings of one report. `pool` is the one whose failed members are reported already."""
 
-    def __init__(self, agent: Agent, pool: Pool, report: Report, holdups: Sequence[Holdup]) -> None:
+    def __init__(
+        self, agent: Agent, pool: Pool, report: Report, holdups: Sequence[Holdup] = ()
+    ) -> None:
         self._holdups = holdups
         self._agent, self._pool, self._report = agent, pool, report
         self._own = agent.config.datacenter

@@ -13,6 +13,7 @@ import math
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
+from agent.model.watches import QUERY
 from agent.watches.holdup import BUSY, NOT_STARTED, Holdup
 from agent.watches.identity import describe
 from agent.watches.script import NotStartedError
@@ -136,11 +137,15 @@ class Runner:
             notify()
 
     def stop(self) -> None:
-        """Start no more runs, and cancel `task` when none is left. Idempotent."""
+        """Start no more runs, and cancel `task` when none is left. Idempotent.
+
+        The task of a query plan is cancelled at once, so that it accepts no further query. Its runs
+        have tasks of their own.
+        """
         if not self.is_stopping:
             self.is_stopping = True
             self._limit_runs(GRACE)
-            if not self._runs:
+            if not self._runs or self.plan.kind == QUERY:
                 self.task.cancel()
 
     def hurry(self) -> None:

@@ -23,7 +23,7 @@ from agent.net.dial import Dialer
 from agent.net.names import Names
 from agent.watches.event_reader import EventReader, warn_missed
 from agent.watches.event_watch import watch_events
-from agent.watches.holdup import REFUSED
+from agent.watches.holdup import BUSY, NOT_STARTED, REFUSED
 from agent.watches.identity import identity_of, predecessors, traits_of
 from agent.watches.outcomes import FAILED, RECEIVED, RUNNING, worst
 from agent.watches.pool_events import PoolEvents
@@ -82,7 +82,7 @@ class Watches:
         user_events: required for plans that handle events or queries.
         folder: stores the cursors of those plans. Call `open` before `follow`.
         readable: finds which events a token may read. Without it, every token reads all.
-        is_leaving: while it is true, only member events and their handlers start a run.
+        is_leaving: while it is true, only member events and queries start a run.
     """
 
     def __init__(
@@ -192,10 +192,6 @@ class Watches:
     def holdups(self) -> list[Holdup]:
         """Return the state of each handler, beginning with the one whose events are oldest."""
         return sorted((one.runner.holdup for one in self._running), key=lambda one: -one.age)
-
-    def may_answer(self, name: str) -> bool:
-        """Whether a running plan takes queries with this name."""
-        return any(f.takes(QUERY, name) for one in self._running for f in one.runner.plan.filters)
 
     def _outcome_of(self, logged: UserEvent) -> Receipt:
         """Return how the handlers fared with an event of the log."""
@@ -332,13 +328,18 @@ class Watches:
         return await asyncio.to_thread(progress.answered, index, answer.body, elapsed)
 
     async def _handle(self, runner: Runner, news: News, begin: Begin) -> Receipt:
+        async def connected() -> None:
+            runner.holdup.cause = BUSY
+            await begin()
+
         match runner.plan.handler:
             case ScriptHandler() as handler:
                 await begin()
                 event_id = news.variables.get(ID_VARIABLE, "")
                 return await run_handler(handler, news, event_id=event_id)
             case HttpHandler() as handler:
-                return await call_handler(self._dialer, handler, news, begin)
+                runner.holdup.cause = NOT_STARTED
+                return await call_handler(self._dialer, handler, news, connected)
             case None:
                 return RECEIVED
             case _:
@@ -350,14 +351,20 @@ async def _nothing() -> None:
 
 
 async def _answer(runner: Runner, answering: Awaitable[Receipt]) -> Receipt:
-    """Run a query's handler. It is not tried again, because the query would be over by then."""
-    try:
-        return await runner.run(lambda: answering) or FAILED
-    except NotStartedError:
-        return FAILED
-    finally:
-        if asyncio.iscoroutine(answering):  # it may not have been started
+    """Run a query's handler once. Only the runner ends the run, so this outlasts a cancellation."""
+
+    async def run() -> Receipt | None:
+        if not runner.is_stopping:
+            return await runner.run(lambda: answering, while_leaving=True)
+        if asyncio.iscoroutine(answering):
             answering.close()
+        return None
+
+    running = asyncio.create_task(run())
+    while not running.done():
+        with suppress(asyncio.CancelledError):
+            await asyncio.wait([running])
+    return running.result() or FAILED
 
 
 def _index_of(answer: Answer) -> int:

@@ -157,13 +157,16 @@ async def test_an_edit_ends_a_hung_run(one, tmp_path, monkeypatch, *, idempotent
 
 
 @pytest.mark.usefixtures("patient")
-async def test_a_removed_query_handler_still_answers(one, tmp_path):
+async def test_a_replaced_query_handler_finishes_its_answer_and_takes_no_other_query(one, tmp_path):
     gate = tmp_path / "gate"
     entry = f"query=until [ -e {gate} ]; do sleep 0.05; done; echo late"
     async with handling(one, entry) as watches:
         asking = asyncio.create_task(answers(one, "x"))
         await eventually(lambda: watches.stats()["handling"])
-        watches.follow([])
+        watches.follow(event_handler_plans("query=echo new"))
+        answer = (await one.put("/v1/agent/query/y?timeout=10s")).json
+        assert (len(answer["Replies"]), watches.stats()["handled"]) == (1, 2)
+        assert not asking.done()
         gate.touch()
 
         assert await asking == [b"late\n"]

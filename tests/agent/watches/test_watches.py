@@ -140,7 +140,7 @@ async def test_a_program_that_fails_is_counted_and_logged_and_runs_the_next_time
 
     assert stats["handlers_failed"] == "4"
     assert "watch handler failed handler=sh code=3" in caplog.text
-    assert "handler=/nonexistent/x error=No such file or directory" in caplog.text
+    assert 'handler=/nonexistent/x error="/nonexistent/x: No such file or directory"' in caplog.text
     said = next(r.getMessage() for r in caplog.records if "watch handler said" in r.getMessage())
     assert "Captured 4096 of 100004 bytes" in said
     assert len(said) < 5000

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import math
+from functools import lru_cache
 from typing import TYPE_CHECKING, TypeAlias
 
 from agent.events.recent import RING_SIZE, event_index
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from agent.watches.event_reader import Begin, EventReader
     from agent.watches.runner import Runner
     from agent.watches.selection import Taken
+    from gossip.consul_events import FiredEvent
     from gossip.wire.receipt import Receipt
 
     Shows: TypeAlias = Callable[[str], bool]
@@ -64,7 +66,7 @@ async def watch_events(
             events, parts = await _next_run(reader, shows)
         else:
             events = [taken for taken in reader.again if shows(taken.event.name)]
-            parts = [_json(taken) for taken in events]
+            parts = [_json(taken.event) for taken in events]
         if events:
             index = event_index([events[-1].event])
         if events or plan is not tried or (plan.idempotent and reader.missed):
@@ -87,7 +89,7 @@ async def _next_run(reader: EventReader, shows: Shows) -> tuple[list[Taken], lis
     size, end = len(b"[\n"), reader.end
     while len(events) < MAX_EVENTS and (taken := await reader.take(end, past_losses=not events)):
         if shows(taken.event.name):
-            part = _json(taken)
+            part = _json(taken.event)
             size += len(part) + 1
             if size > MAX_BYTES and events:
                 reader.put_back()
@@ -97,7 +99,8 @@ async def _next_run(reader: EventReader, shows: Shows) -> tuple[list[Taken], lis
     return events, parts
 
 
-def _json(taken: Taken) -> bytes:
+@lru_cache(maxsize=2)  # all watches get a new event at once, and it may be large
+def _json(event: FiredEvent) -> bytes:
     """Encode an event. As in the list, invalid UTF-8 becomes the replacement character."""
-    text = json.dumps(render_event(taken.event), ensure_ascii=False, separators=(",", ":"))
+    text = json.dumps(render_event(event), ensure_ascii=False, separators=(",", ":"))
     return text.encode("utf-8", "surrogateescape").decode("utf-8", "replace").encode()

@@ -18,6 +18,7 @@ MAX_RUNS = 4096
 
 RECEIVED, HANDLED = Receipt(ReceiptState.RECEIVED), Receipt(ReceiptState.HANDLED)
 RUNNING, FAILED = Receipt(ReceiptState.RUNNING), Receipt(ReceiptState.FAILED)
+_FORGOTTEN = Receipt(ReceiptState.FAILED, stderr="the outcome is unknown, as after a restart")
 _WORSE = [one.state for one in (RECEIVED, HANDLED, RUNNING, FAILED)]
 
 
@@ -100,4 +101,4 @@ class Outcomes:
             and name in run.names
             and (is_coalescable or not run.is_coalesced)
         ]
-        return FAILED if not covering and position <= self.forgotten else worst(covering)
+        return _FORGOTTEN if not covering and position <= self.forgotten else worst(covering)

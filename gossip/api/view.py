@@ -280,8 +280,9 @@ class PoolView:
             kinds: event classes to deliver, or None for all. Others do not wake the consumer.
                 `MemberSuspected`, `DeclaredFailed` and `EventsMissed` must be named here.
             after: read the log instead, after an entry's ``cursor``, from the oldest entry with
-                ``""``, or after the newest with ``"now"``. Its events are not coalesced, and
-                `EventsMissed` is always delivered. Other classes must be named in `kinds`.
+                ``"oldest"`` or ``""``, or after the newest with ``"now"``. Its events are not
+                coalesced, and `EventsMissed` is always delivered. Other classes must be named in
+                `kinds`.
 
         Raises:
             LimitError: `limit` is below 1.

@@ -55,7 +55,8 @@ async def watching(one: TestAgent, *plans: Plan) -> AsyncIterator[Watches]:
 
 def told(file: Path) -> list[Any]:
     """Read the input that a handler appended to a file."""
-    return [json.loads(line) for line in file.read_text().splitlines()] if file.exists() else []
+    lines = file.read_text().split("\n")[:-1] if file.exists() else []  # the last may be unfinished
+    return [json.loads(line) for line in lines]
 
 
 # Script handlers

@@ -327,6 +327,8 @@ async def test_a_query_collects_acks_and_answers(one: TestAgent) -> None:
             {"Type": "response", "From": "one", "Payload": "AP8="},
         ],
         "Truncated": False,
+        "Outcomes": [],
+        "Problem": "",
     }
 
 

@@ -118,7 +118,13 @@ class Ordering:
         if hole is None and self._runs.may_have_forgotten(run, last_at):
             return Outcome.TOO_OLD
         if seq == head + 1:
-            self._advance(event, stamp, last_at, now)
+            # A restart without a log: our last event may not have reached the member that told us
+            # where its run stands. Unlike another sender's, we know that we have delivered it.
+            is_repeat = origin == self._node.config.name and event.ltime < (log.floor or 0)
+            if is_repeat and not is_ours:
+                self._runs.advance(run, origin, seq, last_at)
+            else:
+                self._advance(event, stamp, last_at, now)
             if hole is not None:
                 self._release(run, hole, now)
             return Outcome.ACCEPTED

@@ -27,6 +27,7 @@ __all__ = [
     "flapping",
     "listing",
     "redact",
+    "repeated",
     "tell",
 ]
 
@@ -140,6 +141,23 @@ def flapping(name: str, count: int, seconds: float, steady: float) -> Story:
         f"It counts as flapping until it has been steady for {duration(steady)}.",
         f"On {name}, look for a crash loop, pauses, a lack of memory or CPU, or a bad link.",
     )
+
+
+def repeated(refutations: Sequence[Change]) -> Story:
+    """Explain that a member keeps refuting suspicions. These changes are oldest first."""
+    first, last = refutations[0], refutations[-1]
+    name, accusers = last.member, {one for change in refutations for one in change.accusers}
+    text = (
+        f"{name} is repeatedly suspected: it refuted {len(refutations)} suspicions within "
+        f"{duration(last.at - first.at)}. If it gets slower, it will be declared failed."
+    )
+    step = (
+        f"On {name}, check CPU load and limits, swapping, packet loss "
+        "and `gossip info` (health_score, stalls)."
+    )
+    if len(accusers) == 1 and HIDDEN not in accusers:
+        step += f" Check {accusers.pop()} too: no other accuser is known."
+    return Story(text, step)
 
 
 def redact(change: Change, visible: Callable[[str], bool]) -> Change:

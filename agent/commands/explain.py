@@ -8,6 +8,7 @@ import textwrap
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
 from agent.commands.support.client import ApiError, segment
+from agent.commands.support.moments import local_moment
 from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag, UsageError
 
@@ -56,19 +57,15 @@ def _not_found(client: Client, name: str, *, wan: bool) -> str:
 
 
 def _lines(found: dict[str, Any]) -> Iterator[str]:
-    day, clock = found["Since"][:10], found["Since"][11:21]
     yield _line(
         "",
-        f"{found['Member']} is {str(found['State']).upper()} since {day} {clock} UTC, "
+        f"{found['Member']} is {str(found['State']).upper()} since {local_moment(found['Since'])}, "
         f"for {found['For']}, as {found['Observer'] or 'this agent'} sees it.",
     )
     if found["Earlier"]:
         yield _line("  ", f"(earlier changes left out: {found['Earlier']})")
     for change in found["Changes"]:
-        if change["Time"][:10] != day:
-            day = change["Time"][:10]
-            yield _line("  ", day)
-        yield _line(f"  {change['Time'][11:21]}  ", change["Text"])
+        yield _line(f"  {local_moment(change['Time'])}  ", change["Text"])
     for note in found["Notes"]:
         yield _line("  ", note)
     for problem in found.get("Problems", ()):  # older agents report none
@@ -90,7 +87,7 @@ COMMAND = Command(
     "explain",
     "[options] name",
     "Tells why a member has its status: who suspected it, on what evidence, and what to do next. "
-    "The answer is one agent's view since its start.",
+    "The answer is one agent's view since its start. Times are local, and UTC in JSON.",
     flags=(
         Flag("ask", "Also ask the accusers, and the member if it is back, for their evidence."),
         Flag("wan", "Look at the WAN pool, where names are node.datacenter."),

@@ -8,7 +8,19 @@ from typing import TYPE_CHECKING, Any
 
 from agent.monitoring.outages import check_story
 from agent.pools import witnesses
-from gossip.stories import NOTABLE_STALL, TCP, Story, blame, duration, listing, redact, tell
+from agent.pools.beginnings import is_refutation
+from gossip.stories import (
+    NOTABLE_STALL,
+    TCP,
+    Story,
+    blame,
+    duration,
+    listing,
+    redact,
+    repeated,
+    tell,
+)
+from gossip.swim.accusers import WINDOW
 from gossip.swim.evidence import Path, Probe, State
 from gossip.wire.address import join_host_port
 
@@ -30,6 +42,8 @@ MAX_WITNESSES = 4
 """Agents asked. Their names must fit into one query."""
 LEAD = 2.0
 """Seconds before a suspicion from which witnesses report."""
+REPEATED = 3
+"""Refutations within `WINDOW` that point to a lasting cause."""
 _PATHS = {Path.RELAYED: "through a relay", Path.TCP: "over TCP"}
 
 
@@ -44,8 +58,9 @@ async def explain(
     """Return the explanation of a member's `changes`, newest first, as JSON data."""
     history, last = pool.history, changes[0]
     shown = [history.render(change, visible) for change in reversed(changes[:MAX_CHANGES])]
-    since = next((change for change in changes if change.before is not change.after), last)
-    notes, step = list(_present(pool, last, visible)), shown[-1]["Next"]
+    since = history.beginning(last)
+    notes = [*_repeated(pool, changes, visible), *_present(pool, last, visible)]
+    step = shown[-1]["Next"]
     if ask:
         notes += await _inquire(pool, changes, visible)
         if "explain -ask" in step:
@@ -98,6 +113,21 @@ def _claim(pool: Pool, last: Change) -> Story | None:
     if last.after is State.ALIVE:
         step += " If both processes run, stop one, or give it a name and node ID of its own."
     return Story(text, step)
+
+
+def _repeated(
+    pool: Pool, changes: Sequence[Change], visible: Callable[[str], bool] | None
+) -> Iterator[Story]:
+    """Yield a story if a running member keeps refuting, unless its accusers are to blame."""
+    oldest, troubled = time.monotonic() - WINDOW, pool.history.troubled_accusers().keys()
+    refutations = [
+        redact(change, visible) if visible else change
+        for change in reversed(changes)
+        if is_refutation(change) and change.at >= oldest
+        if not (change.accusers and troubled >= set(change.accusers))
+    ]
+    if len(refutations) >= REPEATED and changes[0].after in {State.ALIVE, State.SUSPECT}:
+        yield repeated(refutations)
 
 
 def _present(pool: Pool, last: Change, visible: Callable[[str], bool] | None) -> Iterator[Story]:

@@ -9,6 +9,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from agent.pools.beginnings import Beginnings
 from agent.pools.census import Census
 from agent.pools.flaps import Episode, Flaps
 from gossip.stories import redact, tell
@@ -38,6 +39,7 @@ class History:
         self._cluster = cluster
         self._base = base
         self._dated = 0
+        self._beginnings = Beginnings(cluster)
         self._flaps, self._counted = Flaps(), 0
         self._censuses: dict[Hashable, Census] = {}
         self._censuses_at = 0
@@ -59,7 +61,13 @@ class History:
 
     def last(self, name: str) -> Change | None:
         """Return a listed member's last change, even if the ring has lost it."""
+        self._beginnings.update()
         return self._cluster.last_changes().get(name)
+
+    def beginning(self, change: Change) -> Change:
+        """Return the change with which a state began. A refuted suspicion does not interrupt it."""
+        self._beginnings.update()
+        return self._beginnings.of(change)
 
     def census(self, shows: Callable[[str], bool] | None = None, rights: Hashable = None) -> Census:
         """Return the members by state. Readers with equal `rights` share it until the next change."""
@@ -100,6 +108,7 @@ class History:
         if abs(offset - self._offsets[-1][1]) > CLOCK_STEP:
             self._offsets.append((self._dated, offset))
         self._dated = self._cluster.changes_version
+        self._beginnings.update()
 
     def time_of(self, change: Change) -> str:
         """Return the time of a change in RFC 3339."""
@@ -115,9 +124,11 @@ class History:
         if visible is not None:
             change = redact(change, visible)
         story, probe = tell(change, wan=self.wan), change.probe
+        moment, beginning = self.time_of(change), self._beginnings.of(change)
         return {
             "Index": self._base + change.number,
-            "Time": self.time_of(change),
+            "Time": moment,
+            "Since": moment if beginning is change else self.time_of(beginning),
             "Member": change.member,
             "Before": change.before.value,
             "After": change.after.value,

@@ -8,6 +8,7 @@ from itertools import islice
 from math import ceil
 from typing import NamedTuple
 
+from agent.commands.support.moments import local_moment
 from agent.commands.support.reading import host_port
 from agent.commands.top.cells import fit, width_of, wrap
 from agent.commands.top.model import Json, Model, tags_of
@@ -80,7 +81,7 @@ def _head(model: Model, width: int, limit: int) -> list[Line]:
     if model.error:
         mark, colour = "✕", RED
         problem = "Refused by" if model.error.status else "No answer from"
-        headline = f"{problem} {view['Node']} since {_clock(model.lost_at)}"
+        headline = f"{problem} {view['Node']} since {local_moment(model.lost_at)}"
         pause = ceil(model.retry_at - time.monotonic())
         when = f"in {pause} s" if pause > 0 else "now"
         texts = [f"What you see is from then. Trying again {when}.", str(model.error)]
@@ -160,7 +161,7 @@ def _cells(row: Json, flaps: int) -> list[str]:
         + (f" flapping {flaps}x" if flaps else ""),
         row["Name"],
         host_port(row["Addr"], row["Port"]),
-        _age(row["Change"]["Time"]) if row["Change"] else "-",
+        _age(row["Change"]) if row["Change"] else "-",
         "-" if row["RTT"] is None else f"{row['RTT'] * 1000:.1f} ms",
         row["Path"] or "-",
     ]
@@ -189,15 +190,17 @@ def _why(model: Model, width: int) -> list[Line]:
 
 def _entries(news: list[Json], width: int) -> list[Line]:
     """Return changes and events with their whole text."""
-    return [
-        Line(f"{'' if number else _stamp(one):10} {part}", _STYLES.get(one["After"], ""))
-        for one in news
-        for number, part in enumerate(wrap(_text(one), width - 11))
-    ] or [Line("No change is recorded.")]
+    lines = []
+    for one in news:
+        stamp, style = _stamp(one), _STYLES.get(one["After"], "")
+        for part in wrap(_text(one), width - len(stamp) - 1):
+            lines.append(Line(f"{stamp} {part}", style))
+            stamp = " " * len(stamp)
+    return lines or [Line("No change is recorded.")]
 
 
 def _stamp(entry: Json) -> str:
-    return f"{_clock(entry['Time'])} {_MARKS.get(entry['After'], '-')}"
+    return f"{local_moment(entry['Time'])} {_MARKS.get(entry['After'], '-')}"
 
 
 def _text(entry: Json) -> str:
@@ -213,11 +216,8 @@ def _health(model: Model) -> Line:
     return Line(text, YELLOW if health["Score"] else DIM)
 
 
-def _clock(moment: str) -> str:
-    return f"{datetime.fromisoformat(moment).astimezone():%H:%M:%S}"
-
-
-def _age(moment: str) -> str:
+def _age(change: Json) -> str:
+    moment = change.get("Since") or change["Time"]  # older agents send none
     seconds = max(int(time.time() - datetime.fromisoformat(moment).timestamp()), 0)
     for unit, length in (("d", 86400), ("h", 3600), ("min", 60)):
         if seconds >= length:

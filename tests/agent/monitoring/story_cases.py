@@ -4,6 +4,7 @@ from contextlib import AsyncExitStack, suppress
 
 import pytest
 
+from agent.commands.support.moments import local_moment
 from gossip.stories import tell
 from simulations.replay.replay import Replay
 from tests.support.agents import eventually
@@ -23,7 +24,8 @@ async def test_route_command_log_page_and_replay_tell_the_same_stories(tmp_path)
         async for _, change in play.stories():
             name, text = change["Member"], change["Text"]
             assert change in (await agent.call("GET", f"/v1/agent/members/{name}/history")).json()
-            assert f"{change['Time'][11:21]}  {text}\n" in await play.command("explain", name)
+            told, moment = await play.command("explain", name), local_moment(change["Time"])
+            assert f"{moment[-8:]}  {text}\n" in told  # a date precedes it after midnight
             await eventually(lambda why=f'why="{text}"': why in agent.process.log.read_text())
             if page:
                 await page.dispatch_event(f'#rows button[value="{name}"]', "click")

@@ -2,17 +2,24 @@
 
 import asyncio
 import json
+import os
+import re
+import sys
 import time
 from dataclasses import replace
+from datetime import datetime, timedelta
 
 import pytest
 
 from agent import cli
 from agent.pools.witnesses import QUERY
 from gossip import MemberFailed, MemberSuspected
+from gossip.swim.accusers import Accusers
 from gossip.swim.evidence import State
+from gossip.swim.journal import JOURNAL_SIZE
 from tests.support.agents import eventually, running
 from tests.support.forwarding import KEY, server
+from tests.support.invented import invented
 from tests.support.own_network import run_in_own_network
 
 PASSIVE = {"probe_interval": 3600.0}
@@ -105,3 +112,98 @@ async def test_the_command_escapes_names_and_suggests_near_ones(capsys):
     assert "refuted an accusation" in out
     assert "\x1b" not in out
     assert "web-1" in err
+
+
+def refute(agent, name, *accusers):
+    """Record a suspicion by each accuser, and its refutation."""
+    journal = agent.agent.cluster.node.journal
+    for accuser in accusers:
+        if name == "one":
+            journal.defended(accuser, time.monotonic())
+        else:
+            journal.suspected(name, accuser, time.monotonic())
+            journal.cleared(name, time.monotonic())
+
+
+def backdate(agent, name, seconds):
+    """Record that a member became alive so many seconds ago."""
+    journal = agent.agent.cluster.node.journal
+    journal.record(name, State.LEAVING, time.monotonic() - seconds)
+    journal.record(name, State.ALIVE, time.monotonic() - seconds)
+
+
+async def output(agent, *words, zone="UTC"):
+    command, *rest = words
+    argv = (sys.executable, "-m", "agent", command, f"-http-addr=127.0.0.1:{agent.port}", *rest)
+    env = os.environ | {"TZ": zone}
+    process = await asyncio.create_subprocess_exec(*argv, stdout=asyncio.subprocess.PIPE, env=env)
+    return (await process.communicate())[0].decode()
+
+
+@pytest.mark.slow
+async def test_explain_and_top_show_local_times_and_a_since_that_refutations_leave_alone():
+    async with invented("web") as (agent, _):
+        for name in ("one", "web"):
+            backdate(agent, name, 2.5 * 86400)
+            refute(agent, name, "db")
+        found = (await agent.get("/v1/agent/members/web/explain")).json
+        began, *_, refuted = (change["Time"] for change in found["Changes"][2:])
+        assert found["Since"] == began
+        assert began.endswith("Z")
+        hours = 12 - datetime.fromisoformat(refuted).hour or 1  # far from the reader's midnight
+        zone, shift = f"ZONE{-hours:+}", timedelta(hours=hours)
+        old = f"{datetime.fromisoformat(began) + shift:%Y-%m-%dT%H:%M:%S}"
+        new = f"{datetime.fromisoformat(refuted) + shift:%H:%M:%S}"
+
+        told = await output(agent, "explain", "web", zone=zone)
+        assert told.startswith(f"web is ALIVE since {old}, for 2 days,")
+        assert f"\n  {old}  web is still running" in told
+        assert f"\n  {new}  web is alive: it refuted" in told
+        frame = await output(agent, "top", zone=zone)
+        assert re.findall(r"alive +(\w+) +\S+ +2 d ", frame) == ["one", "web"]
+        assert f"\n{old} ● web is still running" in frame
+        assert f"\n{new} ● web is alive: it refuted" in frame
+
+
+async def test_since_outlasts_the_ring_and_begins_anew_after_a_failure():
+    async with invented("web") as (agent, others):
+        history = agent.agent.lan.history
+        joined = history.last("web")
+        refute(agent, "web", *["db"] * JOURNAL_SIZE)
+        early = history.last("web")
+        assert history.beginning(early) is joined
+        others.node.journal.suspected("web", "db", time.monotonic())
+        assert history.beginning(history.last("web")).after is State.SUSPECT
+        others.flap("web", times=1)
+        refute(agent, "web", "db")
+        assert history.beginning(history.last("web")).before is State.FAILED
+        assert history.beginning(early) is joined
+
+
+@pytest.mark.parametrize("name", ["web", "one"])
+async def test_a_member_that_keeps_refuting_is_called_repeatedly_suspected(name):
+    async with invented("web") as (agent, _):
+        path = f"/v1/agent/members/{name}/explain"
+        refute(agent, name, "db", "db")
+        assert (await agent.get(path)).json["Notes"] == []
+        refute(agent, name, "db")
+        assert "Check db too" in (await agent.get(path)).json["Next"]
+        refute(agent, name, "cache")
+        found = (await agent.get(path)).json
+    assert found["Notes"][0].startswith(f"{name} is repeatedly suspected: it refuted 4 suspicions")
+    assert found["Next"].startswith(f"On {name}, check CPU load and limits")
+    assert "too" not in found["Next"]
+
+
+async def test_old_suspicions_and_those_of_a_troubled_accuser_are_not_held_against_a_member():
+    async with invented("web", "db", "cache") as (agent, others):
+        journal, now = others.node.journal, time.monotonic()
+        journal.accusers = Accusers(spacing=0.5)  # as with the default probe interval
+        for seconds in (900, 800, 700):
+            journal.defended("db", now - seconds)
+        for seconds, name in ((50, "cache"), (40, "web"), (30, "web"), (20, "web")):
+            journal.suspected(name, "db", now - seconds)
+            journal.cleared(name, now - seconds)
+        assert (await agent.get("/v1/agent/members/one/explain")).json["Notes"] == []
+        found = (await agent.get("/v1/agent/members/web/explain")).json
+    assert (found["Notes"], found["Next"][:6]) == ([], "On db,")

@@ -4,6 +4,7 @@ import asyncio
 import json
 import math
 import re
+import time
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import datetime, timedelta
 
@@ -11,6 +12,7 @@ import pytest
 import pytest_asyncio
 
 from agent.watches.watcher import Watches
+from gossip.swim.evidence import State
 from gossip.wire.receipt import ReceiptState
 from simulations.local.ports import Ports
 from tests.support.agents import WAN, eventually, running
@@ -75,7 +77,7 @@ async def enter(page, selector, text):
 async def handling(name, command):
     """An agent that runs a command for each user event."""
     async with running(name, event_handlers=(f"user={command}",)) as one:
-        watches = Watches(one.http.ask, one.agent.user_events)
+        watches = one.monitor.watches = Watches(one.http.ask, one.agent.user_events)
         try:
             await watches.open()
             watches.follow(one.agent.config.all_watches)
@@ -406,6 +408,62 @@ async def test_the_map_keeps_the_ratio_of_distances(page):
             .map(n => document.querySelector(`#map [data-member="web-${n}"] circle`))
             .map(({cx, cy}) => [cx.baseVal.value, cy.baseVal.value])""")
         assert math.dist(a, b) / math.dist(b, c) == pytest.approx(3 / 5, rel=0.01)
+
+
+async def test_a_refutation_is_no_return_and_keeps_since(page):
+    async with invented("web") as (agent, others):
+        journal, now = others.node.journal, time.monotonic()
+        for name in ("one", "web"):
+            journal.record(name, State.LEAVING, now - 7300)
+            journal.record(name, State.ALIVE, now - 7300)
+        await page.goto(url_of(agent))
+        await counts(page, "#rows tr", 2)
+        journal.defended("web", now)
+        journal.suspected("web", "one", now)
+        journal.cleared("web", now)
+        others.join("later")
+        await shows(page, "#rows tr", ["< 1 min", "2 h", "2 h"])
+        await shows(page, "#feed", "one refuted an accusation")
+        assert "is back" not in await page.text_content("#feed")
+
+
+@pytest.mark.parametrize(("theme", "width"), [("dark", 1280), ("light", 390)])
+async def test_the_map_puts_each_part_of_a_partition_in_a_box_with_its_names(page, theme, width):
+    names_in_boxes = """() => {
+        const all = (selector) => [...document.querySelectorAll(`#map ${selector}`)];
+        const inside = (a, b) => a.x > b.x && a.y > b.y
+            && a.x + a.width < b.x + b.width && a.y + a.height < b.y + b.height;
+        return all("rect").map((box) => all(":is(.caption, .label)")
+            .filter((text) => inside(text.getBBox(), box.getBBox()))
+            .map((text) => text.textContent).sort());
+    }"""
+    axe = require_npm_package("axe-core") / "axe.min.js"
+    here, lost = ["web-0", "web-1", "web-2"], ["web-3", "web-4"]
+    async with staged(6) as pool:
+        for name in (*lost, "web-5"):
+            pool.change(name, "failed", "web-0")
+        pool.overview |= {"State": "partition", "Parts": [here, lost]}
+        await page.emulate_media(color_scheme=theme)
+        await page.set_viewport_size({"width": width, "height": 1400})
+        await page.goto(pool.url)
+        await shows(page, "#map-note", "in the dashed box. The ring marks this agent.")
+        assert await page.evaluate(names_in_boxes) == [
+            ["in reach · 3", *here],
+            ["lost · 2", *lost],
+            ["others · 1", "web-5"],
+        ]
+        await expect(page.locator("#map .far")).not_to_have_css("stroke-dasharray", "none")
+        await shows(page, "#map-list", "lost · 2: web-3, web-4")
+        await page.evaluate(axe.read_text())
+        assert await page.evaluate("axe.run().then(r => r.violations)") == []
+
+
+async def test_a_handler_that_holds_up_events_is_a_warning(page, tmp_path, monkeypatch):
+    monkeypatch.setattr("agent.watches.holdup.HOLD_LIMIT", 0.1)
+    async with handling("one", until_exists(tmp_path / "never")) as agent:
+        await agent.put("/v1/event/fire/deploy")
+        await page.goto(url_of(agent))
+        await shows(page, "#verdict.suspect h1", "A handler on one holds up events")
 
 
 async def test_the_keyboard_reaches_a_story_and_the_url_keeps_it(page):

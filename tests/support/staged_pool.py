@@ -58,6 +58,7 @@ class StagedPool:
         change = {
             "Index": str(len(self.changes)),
             "Time": ago(0),
+            "Since": ago(0),
             "Member": name,
             "Before": row["State"],
             "After": after,

@@ -6,7 +6,12 @@ import { state } from "./state.js";
 
 const SHOWN = 100;
 const LATE = 60_000; // milliseconds after which an arriving event also shows when it was fired
-const RETURNS = { none: "joined", suspect: "refuted the suspicion" };
+const RETURNS = { // by the state before `alive`
+  none: "joined",
+  suspect: "refuted the suspicion",
+  alive: "refuted an accusation",
+  leaving: "is still running",
+};
 
 function describe({ Member, Before, After, Accusers }) {
   const accused = Accusers.length > 0 && `accused by ${some(Accusers)}`;

@@ -42,11 +42,9 @@ export function age(time) {
 /** The local time of day, with the date unless that is today. */
 export function clock(time) {
   const date = new Date(time);
-  return date.toDateString() === new Date().toDateString() ? date.toTimeString().slice(0, 8) : moment(date);
+  const [day, hour] = [date.toDateString(), date.toTimeString().slice(0, 8)];
+  return day === new Date().toDateString() ? hour : `${day.slice(4, 10)}, ${hour}`;
 }
-
-export const day = (time) => new Date(time).toDateString().slice(4, 10);
-export const moment = (time) => `${day(time)}, ${new Date(time).toTimeString().slice(0, 8)}`;
 
 /** Decode an event's payload. Binary payloads are shown by their size. */
 export function payload(event) {

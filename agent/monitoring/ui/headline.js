@@ -2,7 +2,7 @@
 
 import { token } from "./api.js";
 import { $, bdi, facts, fill, html, muted, nextStep, status } from "./dom.js";
-import { clock, moment, plural, short, visible } from "./format.js";
+import { clock, plural, short, visible } from "./format.js";
 import { state, view } from "./state.js";
 
 const LOOKS = { // state -> [tone, mark]; all others are warnings
@@ -80,7 +80,7 @@ export function renderAgent() {
   fill($("agent-summary"), summary.join(" · "));
   fill($("agent-facts"), facts({
     "Gossip address": Address,
-    Started: moment(Started),
+    Started: clock(Started),
     "Health score": `${Score} (0 is healthy; a higher score makes it slower to accuse)`,
     Stalls: Stalls && `The process did not run for ${StalledSeconds.toFixed(1)} s in total.`,
     Agreement: Agreement?.Text,

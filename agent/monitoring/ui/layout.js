@@ -1,8 +1,10 @@
 // The geometry of the map: plain numbers in, pixels out.
 
 const MARGIN = 34;
-const RING_LIMIT = 12; // a larger group is a spiral
-const GOLDEN_ANGLE = Math.PI * (3 - Math.sqrt(5));
+const GAP = 14; // between boxes
+const CAPTION = 24; // the top of a box
+const LABEL = 24; // the bottom of a box, for the names of the last row
+const LABEL_SHAPE = 1.4; // how much wider than high a dot with its name is
 
 const dot = (a, b) => a.reduce((sum, value, index) => sum + value * b[index], 0);
 
@@ -37,29 +39,33 @@ export function project(vectors, width, height) {
   return { points, scale };
 }
 
-/** The largest `count` equal discs that fit in a grid, with room for a caption below each. */
-export function discs(count, width, height) {
-  const grids = Array.from({ length: count }, (_, index) => {
-    const columns = index + 1;
-    const [w, h] = [width / columns, height / Math.ceil(count / columns)];
-    return { columns, w, h, r: Math.min(w - 12, h - 26) / 2 };
-  });
-  const [best] = grids.toSorted((a, b) => b.r - a.r);
-  return grids.map((_, index) => ({
-    x: ((index % best.columns) + 0.5) * best.w,
-    y: (Math.floor(index / best.columns) + 0.5) * best.h - 10,
-    r: best.r,
+/** Divide an area into `count` equal cells, as large as possible for content of this shape. */
+function cells(count, { x, y, w, h }, shape) {
+  const size = (columns) => Math.min(w / columns / shape, h / Math.ceil(count / columns));
+  let columns = 1;
+  for (let more = 2; more <= count; more++) if (size(more) > size(columns)) columns = more;
+  const cell = { w: w / columns, h: h / Math.ceil(count / columns) };
+  return Array.from({ length: count }, (_, index) => ({
+    x: x + (index % columns) * cell.w,
+    y: y + Math.floor(index / columns) * cell.h,
+    ...cell,
   }));
 }
 
-/** The place and dot radius of one of `count` members in a disc. */
-export function within(disc, index, count) {
-  const [angle, distance] = count <= RING_LIMIT
-    ? [(2 * Math.PI * index) / count, count > 1 ? 0.55 : 0]
-    : [GOLDEN_ANGLE * index, 0.88 * Math.sqrt((index + 0.5) / count)];
-  return {
-    x: disc.x + disc.r * distance * Math.sin(angle),
-    y: disc.y - disc.r * distance * Math.cos(angle),
-    r: Math.min(8, (0.6 * disc.r) / Math.sqrt(count)),
-  };
+/** The boxes of `count` groups. */
+export function boxes(count, width, height) {
+  const area = { x: 1, y: 1, w: width + GAP - 2, h: height + GAP - 2 };
+  return cells(count, area, 1).map(({ x, y, w, h }) => ({ x, y, w: w - GAP, h: h - GAP }));
+}
+
+/** The places and radii of `count` dots in a box, with room for its caption and their names. */
+export function within(box, count, allNamed) {
+  const area = { x: box.x + 6, y: box.y + CAPTION, w: box.w - 12, h: box.h - CAPTION - LABEL };
+  return cells(count, area, allNamed ? LABEL_SHAPE : 1).map(({ x, y, w, h }) => ({
+    x: x + w / 2,
+    y: y + h / 2,
+    r: Math.min(8, 0.35 * Math.min(w, h)),
+    room: allNamed ? w : box.w - 12,
+    box,
+  }));
 }

@@ -2,7 +2,7 @@
 
 import { $, MARKS, fill, html, svg } from "./dom.js";
 import { compare, milliseconds, number, secondsSince, short, some } from "./format.js";
-import { discs, project, within } from "./layout.js";
+import { boxes, project, within } from "./layout.js";
 import { isTroubled, ownTags, roundTrip, state } from "./state.js";
 
 const NOISE = 0.002; // seconds; shorter round trips do not reflect distance
@@ -11,15 +11,25 @@ const ARROW_LIMIT = 20;
 const GROUP_LIMIT = 6;
 const FEW = 12; // so many members can each have a name and a large dot
 const PREFERRED_TAGS = ["dc", "region", "zone", "az", "rack"];
+const LETTER = 7.2; // pixels
+const SIDES = { "in reach": "near", lost: "far" }; // caption -> class
 
-const partClass = (index) => (index < 0 ? "" : `part-${index % 2}`);
-const partOf = (row) => state.overview.Parts.findIndex((names) => names.includes(row.Name));
+const isCut = () => ["isolated", "partition"].includes(state.overview.State);
+const isSelf = (row) => row.Name === state.overview.Node;
+
+/** Shorten a text to a width, and to a number of letters. */
+function fitted(text, pixels, limit) {
+  const letters = Math.min(limit, Math.floor(pixels / LETTER));
+  return short(text, text.length > letters ? letters - 1 : letters);
+}
 
 /** Groups as [caption, rows]: the parts of a partition, or the values of a tag that has few. */
 function groupsOf(rows) {
   const groupBy = (caption) => [...Map.groupBy(rows, caption)].sort(([a], [b]) => compare(a, b));
-  if (state.overview.State === "partition") {
-    return groupBy((row) => ["in reach", "out of reach"][partOf(row)] ?? "others");
+  if (isCut()) {
+    const lost = new Set(state.overview.Parts[1]); // an agent that is alone has no list
+    const side = (row) => (!lost.size || lost.has(row.Name) ? "lost" : "others");
+    return groupBy((row) => (row.State === "failed" ? side(row) : "in reach"));
   }
   const others = rows.length > FEW ? ownTags(rows[0]).map(([key]) => key) : [];
   for (const key of [...PREFERRED_TAGS, ...others]) {
@@ -32,14 +42,16 @@ function groupsOf(rows) {
 function byGroup(rows, width, height) {
   const groups = groupsOf(rows);
   const plan = { dots: [], backdrop: [], spoken: [] };
-  discs(groups.length, width, height).forEach((disc, index) => {
+  boxes(groups.length, width, height).forEach((box, index) => {
     const [name, members] = groups[index];
-    const caption = `${short(name, 18)} · ${number(members.length)}`;
-    const outline = partClass(partOf(members[0]));
-    plan.dots.push(...members.map((row, n) => ({ row, ...within(disc, n, members.length) })));
+    const count = ` · ${number(members.length)}`;
+    const caption = fitted(name, box.w - LETTER * count.length, 18) + count;
+    const places = within(box, members.length, rows.length <= FEW);
+    const { x, y, w, h } = box;
+    plan.dots.push(...members.map((row, n) => ({ row, ...places[n] })));
     plan.backdrop.push(
-      svg("circle", { class: `group ${outline}`, cx: disc.x, cy: disc.y, r: disc.r }),
-      groups.length > 1 && svg("text", { x: disc.x, y: disc.y + disc.r + 13 }, caption),
+      svg("rect", { class: `group ${SIDES[name] ?? ""}`, x, y, width: w, height: h, rx: 8 }),
+      groups.length > 1 && svg("text", { class: "caption", x: x + w / 2, y: y + 14 }, caption),
     );
     plan.spoken.push(`${caption}: ${some(members.map((row) => row.Name), FEW)}`);
   });
@@ -61,7 +73,6 @@ function byDistance(rows, width, height) {
   return {
     dots: [...placed, ...waiting.map((row, n) => ({ row, r, x: width - 130 - n * gap, y }))],
     backdrop: [
-      ...drawParts(placed),
       svg("path", { class: "scale", d: `M1 ${y - 2}v5h${seconds * scale}v-5` }),
       svg("text", { x: seconds * scale + 28, y }, milliseconds(seconds)),
       svg("text", { x: width - 60, y }, unmeasured),
@@ -76,13 +87,12 @@ function byDistance(rows, width, height) {
 
 function drawDot({ row, x, y, r }) {
   const inCrowd = state.members.size > FEW && !isTroubled(row);
-  const isSelf = row.Name === state.overview.Node;
   return svg(
     "g",
     { class: row.State, "data-member": row.Name }, // a transform per dot would slow scrolling
     svg("title", {}, `${row.Name}: ${row.State}`),
     svg("circle", { cx: x, cy: y, r, class: inCrowd ? "crowd" : "" }),
-    isSelf && svg("circle", { cx: x, cy: y, r: r + 3, class: "ring" }),
+    isSelf(row) && svg("circle", { cx: x, cy: y, r: r + 3, class: "ring" }),
     row.State !== "alive" && r >= 6 && svg("text", { x, y, class: "glyph" }, MARKS[row.State]),
   );
 }
@@ -99,62 +109,64 @@ function drawArrow([from, to]) {
   return svg("path", { class: "arrow", d: `M${edge(from)}Q${bend} ${edge(to)}` });
 }
 
-/** Outline each part: a wide stroke on its members' places, covered by a narrower one. */
-function drawParts(dots) {
-  return state.overview.Parts.flatMap((names, index) => {
-    const part = new Set(names);
-    const d = dots.map(({ row, x, y }) => (part.has(row.Name) ? `M${x} ${y}h0` : "")).join("");
-    return [partClass(index), "inner"].map((name) => svg("path", { class: `halo ${name}`, d }));
-  });
-}
-
-/** Name the dots in order, and skip a name that would cover an earlier one. */
+/** Name the dots in order. Skip a name that would cover an earlier one, or this agent's ring. */
 function drawLabels(dots) {
   const labels = [];
-  for (const { row, x, y, r } of dots) {
-    const text = short(row.Name, 14);
-    const covers = (other) =>
-      Math.abs(other.y - y) < 16 && Math.abs(other.x - x) < 3.6 * (text + other.text).length;
-    if (!labels.some(covers)) labels.push({ text, x, y, r });
+  const ring = dots.find(({ row }) => isSelf(row));
+  for (const dot of dots) {
+    const text = fitted(dot.row.Name, dot.room ?? Infinity, 14);
+    const half = (LETTER * text.length) / 2;
+    const { box } = dot;
+    const x = box ? Math.min(Math.max(dot.x, box.x + half + 4), box.x + box.w - half - 4) : dot.x;
+    const y = dot.y + dot.r + (dot === ring ? 14 : 11);
+    const covers = (other, across, down) =>
+      Math.abs(other.x - x) < half + across && Math.abs(other.y - y) < down;
+    if (ring && dot !== ring && covers(ring, ring.r + 4, ring.r + 11)) continue;
+    if (!labels.some((other) => covers(other, other.half, 16))) labels.push({ text, x, y, half });
   }
-  return labels.map(({ text, x, y, r }) => svg("text", { class: "label", x, y: y + r + 11 }, text));
+  return labels.map(({ text, x, y }) => svg("text", { class: "label", x, y }, text));
 }
 
 /** Why the map cannot show distances, or "" if it can. */
 function obstacle(rows) {
   const times = rows.filter((row) => state.coordinates.has(row.Name)).map(roundTrip);
   if (rows.length < 2) return "Members appear here as they join.";
+  if (isCut()) return "This agent has lost contact with the members in the dashed box.";
   if (secondsSince(state.overview.Started) < SETTLING_SECONDS) return "Measuring round trips.";
   if (times.every((time) => time == null)) return "No round trips are known.";
   return times.every((time) => time < NOISE) ? "All round trips are under 2 ms." : "";
 }
 
 export function renderMap() {
-  const { width, height } = $("map").getBoundingClientRect();
   const rows = [...state.members.values()].filter((row) => row.State !== "left");
   rows.sort((a, b) => compare(a.Name, b.Name));
   const note = obstacle(rows);
+  const names = new Set(rows.map((row) => row.Name));
+  // If the network is cut, accusations say nothing about the accused.
+  const accusations = (isCut() ? [] : rows.filter(isTroubled))
+    .flatMap((row) => (row.Change?.Accusers ?? []).map((name) => [name, row.Name]))
+    .filter(([accuser]) => names.has(accuser))
+    .slice(0, ARROW_LIMIT);
+  fill( // first, because the map gets the height that this text leaves
+    $("map-note"),
+    note || "Distance is round-trip time.",
+    rows.some(isSelf) && " The ring marks this agent.",
+    accusations.length > 0 && " Arrows point at the accused.",
+  );
+  const { width, height } = $("map").getBoundingClientRect();
   const { dots, backdrop, spoken } = (note ? byGroup : byDistance)(rows, width, height);
 
   const byName = new Map(dots.map((dot) => [dot.row.Name, dot]));
+  const arrows = accusations.map((ends) => ends.map((name) => byName.get(name)));
   const troubled = dots.filter(({ row }) => isTroubled(row));
   const stressed = troubled.length <= FEW ? troubled : [];
   for (const dot of stressed) dot.r = 10;
-  // If the network is cut, accusations say nothing about the accused.
-  const isCut = ["isolated", "partition"].includes(state.overview.State);
-  const arrows = (isCut ? [] : troubled)
-    .flatMap((dot) => (dot.row.Change?.Accusers ?? []).map((name) => [byName.get(name), dot]))
-    .filter(([accuser]) => accuser)
-    .slice(0, ARROW_LIMIT);
-  const self = dots.filter(({ row }) => row.Name === state.overview.Node);
+  const self = dots.filter(({ row }) => isSelf(row));
   const frontToBack = [...new Set([...troubled, ...self, ...dots])];
   const labels = drawLabels(dots.length <= FEW ? frontToBack : [...stressed, ...self]);
   const shapes = frontToBack.toReversed().map(drawDot);
   fill($("drawing"), backdrop, shapes, arrows.map(drawArrow), labels);
 
-  const legend = arrows.length ? "Arrows point at the accused." : "The ring marks this agent.";
-  fill($("map-note"), `${note || "Distance is round-trip time."} ${legend}`);
-  const accusations = arrows.map((ends) => ends.map(({ row }) => row.Name).join(" accuses "));
-  const lines = [...spoken, ...accusations].filter(Boolean);
+  const lines = [...spoken, ...accusations.map((ends) => ends.join(" accuses "))].filter(Boolean);
   fill($("map-list"), lines.map((line) => html("li", {}, line)));
 }

@@ -2,7 +2,7 @@
 
 import { get } from "./api.js";
 import { $, bdi, facts, fill, html, nextStep, status, tag } from "./dom.js";
-import { address, milliseconds, moment } from "./format.js";
+import { address, clock, milliseconds } from "./format.js";
 import { flapCounts, hasData, roundTrip, state, version, view } from "./state.js";
 
 const PATHS = {
@@ -15,7 +15,7 @@ const PATHS = {
 let loaded = ""; // the member and change whose history was last requested
 
 function entry(change) {
-  const time = html("time", { title: change.Time }, moment(change.Time));
+  const time = html("time", { title: change.Time }, clock(change.Time));
   return html("li", {}, html("p", {}, status(change.After), time), html("p", {}, change.Text));
 }
 

@@ -15,7 +15,7 @@ const COLUMNS = { // `text` is what the filter searches; `rank` replaces it for 
   status: { title: "Status", text: (row) => row.State, rank: (row) => STATES.indexOf(row.State) },
   name: { title: "Name", text: (row) => row.Name },
   address: { title: "Address", text: address },
-  since: { title: "Since", rank: (row) => -Date.parse(row.Change?.Time) || 0 },
+  since: { title: "Since", rank: (row) => -Date.parse(row.Change?.Since) || 0 },
   rtt: { title: "Round trip", rank: (row) => roundTrip(row) ?? Infinity },
   path: { title: "Path", text: path },
   version: { title: "Version", text: version },
@@ -90,7 +90,7 @@ export function renderTable() {
   const terms = view.find.toLowerCase().match(/\S+/g) ?? [];
   const found = sorted(all.filter((row) => terms.every((term) => matches(row, term))));
   const flaps = flapCounts();
-  const since = (row) => (row.Change ? age(row.Change.Time) : "–");
+  const since = (row) => (row.Change ? age(row.Change.Since) : "–");
   const shown = found
     .filter((row, index) => index < ROW_LIMIT || isTroubled(row) || flaps.has(row.Name))
     .map((row) => [row, since(row), milliseconds(roundTrip(row)), flaps.get(row.Name)]);

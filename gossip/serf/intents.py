@@ -5,6 +5,11 @@ the newest intent is rebroadcast and stored until the member appears.
 
 A running node refutes a leave intent about itself with a newer join intent. The status times in a
 push/pull are applied as intents, but not rebroadcast.
+
+A push/pull does not carry the time of a leave. Serf takes the peer's status time plus one, which can
+outrank the join intent of a member that has returned. Unlike Serf, we therefore apply such a
+`ReportedLeave` only to a member that the membership layer does not hold alive. That layer has merged
+the same peer's state just before, and its incarnations tell a return from a leave.
 """
 
 from __future__ import annotations
@@ -16,6 +21,7 @@ from gossip.events import MemberStatus
 from gossip.serf.leave import Lifecycle
 from gossip.serf.repair import MemberRepair
 from gossip.swim.evidence import Way
+from gossip.swim.members import Status
 from gossip.swim.slices import CHANGES, READS
 from gossip.wire.messages import UserMessage
 from gossip.wire.serf import JoinIntent, LeaveIntent
@@ -30,12 +36,18 @@ if TYPE_CHECKING:
     from gossip.wire.address import Address
     from gossip.wire.serf import StateSync
 
-__all__ = ["Intent", "Intents", "RecentIntents"]
+__all__ = ["Intent", "Intents", "RecentIntents", "ReportedLeave"]
 
 Intent: TypeAlias = JoinIntent | LeaveIntent
 
 MAX_RECENT_INTENTS = 16384
 """Most intents kept for unknown members. The oldest is evicted (Serf has only a time limit)."""
+
+
+class ReportedLeave(LeaveIntent):
+    """A peer's state lists the member as left. This may be about an earlier run of the member."""
+
+    __slots__ = ()
 
 
 class RecentIntents:
@@ -63,6 +75,11 @@ class RecentIntents:
         """Return the stored intent for a node, or None."""
         stored = self._stored.get(node)
         return stored[0] if stored is not None else None
+
+    def is_leaving(self, node: str) -> bool:
+        """Whether a node that appears alive has announced a leave. A report is no announcement."""
+        intent = self.get(node)
+        return isinstance(intent, LeaveIntent) and not isinstance(intent, ReportedLeave)
 
     def expire(self, now: float) -> None:
         """Drop the intents older than the timeout."""
@@ -100,8 +117,28 @@ class Intents:
         job.walk(stayed, partial(self._merge_joins, state.status_ltimes), READS)
 
     def _merge_leaves(self, ltimes: dict[str, int], names: Sequence[str], now: float) -> None:
+        node = self._node
         for name in names:
-            self._accept(LeaveIntent(ltimes.get(name, 0) + 1, name, prune=False), now)
+            leave = ReportedLeave(ltimes.get(name, 0) + 1, name)
+            if not node.witness(node.member_clock, leave.ltime):
+                continue
+            record = node.membership.table.get(name)
+            if record is not None and node.membership.is_reachable(record):
+                continue
+            if self.apply(leave, now):
+                self._follow_suspicion(leave, now)
+
+    def _follow_suspicion(self, leave: ReportedLeave, now: float) -> None:
+        """Cancel the reported leave of a suspect if the suspect refutes."""
+        node = self._node
+        member, record = node.members.get(leave.node), node.membership.table.get(leave.node)
+        if member is None or record is None or member.status_ltime != leave.ltime:
+            return
+        if record.status is Status.SUSPECT:
+            again = partial(self._follow_suspicion, leave)
+            node.membership.timers.call_at(now + node.config.gossip_interval, again)
+        elif node.membership.is_reachable(record):
+            node.members.apply_join(member, JoinIntent(leave.ltime, leave.node), now)
 
     def _merge_joins(self, ltimes: dict[str, int], names: Sequence[str], now: float) -> None:
         for name in names:

@@ -29,7 +29,6 @@ from gossip.serf.tags import tags_of
 from gossip.swim.evidence import Change, State
 from gossip.swim.members import NodeInfo, Record, Status
 from gossip.swim.slices import CHANGES
-from gossip.wire.serf import JoinIntent, LeaveIntent
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -39,6 +38,7 @@ if TYPE_CHECKING:
     from gossip.serf.pool_coordinates import MemberCoordinate
     from gossip.swim.membership import Membership
     from gossip.swim.slices import Job
+    from gossip.wire.serf import JoinIntent, LeaveIntent
 
 __all__ = ["MemberRegistry", "SerfMember", "describe_member"]
 
@@ -138,7 +138,7 @@ class MemberRegistry:
             member = self._members[record.info.name] = SerfMember(record.info)
             if (intent := self._intents.get(record.info.name)) is not None:
                 member.status_ltime = intent.ltime
-                if isinstance(intent, LeaveIntent):
+                if self._intents.is_leaving(intent.node):
                     status = MemberStatus.LEAVING
                     member.gone_at = now
         member.info = record.info
@@ -209,7 +209,7 @@ class MemberRegistry:
     def end_stuck_leaves(self, now: float, is_alive: Callable[[str], bool]) -> None:
         """Restore members to ALIVE that are stuck in LEAVING but still answer.
 
-        A leave from a push/pull can have the same time as the join intent that refutes it. Nothing
+        A leave intent can have the same time as the join intent of the member's next run. Nothing
         else would undo it (compare serf issue 18).
         """
         for member in self.with_status(MemberStatus.LEAVING):

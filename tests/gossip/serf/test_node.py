@@ -9,9 +9,10 @@ import pytest
 
 from gossip.errors import ConfigError, LimitError
 from gossip.events import MemberStatus, UserEvent
+from gossip.serf.intents import ReportedLeave
 from gossip.serf.node import Node
 from gossip.swim.members import NodeInfo, Status
-from gossip.wire.messages import Dead, UserMessage
+from gossip.wire.messages import Dead, Suspect, UserMessage
 from gossip.wire.serf import (
     ConflictResponse,
     JoinIntent,
@@ -607,8 +608,32 @@ def test_merged_status_times_apply_as_intents() -> None:
     assert (rig.status("ann"), ann.status_ltime) == (LEFT, 8)
     assert (rig.status("bob"), bob.status_ltime) == (ALIVE, 9)
     assert rig.node.intents.early.get("cat") == JoinIntent(3, "cat")
-    assert rig.node.intents.early.get("dan") == LeaveIntent(1, "dan", prune=False)
+    assert rig.node.intents.early.get("dan") == ReportedLeave(1, "dan")
     assert rig.told() == [("left", "ann")]
+
+
+@pytest.mark.parametrize("known", [True, False])
+def test_a_stale_report_of_a_leave_does_not_turn_a_crash_into_a_leave(known: bool) -> None:
+    rig = rig_with("ann", "bob") if known else rig_with("bob")
+
+    rig.merge(state(ltime=20, status_ltimes={"ann": 7}, left_members=["ann"]))
+    rig.hear(alive("ann", incarnation=2))
+    assert rig.status("ann") is ALIVE
+    rig.hear(Dead(2, "ann", "bob"))
+
+    assert rig.status("ann") is FAILED
+
+
+@pytest.mark.parametrize("refutes", [True, False])
+def test_a_reported_leave_of_a_suspect_holds_unless_it_refutes(refutes: bool) -> None:
+    rig = rig_with("ann", "bob")
+    rig.hear(Suspect(1, "ann", "bob"))
+
+    rig.merge(state(ltime=20, status_ltimes={"ann": 7}, left_members=["ann"]))
+    rig.hear(alive("ann", incarnation=2) if refutes else Dead(1, "ann", "bob"))
+    rig.advance(0.3)
+
+    assert rig.status("ann") is (ALIVE if refutes else LEFT)
 
 
 def test_nothing_learned_from_a_push_pull_is_forwarded() -> None:

@@ -16,6 +16,7 @@ from gossip.events import (
 )
 from gossip.wire.messages import UserMessage
 from gossip.wire.serf import LeaveIntent
+from simulations.world.disk import Disk
 from tests.support.pools import Host, Pool
 
 LEFT, FAILED = MemberStatus.LEFT, MemberStatus.FAILED
@@ -104,6 +105,33 @@ def test_all_may_leave_at_once() -> None:
     pool.run(8)
 
     assert pool.running() == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [0, 3, 6])
+def test_after_a_rolling_restart_nobody_is_leaving_and_a_crash_is_a_failure(seed: int) -> None:
+    pool = Pool(seed=seed)
+    hosts = [pool.add(f"node-{index:03}", disk=Disk()) for index in range(30)]
+    for host in hosts[1:]:
+        pool.join(host, hosts[0])
+    pool.run(3)
+
+    for first in range(0, 30, 6):
+        batch = hosts[first : first + 6]
+        for host in batch:
+            pool.leave(host)
+        pool.run_until(lambda: len(pool.running()) == 24, 10)
+        pool.run(1)
+        for index, host in enumerate(batch, first):
+            hosts[index] = pool.restart(host, with_memory=True)
+            pool.join(hosts[index], hosts[(index + 6) % 30])
+        pool.run(3)
+        assert not any(MemberStatus.LEAVING in host.statuses().values() for host in hosts)
+
+    for host in hosts[24:]:
+        pool.kill(host)
+    pool.run(40)
+    assert all(seen_as(pool, host.name, FAILED) for host in hosts[24:])
 
 
 # Force-leave: R-19, L9

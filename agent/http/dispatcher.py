@@ -37,7 +37,7 @@ from agent.http.access_log import redact
 from agent.http.answers import Renderer
 from agent.http.cached import answer_cached, is_cached
 from agent.http.endpoint import EVERY_DATACENTER, NOTHING, Forwards
-from agent.http.error_responses import HttpError
+from agent.http.error_responses import HttpError, escaped
 from agent.http.guard import Caller, Guard
 from agent.http.query import blocking, check_scope, parse_parameters, repeated_selector, token_of
 from agent.http.reading import JITTER, confirm_read, store_of, with_own_name
@@ -137,7 +137,7 @@ class Dispatcher:
                     seconds = perf_counter() - began
                     self._monitor.metrics.time_request(call.method, route.path, seconds)
         except (HttpError, GossipError) as error:
-            return _error_answer(error)
+            return _error_answer(error, call)
         except Exception:
             log.exception("request failed method=%s url=%s", call.method, redact(call.target))
             return Answer(500, b"Internal error")
@@ -214,7 +214,7 @@ class Dispatcher:
                 return await answer_cached(route, call)
             return await self._handle_or_forward(route, call)
         except GossipError as error:
-            answer = _error_answer(error)
+            answer = _error_answer(error, call)
             answer.headers.update(route.error_headers)
             return answer
 
@@ -342,11 +342,13 @@ def _report_abandoned(write: asyncio.Task[Answer]) -> None:
         log.error("request failed after its client disconnected", exc_info=error)
 
 
-def _error_answer(error: HttpError | GossipError) -> Answer:
-    if isinstance(error, HttpError):
-        return Answer(error.status, error.text.encode("utf-8", "replace"), error.headers)
-    text = str(error).encode("utf-8", "replace")
+def _error_answer(error: HttpError | GossipError, call: Call) -> Answer:
+    message = error.text if isinstance(error, HttpError) else str(error)
+    # A message may quote the name in the path. Otherwise its line breaks are our own.
+    text = (message if call.rest.isprintable() else escaped(message)).encode("utf-8", "replace")
     match error:
+        case HttpError():
+            return Answer(error.status, text, error.headers)
         case DecodeError():
             return Answer(400, b"Request decode failed: " + text)
         case DefinitionError():

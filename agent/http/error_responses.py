@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["HttpError", "TooLargeError"]
+__all__ = ["HttpError", "TooLargeError", "escaped", "refuse_controls"]
 
 
 class HttpError(Exception):
@@ -32,3 +32,18 @@ class TooLargeError(HttpError):
     def __init__(self, size: int, limit: int) -> None:
         super().__init__(413, f"The body of the request exceeds the limit of {limit} bytes")
         self.size = size
+
+
+def escaped(text: str) -> str:
+    """Write unprintable characters as escapes. Those that stand for invalid UTF-8 bytes are kept."""
+    if text.isprintable():
+        return text
+    return "".join(
+        c if c.isprintable() or "\udc80" <= c <= "\udcff" else repr(c)[1:-1] for c in text
+    )
+
+
+def refuse_controls(name: str) -> None:
+    """Raise 400 for control characters in a name that will reach other members' handlers."""
+    if any(c < " " or "\x7f" <= c <= "\x9f" for c in name):
+        raise HttpError(400, "Invalid name: it has control characters")

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote, urlsplit
 
 from agent.http.endpoint import Methods, Route
-from agent.http.error_responses import HttpError
+from agent.http.error_responses import HttpError, escaped
 from agent.http.query import unquote
 from agent.http.unsupported import feature_at
 
@@ -44,7 +44,7 @@ class Target:
 
         Raises:
             HttpError: 400 if it is neither a path nor an HTTP URL, or has invalid percent-encoding
-                or unprintable characters.
+                or unprintable characters that are not percent-encoded.
         """
         host = ""
         if not target.startswith("/"):
@@ -54,7 +54,7 @@ class Target:
             path = unquote(raw)
         except ValueError:
             raise HttpError(400, "400 Bad Request") from None
-        if not path.isprintable() and not all(map(_may_stand_in_path, path)):
+        if escaped(raw) != raw:
             raise HttpError(400)
         return cls(host, raw, path, query)
 
@@ -84,11 +84,6 @@ class Target:
     def redirect(self, path: str) -> HttpError:
         """Return a redirect to an already encoded path, keeping the query string."""
         return HttpError(301, headers={"Location": path + (f"?{self.query}" if self.query else "")})
-
-
-def _may_stand_in_path(char: str) -> bool:
-    """Whether a character is printable or stands for an invalid UTF-8 byte."""
-    return char.isprintable() or "\udc80" <= char <= "\udcff"
 
 
 def _absolute(target: str) -> tuple[str, str]:

@@ -300,7 +300,7 @@ def _unlike_dns(service: ServiceEntry) -> Iterator[str]:
 
 
 def _unlike_url(id_: str) -> Iterator[str]:
-    if id_ in {".", ".."} or not id_.isprintable():
+    if id_ in {".", ".."}:
         yield "the ID cannot be used in a URL, so no request can update or deregister it"
 
 

@@ -10,7 +10,7 @@ from agent.durations import parse_duration
 from agent.events.recent import UserEvent, check_event
 from agent.events.selectors import FILTERS, SelectorError, one_filter
 from agent.http.endpoint import EVERY_DATACENTER
-from agent.http.error_responses import HttpError
+from agent.http.error_responses import HttpError, refuse_controls
 from agent.http.query import MAX_WAIT, parse_truth, unquote
 
 if TYPE_CHECKING:
@@ -42,6 +42,7 @@ def prepare_fire(call: Call) -> None:
     """Reject an invalid event before it is forwarded, and spell out what a valid request means."""
     if not call.rest:
         raise HttpError(400, "Missing name")
+    refuse_controls(call.rest)
     if not call.parameters:
         return
     try:

@@ -14,7 +14,7 @@ from agent.http.api.local_access import (
     READ_SERVICE,
 )
 from agent.http.endpoint import Call, Methods, Reply, Route
-from agent.http.error_responses import HttpError
+from agent.http.error_responses import HttpError, escaped
 from agent.model.definitions import MAINTENANCE
 from agent.model.entries import Status
 
@@ -68,6 +68,7 @@ async def by_name(call: Call) -> Reply:
 
 
 def _reply(call: Call, code: int, reason: str, data: object) -> Reply:
+    reason = escaped(reason)
     headers = {REASON: reason.encode("ascii", "replace").decode()}  # headers must be ASCII
     if call.get("format") == "text":
         return Reply(text=reason, headers=headers, status=code)

@@ -14,7 +14,7 @@ from agent.http.access import in_path, writes
 from agent.http.api.operator import relay_factor_of
 from agent.http.api.query_replies import Expected
 from agent.http.endpoint import Call, Methods, Reply, Route
-from agent.http.error_responses import HttpError
+from agent.http.error_responses import HttpError, refuse_controls
 from gossip.events import QueryAck, QueryAnswer
 from gossip.patterns import Budget, PatternError, compile_pattern
 from gossip.serf.incoming_queries import INTERNAL_PREFIX
@@ -91,6 +91,7 @@ async def query(call: Call) -> Reply:
 def _check(call: Call) -> None:
     if not call.rest:
         raise HttpError(400, "Missing name")
+    refuse_controls(call.rest)
     if call.rest.startswith(INTERNAL_PREFIX) and call.rest != PING:
         raise HttpError(
             400, f"Queries {INTERNAL_PREFIX}... belong to the protocol; only {PING} may be sent"

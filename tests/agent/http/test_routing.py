@@ -50,8 +50,10 @@ def test_a_target_must_be_a_path_or_a_url(target: str) -> None:
 
 
 @pytest.mark.parametrize("path", ["/a%01b", "/a%00", "/a%0D%0Ab", "/a%7f", "/a%E2%80%A8"])
-def test_unprintable_characters_are_rejected(path: str) -> None:
-    assert refusal(Target.parse, path).status == 400
+def test_unprintable_characters_must_be_percent_encoded(path: str) -> None:
+    decoded = Target.parse(path).path
+    assert not decoded.isprintable()
+    assert refusal(Target.parse, decoded).status == 400
 
 
 @pytest.mark.parametrize(

@@ -153,6 +153,10 @@ ODD_IDS = [
     "ä?x=1#y",
     "a+b&c;d",
     "\\",
+    "a\xa0b",
+    "\u2028",
+    "a\r\nb",
+    "\0",
 ]
 
 
@@ -170,13 +174,24 @@ async def test_unusual_ids_can_be_used_in_urls(one: TestAgent) -> None:
     assert await checks(one) == {}
 
 
-@pytest.mark.parametrize("id_", [".", "..", "a\tb", "\0", "\u2028"])
+@pytest.mark.parametrize("id_", [".", ".."])
 async def test_an_id_that_no_url_can_name_is_taken_with_a_warning(
     one: TestAgent, id_: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     for kind, body in (("service", {}), ("check", {"TTL": "9s"})):
         assert await put(one, f"{kind}/register", {"Name": "x", "ID": id_, **body}) == OK
     assert caplog.text.count("the ID cannot be used in a URL") == 2
+
+
+async def test_control_characters_of_a_path_are_escaped_in_errors(one: TestAgent) -> None:
+    name, shown = "a%0D%0A%1Bb", r"a\r\n\x1bb"
+    for path in ("check/pass", "join"):
+        assert shown in (await put(one, f"{path}/{name}"))[1]
+    for path in (f"service/{name}", f"health/service/id/{name}?format=text"):
+        answer = await one.get(f"/v1/agent/{path}")
+        assert (answer.status, shown in answer.text) == (404, True)
+    for path in ("event/fire", "agent/query", "kv"):
+        assert (await one.put(f"/v1/{path}/{name}")).status == 400
 
 
 async def test_an_alias_check_mirrors_its_service(one: TestAgent) -> None:

@@ -76,17 +76,25 @@ async def test_programs_do_not_inherit_the_socket(manager, tmp_path):
     assert lines[0] == "socket="
 
 
-@pytest.mark.parametrize("fault", ["full", "missing", "too long"])
-def test_an_unusable_socket_only_causes_a_warning(manager, monkeypatch, tmp_path, fault):
-    if fault == "full":
-        with suppress(BlockingIOError):
-            while True:  # a new sender each time, so that the receiver's queue is what fills
-                with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
-                    sender.sendto(b"x", socket.MSG_DONTWAIT, manager.getsockname())
-    else:
-        monkeypatch.setenv(
-            "NOTIFY_SOCKET", str(tmp_path / ("x" if fault == "missing" else "x" * 200))
-        )
+def test_ready_is_sent_when_a_full_queue_has_room_again(manager, tmp_path):
+    with suppress(BlockingIOError):
+        while True:  # a new sender each time, so that the receiver's queue is what fills
+            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
+                sender.sendto(b"x", socket.MSG_DONTWAIT, manager.getsockname())
+
+    with started(*client(tmp_path)) as agent:
+        agent.until(r"\[WARN\].*the service manager is busy.*READY")
+        assert agent.get("/v1/status/leader")[0] == 200
+        while (message := manager.recv(100)) == b"x":
+            pass
+        assert message == b"READY=1"
+        assert agent.end(signal.SIGINT)[0] == 0
+    assert waiting(manager) == [b"STOPPING=1"]
+
+
+@pytest.mark.parametrize("name", ["x", "x" * 200], ids=["missing", "too long"])
+def test_an_unusable_socket_only_causes_a_warning(monkeypatch, tmp_path, name):
+    monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / name))
 
     with started(*client(tmp_path)) as agent:
         agent.until(r"\[WARN\].*the service manager was not notified.*READY")

@@ -49,6 +49,7 @@ _CONFIG_FLAGS = (
         many=True,
         secret=True,
     ),
+    Flag("snapshot", "Serf flag that is refused (key snapshot_file).", value="path", hidden=True),
     *(
         Flag(
             name,
@@ -88,6 +89,11 @@ def parse(argv: Sequence[str], secrets: SecretFlags | None = None) -> AgentConfi
     errors += parsed.errors
     if parsed.args:
         errors.append(f"unexpected arguments: {' '.join(parsed.args)}")
+    if parsed.values.pop("snapshot", None) is not None:
+        errors.append(
+            "flag -snapshot: -data-dir keeps the snapshot; to use another file, set the key"
+            " snapshot_file, as in -hcl='snapshot_file=\"PATH\"'"
+        )
     skipped: list[str] = []
     layers = Layers()
     form = _form(parsed.text("config-format"), errors)

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
     from agent.config.schema import AgentConfig
 
-__all__ = ["find_problems", "find_warnings", "reserved_tags"]
+__all__ = ["find_problems", "find_warnings", "reserved_tags", "role_problem"]
 
 LOG_LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERR")
 MIN_RECONNECT_TIMEOUT = 8 * 3600.0  # Consul's floor: a maintenance window must not erase members
@@ -102,6 +102,13 @@ def reserved_tags(config: AgentConfig) -> frozenset[str]:
     return RESERVED_TAGS - _SERVER_TAGS if is_custom and not config.server else RESERVED_TAGS
 
 
+def role_problem(role: str) -> str:
+    """Return why a client cannot have this role, or an empty string if it can."""
+    if not role.isprintable() or role == "consul":
+        return f"{role!r} is reserved for servers, or has control characters"
+    return ""
+
+
 def find_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
     """Yield the dotted key and a reason for each invalid or conflicting value."""
     found = False
@@ -131,7 +138,9 @@ def _own_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
         limits = f"{MIN_EVENT_LOG_SIZE} and {MAX_EVENT_LOG_SIZE} bytes"
         yield "event_log_size", f"{size} is not between {limits}"
     for key in ("reconnect_timeout", "reconnect_timeout_wan"):
-        if (timeout := getattr(config, key)) < MIN_RECONNECT_TIMEOUT:
+        timeout = getattr(config, key)
+        is_serfs = key == "reconnect_timeout" and config.data_dir_optional  # Serf has no minimum
+        if timeout < MIN_RECONNECT_TIMEOUT and not (is_serfs and timeout > 0):
             yield key, f"{format_duration(timeout)} is below the minimum of 8h0m0s"
 
 
@@ -174,8 +183,8 @@ def _identity_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
 def _tag_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
     if config.role and config.server:
         yield "role", "a server has a role of its own: leave it out"
-    elif not config.role.isprintable() or config.role == "consul":
-        yield "role", f"{config.role!r} is reserved for servers, or has control characters"
+    elif problem := role_problem(config.role):
+        yield "role", problem
     for name, value in config.tags.items():
         if name in reserved_tags(config):
             yield "tags", f'"{name}" is a tag that the agent sets itself'

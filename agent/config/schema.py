@@ -335,7 +335,9 @@ class AgentConfig:
         value="cidr",
     )
     reconnect_timeout: float = setting(
-        72 * 3600.0, "Time until a failed LAN member is reaped, at least 8h.", reloadable=True
+        72 * 3600.0,
+        "Time until a failed LAN member is reaped. At least 8h, except with a file of Serf.",
+        reloadable=True,
     )
     reconnect_timeout_wan: float = setting(
         72 * 3600.0, "Time until a failed WAN member is reaped, at least 8h.", reloadable=True

@@ -11,7 +11,7 @@ import logging
 import time
 from typing import TYPE_CHECKING, Any
 
-from agent.config.rules import reserved_tags
+from agent.config.rules import reserved_tags, role_problem
 from agent.logs.lines import Value
 from agent.process.runtime import runtime_stats
 from agent.rpc.command_error import RpcError
@@ -117,12 +117,15 @@ async def tags(session: Session, request: Request) -> Body:
     """Set and delete this node's tags, until a restart or a reload that changes the tags.
 
     The tags that identify Consul agents are protected. Without ``dc``, for example, a member would
-    be admitted to any datacenter.
+    be admitted to any datacenter. A client may set its ``role``, as in its configuration.
     """
     agent = session.agent
     wanted, deleted = text_map(request.body, b"Tags"), texts(request.body, b"DeleteTags")
-    if reserved := [tag for tag in (*wanted, *deleted) if tag in reserved_tags(agent.config)]:
+    changed = [tag for tag in wanted if tag != "role" or agent.config.server] + list(deleted)
+    if reserved := [tag for tag in changed if tag in reserved_tags(agent.config)]:
         raise RpcError(f"tag {reserved[0]!r} belongs to the agent and cannot be changed")
+    if problem := role_problem(wanted.get("role", "")):
+        raise RpcError(f"tag 'role': {problem}")
     kept = {k: v for k, v in agent.cluster.local_member().tags.items() if k not in deleted}
     await agent.cluster.set_tags(kept | wanted)
     log.info("tags changed set=%s deleted=%s", Value(_list(wanted)), Value(_list(deleted)))

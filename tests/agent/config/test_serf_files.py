@@ -135,3 +135,13 @@ def test_an_error_names_the_serf_key(tmp_path: Path, content: Any, error: str) -
         load(tmp_path, content, "-data-dir=/nonexistent")
     (found,) = caught.value.errors
     assert found.startswith(f"file {tmp_path / 'serf.json'}: {error}")
+
+
+def test_a_serf_file_may_reap_failed_members_soon(tmp_path: Path) -> None:
+    assert load(tmp_path, FULL | {"reconnect_timeout": "30s"}).reconnect_timeout == 30
+
+
+def test_serfs_snapshot_flag_points_to_our_key() -> None:
+    with pytest.raises(AgentConfigError, match=r"flag -snapshot: .* snapshot_file"):
+        parse(["-dev", "-snapshot", "serf.snapshot"])
+    assert parse(["-dev", '-hcl=snapshot_file="PATH"']).snapshot_file == "PATH"

@@ -192,6 +192,21 @@ async def test_rejected_tag_changes_have_no_effect(
     assert one.agent.cluster.local_member().tags == own
 
 
+async def test_a_client_may_set_its_role_but_not_to_that_of_servers(
+    start_agent: StartAgent,
+) -> None:
+    web = await start_agent("web", server=False)
+    async with web.client() as client:
+        await client.tags({"role": "web"})
+        with pytest.raises(RpcError, match="reserved for servers"):
+            await client.tags({"role": "consul"})
+    assert web.agent.cluster.local_member().tags["role"] == "web"
+
+    async with (await start_agent("server", server=True)).client() as client:
+        with pytest.raises(RpcError, match="belongs to the agent"):
+            await client.tags({"role": "web"})
+
+
 async def test_stats_are_sections_of_texts(one: RpcAgent) -> None:
     async with one.client() as client:
         stats = await client.stats()

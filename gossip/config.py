@@ -22,7 +22,9 @@ if TYPE_CHECKING:
 
     from gossip.settings import Changes, Settings
 
-__all__ = ["Config"]
+__all__ = ["DEFAULT_PORT", "Config"]
+
+DEFAULT_PORT = 7946
 
 MAX_USER_EVENT_SIZE = 9 * 1024  # Serf's hard ceiling; the default limit is far below
 MAX_RECORD_SIZE = 16 << 20
@@ -43,8 +45,9 @@ class Config:
     bind: str = "0.0.0.0"  # noqa: S104 - a cluster member listens to its cluster, as Serf's does
     """IP address to listen on, UDP and TCP. ``::`` takes IPv4 too; a link-local one needs its
     zone."""
-    port: int = 7946
-    """Port for both; 0 lets the system choose one."""
+    port: int = DEFAULT_PORT
+    """Port for both; 0 lets the system choose one. A seed without a port is dialed at this one, or
+    with 0 at `advertise_port` or 7946."""
     advertise: str | None = None
     """IP address advertised to other members. None uses `bind`. If that is ``0.0.0.0`` or ``::``,
     the default route's address is used, or else the only interface address. Required if there are

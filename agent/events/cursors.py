@@ -120,7 +120,10 @@ class Cursor:
         self.place = place
         if not self._is_slow and not await self.flush(MAX_WAIT):
             self._is_slow = True
-            log.warning("the disk is slow; handlers do not wait for their cursors")
+            log.warning(
+                "a write is late because this process lacks CPU or the disk is slow;"
+                " handlers do not wait for their cursors"
+            )
         self._write()
 
     async def flush(self, seconds: float) -> bool:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from gossip.api.seeking import WAVE_INTERVAL, Seeker
 from gossip.arguments import checked_names
+from gossip.config import DEFAULT_PORT
 from gossip.errors import JoinError, LimitError, listed
 from gossip.serf.leave import Lifecycle
 from gossip.swim.comeback import name_in_use
@@ -86,7 +87,7 @@ class Joiner:
         """Begin to serve a node."""
         self._node, self._history, self._clock = node, history, machine.clock
         self._new_dice = machine.dice
-        self._port = node.config.port or node.membership.own.info.port
+        self._port = node.config.port or node.config.advertise_port or DEFAULT_PORT
         self._resolver = Resolver(self._port)
         self._is_running = True
 

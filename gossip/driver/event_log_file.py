@@ -128,7 +128,10 @@ class EventLogWriter:
         if self._idle.is_set() and not self._closing and self._loop.time() >= self._retry_at:
             self._write_if_needed(node)
         if not self._idle.is_set() and self._loop.time() - self._began_at >= SLOW:
-            self._report("the event log's disk is slow; events do not wait for it")
+            self._report(
+                "a write is late because this process lacks CPU or the disk is slow;"
+                " events do not wait for the event log"
+            )
         if self._entries.mark > self._released:
             if self._pause or self._is_late:
                 self._release_until(self._entries.mark)

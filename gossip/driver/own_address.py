@@ -79,7 +79,13 @@ class OwnAddress:
         except OSError as error:  # a sandbox may forbid it
             logger.debug("cannot watch for network changes: %s", error)
         announced, _ = node.membership.own.info.address
-        if ip_address(announced).is_loopback:
+        if announced == "127.0.0.1" and self._has_ipv6():
+            logger.warning(
+                "this machine has only IPv6 addresses: announcing %s, which other machines cannot"
+                " reach. To use IPv6, bind to :: (flag: -bind=::)",
+                announced,
+            )
+        elif ip_address(announced).is_loopback:
             logger.warning(
                 "no network address yet: announcing %s, which other machines cannot reach,"
                 " until there is one",
@@ -97,6 +103,13 @@ class OwnAddress:
             asyncio.get_running_loop().remove_reader(self._changes)
             self._changes.close()
             self._changes = None
+
+    def _has_ipv6(self) -> bool:
+        try:
+            found = ip_address(self._machine.own_ip("::"))
+        except ConfigError:  # there are several
+            return True
+        return found.version == 6 and not found.is_loopback
 
     def _look_again(self, node: Node) -> None:
         assert self._changes is not None  # noqa: S101 - called only while watching

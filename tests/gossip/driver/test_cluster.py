@@ -536,3 +536,25 @@ with asyncio.Runner(loop_factory={loop}.new_event_loop) as runner:
 
     assert done.stdout.splitlines() == ["refused: JoinError", "answered over UDP", "joined: 1"]
     assert done.returncode == 0
+
+
+@pytest.mark.virtual_time
+async def test_a_member_on_a_random_port_dials_seeds_at_7946(start_node: StartNode) -> None:
+    seed, cluster = await start_node("seed", port=7946), await start_node("one", port=0)
+
+    assert await cluster.join([seed.local_address[0]]) == 1
+    assert alive(cluster) == {"seed", "one"}
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize(("ipv6", "advice"), [("fd00::1", "-bind=::"), ("::1", "no network")])
+async def test_the_warning_about_loopback_says_if_ipv6_would_work(
+    start_node: StartNode, monkeypatch, caplog, ipv6: str, advice: str
+) -> None:
+    def own_ip(_machine: Machine, bind: str) -> str:
+        return ipv6 if bind == "::" else "127.0.0.1"
+
+    monkeypatch.setattr("simulations.virtual.machine.VirtualMachine.own_ip", own_ip)
+    await start_node("one", bind="0.0.0.0")
+
+    assert advice in caplog.text

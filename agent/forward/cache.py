@@ -8,6 +8,9 @@ A *followed* entry has a blocking query at a server, and is served as it is. A *
 again when it is next needed, and is served only if that fails. Answers without an index, and those
 beyond `MAX_FOLLOWED`, are always kept entries.
 
+The age of an entry counts from a server's last answer, also while it is followed: a blocking query
+at a dead server looks the same as one that waits for a change.
+
 The caller supplies the key and the function that asks a server. The key must cover everything that
 the answer depends on, including the token.
 """
@@ -40,7 +43,7 @@ MAX_FOLLOWED = 128
 IDLE_TIMEOUT = 600.0
 """Seconds without a read after which an entry is no longer followed."""
 FRESH = 2.0
-"""Seconds for which a kept entry is served without asking a server."""
+"""The default of `Freshness.reuse`."""
 PATIENCE = 2.0
 """The default of `Freshness.patience`."""
 MIN_WAIT, MAX_WAIT = 1.0, 60.0
@@ -60,19 +63,21 @@ class Freshness(NamedTuple):
         stale_if_error: if no server answers, an entry beyond `max_age` is served up to this age.
         patience: how long to wait for a server when an entry could be served instead.
         follows: whether the entry is to be followed from now on.
+        reuse: how long a kept entry is served without asking a server again.
     """
 
     max_age: float = inf
     stale_if_error: float = 0.0
     patience: float | None = None
     follows: bool = True
+    reuse: float = FRESH
 
 
 class Result(NamedTuple):
     """An answer, which must not be modified.
 
     Attributes:
-        age: in seconds, if it came from the cache.
+        age: seconds since a server sent it, if it came from the cache.
         is_stale: no server answered when it was last asked for.
     """
 
@@ -120,11 +125,9 @@ class Cache:
         """Return the cached answer if it is fresh enough."""
         if (entry := self._touch(key)) is None:
             return None
-        age, is_followed = self._age(key, entry), key in self._followers
-        if age < freshness.max_age and (is_followed or self._clock() < entry.asked_at + FRESH):
-            return Result(
-                entry.answer, age, not is_followed and entry.asked_at > entry.confirmed_at
-            )
+        age, is_recent = self._age(entry), self._clock() < entry.asked_at + freshness.reuse
+        if age < freshness.max_age and (is_recent or key in self._followers):
+            return Result(entry.answer, age, entry.asked_at > entry.confirmed_at)
         return None
 
     async def read(self, key: str, fetch: Fetch, freshness: Freshness) -> Result:
@@ -135,9 +138,7 @@ class Cache:
             self._entries.get(key),
             partial(self._ask, key, fetch, follows=freshness.follows),
         )
-        if entry is None or self._age(key, entry) >= max(
-            freshness.max_age, freshness.stale_if_error
-        ):
+        if entry is None or self._age(entry) >= max(freshness.max_age, freshness.stale_if_error):
             return Result(await ask())
         # The request outlasts our patience, so that a slow server still refreshes the entry.
         if entry.asking is None:
@@ -150,7 +151,8 @@ class Cache:
             if not _is_outage(answer):
                 return Result(answer)
         entry.asked_at = self._clock()
-        return Result(entry.answer, self._age(key, entry), is_stale=True)
+        self._unfollow(key)  # its connection may be dead, and would miss changes until it times out
+        return Result(entry.answer, self._age(entry), is_stale=True)
 
     def parsed(self, key: str, answer: Answer, parse: Callable[[bytes], T]) -> T:
         """Return the parsed body of an answer. It is kept while that is the body of the entry."""
@@ -174,16 +176,18 @@ class Cache:
         while key in self._followers and (entry := self._touch(key)):
             current = _index(entry.answer)
             # The index falls when a server with another store takes over.
-            if current > index or current < seen or self._clock() >= deadline:
+            if current > index or current < seen:
                 return Result(entry.answer)
+            if self._clock() >= deadline:
+                return Result(entry.answer, self._age(entry))
             seen = current
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(deadline):
                     await entry.changed.wait()
         return Result(await self._ask(key, fetch, index, max(deadline - self._clock(), PAUSE)))
 
-    def _age(self, key: str, entry: _Entry) -> float:
-        return 0.0 if key in self._followers else self._clock() - entry.confirmed_at
+    def _age(self, entry: _Entry) -> float:
+        return self._clock() - entry.confirmed_at
 
     def _touch(self, key: str) -> _Entry | None:
         if entry := self._entries.get(key):
@@ -196,7 +200,8 @@ class Cache:
     ) -> Answer:
         answer = await fetch(index, wait)
         # A follower may already have stored something newer, and would not fetch it again.
-        if key not in self._followers or answer.status != 200:
+        is_behind = key in self._followers and _index(answer) < _index(self._entries[key].answer)
+        if not is_behind or answer.status != 200:
             self._store(key, answer)
         has_room = follows and key not in self._followers and len(self._followers) < MAX_FOLLOWED
         if has_room and answer.status == 200 and _index(answer) and key in self._entries:
@@ -227,7 +232,6 @@ class Cache:
         finally:
             if self._followers.get(key) is asyncio.current_task():
                 del self._followers[key]
-            entry.confirmed_at = self._clock()
             entry.wake()
 
     def _store(self, key: str, answer: Answer) -> None:
@@ -256,6 +260,9 @@ class Cache:
         if entry := self._entries.pop(key, None):
             self._bytes -= len(key) + len(entry.answer.body)
             entry.wake()
+        self._unfollow(key)
+
+    def _unfollow(self, key: str) -> None:
         if follower := self._followers.pop(key, None):
             follower.cancel()
 

@@ -88,6 +88,29 @@ async def test_entries_belong_to_one_token_and_end_with_its_rights(tmp_path):
         await eventually(lambda: sees(403))
 
 
+@pytest.mark.virtual_time
+async def test_age_counts_from_the_last_answer_while_a_server_holds_the_follower():
+    answers, held = [Answer(200, b"old", {"X-Consul-Index": "1"})] * 3, []
+
+    async def fetch(index, _wait):
+        if index:
+            held.append(asyncio.get_running_loop().create_future())
+            return await held[-1]
+        return answers.pop() if answers else Answer(500)
+
+    cached = Cache(lambda: 30)
+    await cached.read("key", fetch, Freshness())
+    await asyncio.sleep(10)
+    assert (await cached.read("key", fetch, Freshness())).age == pytest.approx(10)
+    assert (await cached.read("key", fetch, Freshness(5))).age is None
+    assert (await cached.wait("key", fetch, 1, 20)).age == pytest.approx(20)
+    held[0].set_result(Answer(500))
+    answers.clear()
+    await asyncio.sleep(1)
+    assert (await cached.read("key", fetch, Freshness()))[1:] == (pytest.approx(21), True)
+    await cached.close()
+
+
 async def test_stale_if_error_decides_beyond_max_age():
     answers = [Answer(200, b"old"), *[Answer(500)] * 2]
 

@@ -435,7 +435,7 @@ def find_warnings(config: AgentConfig, encrypted: bool) -> Iterator[str]:  # noq
             "encrypt_verify_incoming is off: plain text is "
             "accepted; turn it on when all members encrypt"
         )
-    if not re.fullmatch(r"[A-Za-z0-9-]+", config.node_name):
+    if not re.fullmatch(r"[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*", config.node_name):
         yield f"node name {config.node_name!r} has characters that DNS names do not have"
     yield from config.notes
     if config.rpc_addr and _is_exposed(decode_rpc_addr(config.rpc_addr)):

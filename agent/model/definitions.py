@@ -53,7 +53,7 @@ MAX_WEIGHT = 65535
 MAINTENANCE = "maintenance"
 CONSUL_SERVICE = "consul"
 """The service by which gossip registers servers in the catalog."""
-_DNS_LABEL = re.compile(r"[a-zA-Z0-9-]{1,63}")
+_DNS_LABEL = re.compile(r"[a-zA-Z0-9_-]{1,63}")
 _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _KINDS = {
     "TTL": "ttl",
@@ -295,7 +295,7 @@ def _ip(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
 def _unlike_dns(service: ServiceEntry) -> Iterator[str]:
     if not _DNS_LABEL.fullmatch(service.service):
         yield "the name of the service cannot be part of a DNS name"
-    if not all(map(_DNS_LABEL.fullmatch, service.tags)):
+    if not all(_DNS_LABEL.fullmatch(label) for tag in service.tags for label in tag.split(".")):
         yield "a tag of the service cannot be part of a DNS name"
 
 

@@ -270,8 +270,8 @@ def test_an_invalid_service_is_rejected(values: dict[str, Any], problem: str) ->
 
 
 def test_names_invalid_in_dns_are_accepted_with_a_warning() -> None:
-    assert service(Tags=["v1"]).warnings == ()
-    assert service(Name="a_b").warnings == ("the name of the service cannot be part of a DNS name",)
+    assert service(Name="my_app", Tags=["v1.2"]).warnings == ()
+    assert service(Name="a.b").warnings == ("the name of the service cannot be part of a DNS name",)
     assert service(Tags=["x" * 64]).warnings == (
         "a tag of the service cannot be part of a DNS name",
     )

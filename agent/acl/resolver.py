@@ -90,7 +90,7 @@ class TokenResolver:
         self._compiled: dict[Grant, Rights] = {}
         self._known: dict[bytes, _Cached] = {}
         self._unknown: dict[bytes, _Cached] = {}
-        self._lookups: dict[bytes, asyncio.Task[None]] = {}
+        self._lookups: dict[bytes, tuple[asyncio.Task[None], float]] = {}  # with their start
         self._is_down = False
         self._tasks = Tasks(log)
         rules = Rules()
@@ -107,12 +107,16 @@ class TokenResolver:
         """Cancel the lookups in progress."""
         await self._tasks.cancel()
 
-    async def rights(self, token: str, *, local: bool = False) -> Rights:
+    async def rights(
+        self, token: str, *, local: bool = False, patience: float | None = None
+    ) -> Rights:
         """Return the rights of a token; an empty one is the anonymous token.
 
         Args:
             token: its ID.
             local: the request concerns this agent alone, so ``acl_agent_master_token`` is valid.
+            patience: for callers that cannot wait for `TIMEOUT`. Once a lookup has taken this many
+                seconds, they get the rights that ``acl_down_policy`` leaves the token, if any.
 
         Raises:
             AclError: the token is unknown, or cannot be checked.
@@ -121,24 +125,26 @@ class TokenResolver:
         master = self._config().acl_agent_master_token
         if local and master and compare_digest(digest(token), digest(master)):
             return self._agent_master
-        grant = await self.grant(token)
+        grant = await self.grant(token, patience)
         if grant not in self._compiled:
             rules = await asyncio.to_thread(parse_rules, grant.rules)
             rights = Rights(rules, allow=grant.allow, management=grant.management)
             _remember(self._compiled, grant, self._compiled.get(grant, rights))
         return self._compiled[grant]
 
-    async def grant(self, token: str) -> Grant:
+    async def grant(self, token: str, patience: float | None = None) -> Grant:
         """Return the uncompiled rights of a token; see `rights`."""
         config, store, token = self._config(), self._store(), token or ANONYMOUS
         if store is None or config.datacenter != config.acl_datacenter:
-            return await self._remote(token)
+            return await self._remote(token, patience)
         is_missing = not store.index or (token != ANONYMOUS and store.tokens.get(token) is None)
         if is_missing or (config.acl_down_policy == "deny" and not store.engine.contact()[0]):
+            allows = config.acl_down_policy == "allow"
             try:
-                await store.confirm("consistent")  # another server may have just created it
-            except GossipError:
-                if config.acl_down_policy == "allow":
+                async with asyncio.timeout(patience if allows else None):
+                    await store.confirm("consistent")  # another server may have just created it
+            except (GossipError, TimeoutError):
+                if allows:
                     return Grant(allow=True)
                 raise AclError(UNREACHABLE) from None
         if entry := store.tokens.get(token):
@@ -147,19 +153,24 @@ class TokenResolver:
             return Grant(allow=config.acl_allows)
         raise AclError(NOT_FOUND)
 
-    async def _remote(self, token: str) -> Grant:
+    async def _remote(self, token: str, patience: float | None) -> Grant:
         if not can_be_sent(token):
             raise AclError(NOT_FOUND)
         if token != ANONYMOUS and not self._forwarder.sends_tokens:
             raise AclError(NEEDS_TLS)
-        key = digest(token)
+        key, now = digest(token), asyncio.get_running_loop().time()
         cached = self._known.get(key) or self._unknown.get(key)
-        if cached is None or cached.expires_at <= asyncio.get_running_loop().time():
+        if cached is None or cached.expires_at <= now:
             if key not in self._lookups:
                 if key not in self._known and len(self._lookups) >= MAX_LOOKUPS:
                     raise BusyError("too many tokens are being looked up")
-                self._lookups[key] = self._tasks.spawn(self._refresh(token, key))
-            await asyncio.shield(self._lookups[key])
+                self._lookups[key] = self._tasks.spawn(self._refresh(token, key)), now
+            lookup, began = self._lookups[key]
+            if patience is not None:
+                await asyncio.wait([lookup], timeout=max(began + patience - now, 0))
+                if not lookup.done() and isinstance(grant := self._while_slow(key), Grant):
+                    return grant
+            await asyncio.shield(lookup)
             cached = self._known.get(key) or self._unknown[key]
         if isinstance(cached.outcome, str):
             raise AclError(cached.outcome)
@@ -214,6 +225,13 @@ class TokenResolver:
         if answer.status >= 500:
             raise GossipError(text)
         return text if answer.status == 403 else f"{DENIED}: the server cannot check tokens: {text}"
+
+    def _while_slow(self, key: bytes) -> Grant | str:
+        """Like `_while_down`, but ``allow`` does not yet override what a server has said."""
+        cached = self._known.get(key) or self._unknown.get(key)
+        if cached is None or self._config().acl_down_policy == "deny":
+            return self._while_down(key)
+        return cached.outcome
 
     def _while_down(self, key: bytes) -> Grant | str:
         policy = self._config().acl_down_policy

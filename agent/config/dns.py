@@ -49,8 +49,10 @@ class DnsConfig:
     )
     udp_answer_limit: int = setting(3, "Most records in an answer of 512 bytes.")
     a_record_limit: int = setting(0, "Most A or AAAA records in any answer. 0 means no limit.")
-    enable_truncate: bool = setting(
-        False, "Mark a trimmed UDP answer as truncated, so that clients ask again over TCP."
+    enable_truncate: bool | None = setting(
+        None,
+        "Mark trimmed answers as truncated, so that clients ask again over TCP. If unset, all are"
+        " marked except those that `udp_answer_limit` trims for a client without EDNS.",
     )
     enable_additional_node_meta_txt: bool = setting(
         True, "Add the metadata of nodes as additional TXT records."

@@ -23,6 +23,8 @@ class Host:
     Attributes:
         address: an IP address or a host name.
         ip: the packed IP address; empty for a host name.
+        other_ip: a service's packed address of the other IP family, if it has one.
+        node_address: that of an instance's node.
         is_own_address: the address is the service's, not the node's.
         tags: of the service, in lower case.
         status: the worst of its checks.
@@ -39,14 +41,13 @@ class Host:
     tags: Collection[str] = ()
     status: Status = Status.PASSING
     gossips: bool = False
+    node_address: str = ""
+    other_ip: bytes = b""
     ip: bytes = field(init=False)
     memo: dict[Hashable, Any] = field(init=False, default_factory=dict)
 
     def __post_init__(self) -> None:
-        try:
-            self.ip = parse_ip(self.address)
-        except ConfigError:
-            self.ip = b""
+        self.ip = _packed(self.address)
 
 
 def node_in(body: bytes) -> Host | None:
@@ -66,7 +67,7 @@ def _instance(node: Any, service: Any, checks: Any, own_names: Collection[str]) 
     statuses = {check["Status"] for check in checks}
     status = next((s for s in (Status.CRITICAL, Status.WARNING) if s in statuses), Status.PASSING)
     address = "" if service["Address"].lower().rstrip(".") in own_names else service["Address"]
-    return Host(
+    host = Host(
         node["Node"],
         address or node["Address"],
         service["Port"],
@@ -76,4 +77,17 @@ def _instance(node: Any, service: Any, checks: Any, own_names: Collection[str]) 
         tags=[tag.lower() for tag in service["Tags"] or ()],
         status=status,
         gossips=any(check["CheckID"] == "serfHealth" for check in checks),
+        node_address=node["Address"],
     )
+    if host.ip and (tagged := service.get("TaggedAddresses")):
+        key, size = ("lan_ipv6", 16) if len(host.ip) == 4 else ("lan_ipv4", 4)
+        other = _packed(tagged[key]["Address"]) if key in tagged else b""
+        host.other_ip = other if len(other) == size else b""
+    return host
+
+
+def _packed(address: str) -> bytes:
+    try:
+        return parse_ip(address)
+    except ConfigError:
+        return b""

@@ -11,9 +11,11 @@ from contextlib import suppress
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from agent.dns.failure import server_failure
 from agent.dns.turns import PER_ROUND, Turns
 from agent.logs.lines import Value
 from agent.net.listeners import listen_tcp, serve
+from agent.process.first_use import ReplacedError
 from gossip.system.sockets import bound_socket, stop_listening
 from gossip.system.tasks import Tasks
 
@@ -30,10 +32,12 @@ MAX_PENDING = 1024
 """UDP queries that wait for their answer. Further ones are dropped, and their clients retry."""
 MAX_CONNECTIONS = 128
 """TCP connections. A further one displaces the one that has been quiet for longest."""
+MAX_PIPELINED = 16
+"""Queries of one TCP connection that are answered at a time. Further ones are read later."""
 MAX_QUERY = 1232
 """Longest query in bytes. The rest is cut off, so a longer one gets FORMERR."""
 TCP_TIMEOUT = 10.0
-"""Seconds for a TCP client to send its next query and to read the answer."""
+"""Seconds for a TCP client to send its next query, and to get and read an answer."""
 
 _FREE_PORT_ATTEMPTS = 16
 _IP_PKTINFO = 8  # Linux's number, which `socket` has only from Python 3.12
@@ -52,7 +56,8 @@ class DnsServer:
         self._monitor, self._agent, self._ask = monitor, monitor.agent, ask
         self._udp: list[socket.socket] = []
         self._tcp: list[asyncio.Server] = []
-        self._connections: dict[asyncio.StreamWriter, None] = {}  # the longest quiet first
+        # The connection that has been quiet for longest comes first.
+        self._connections: dict[asyncio.StreamWriter, asyncio.Task[None]] = {}
         self._pending = 0
         self._responder: Responder | None = None
         self._loading = asyncio.Lock()
@@ -122,45 +127,53 @@ class DnsServer:
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if len(self._connections) >= min(MAX_CONNECTIONS, self._agent.spare_files.own_share):
             quietest = next(iter(self._connections))
-            del self._connections[quietest]
+            self._connections.pop(quietest).cancel()
             quietest.transport.abort()
             self.stats["displaced"] += 1
-        self._connections[writer] = None
-        self._tasks.spawn(self._serve_connection(reader, writer))
+        self._connections[writer] = self._tasks.spawn(self._serve_connection(reader, writer))
 
     async def _serve_connection(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         writer.transport.set_write_buffer_limits(0)  # so that nothing is left to send at the end
+        places = asyncio.Semaphore(MAX_PIPELINED)
         try:
-            with suppress(OSError, asyncio.IncompleteReadError):
-                while writer in self._connections:
-                    async with asyncio.timeout(TCP_TIMEOUT):
-                        await self._serve_next(reader, writer)
+            # A client that has closed its sending side still gets its answers.
+            async with asyncio.TaskGroup() as answers:
+                with suppress(OSError, asyncio.IncompleteReadError):
+                    while not writer.is_closing():
+                        await places.acquire()
+                        async with asyncio.timeout(TCP_TIMEOUT):
+                            size = int.from_bytes(await reader.readexactly(2), "big")
+                            query = (await reader.readexactly(size))[:MAX_QUERY]
+                        self._connections[writer] = self._connections.pop(writer)
+                        await self._turns.wait()
+                        task = answers.create_task(self._serve_framed(query, writer))
+                        task.add_done_callback(lambda _: places.release())
         finally:
             self._connections.pop(writer, None)
             writer.transport.abort()
 
-    async def _serve_next(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        query = await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))
-        if writer in self._connections:
-            self._connections[writer] = self._connections.pop(writer)
-        await self._turns.wait()
-        answer = await self._answer(query[:MAX_QUERY], tcp=True)
-        if not answer or writer.is_closing():
-            raise ConnectionAbortedError
-        writer.write(len(answer).to_bytes(2, "big") + answer)
-        await writer.drain()
+    async def _serve_framed(self, query: bytes, writer: asyncio.StreamWriter) -> None:
+        with suppress(OSError):
+            async with asyncio.timeout(TCP_TIMEOUT):
+                if (answer := await self._answer(query, tcp=True)) and not writer.is_closing():
+                    writer.write(len(answer).to_bytes(2, "big") + answer)
+                    await writer.drain()
+                    return
+        writer.transport.abort()
 
     async def _answer(self, query: bytes, *, tcp: bool) -> bytes | None:
         try:
             return await (self._responder or await self._load()).respond(query, tcp=tcp)
-        except Exception:
+        except Exception as error:
             self.stats["errors"] += 1
             if not self._has_failed:  # a client could fill the log
                 self._has_failed = True
                 log.exception("a DNS query failed, further failures are only counted")
-            return None
+            if isinstance(error, ReplacedError):
+                return server_failure(query, "upgraded while the agent ran; restart the agent")
+            return server_failure(query, "internal error; see the agent's log")
 
     async def _load(self) -> Responder:
         async with self._loading:  # this also lets the waiting queries continue one per round

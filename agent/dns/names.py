@@ -47,6 +47,8 @@ def subject_of(labels: Sequence[str]) -> Subject:
     match labels:
         case []:
             return Subject(Kind.DOMAIN)
+        case _ if not "".join(labels).isprintable():  # servers refuse to look such a name up
+            return Subject(Kind.UNKNOWN)
         case ["members"]:
             return Subject(Kind.MEMBERS)
         case [_, "members"]:

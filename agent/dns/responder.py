@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from dns.edns import ECSOption, EDECode, EDEOption
 from dns.exception import DNSException
-from dns.flags import Flag
+from dns.flags import EDNSFlag, Flag
 from dns.message import from_wire
 from dns.name import root
 from dns.rcode import Rcode, to_flags
@@ -35,13 +35,14 @@ if TYPE_CHECKING:
 
 __all__ = ["Responder"]
 
-PLAIN_UDP, MAX_UDP, MAX_TCP = 512, 4096, 65_535
-"""Bytes in an answer: over UDP without EDNS, with it, and over TCP."""
+PLAIN_UDP, MAX_UDP, MAX_TCP = 512, 65_507, 65_535
+"""Bytes in an answer: over UDP without EDNS, with it (the largest datagram), and over TCP."""
 
 _HEADER = 12
 _OPCODE = 0x7800
 _ECHOED = int(Flag.RD | Flag.CD) | _OPCODE
 _QR, _AA, _TC = int(Flag.QR), int(Flag.AA), int(Flag.TC)
+_DO = int(EDNSFlag.DO)
 _SMALLEST_RECORD = 16
 _LAST_POINTER = 0x3FFF
 """A compressed name can point no further into a message."""
@@ -49,13 +50,20 @@ _UNSUPPORTED = frozenset({RdataType.AXFR, RdataType.IXFR, RdataType.MAILA, Rdata
 
 
 class _Query(NamedTuple):
-    """What we need of a query. `edns` is the version, or -1 without EDNS."""
+    """What we need of a query.
+
+    Attributes:
+        edns: the version, or -1 without EDNS.
+        payload: the size of a UDP answer that both sides can handle.
+        edns_flags: those that the answer repeats (RFC 3225, section 3).
+    """
 
     name: Name
     type: RdataType
     kind: RdataClass
     edns: int
     payload: int
+    edns_flags: int
     subnet: Sequence[Option]
 
 
@@ -80,7 +88,7 @@ class Responder:
             rcode = Rcode.NOTIMP if flags & _OPCODE else Rcode.FORMERR
             renderer.flags |= rcode
         else:
-            size = MAX_TCP if tcp else min(max(query.payload, PLAIN_UDP), MAX_UDP)
+            size = MAX_TCP if tcp else query.payload
             most = size // _SMALLEST_RECORD
             if size == PLAIN_UDP:
                 most = min(max(self._agent.config.dns_config.udp_answer_limit, 1), most)
@@ -110,7 +118,7 @@ class Responder:
         room.take_texts(outcome.entries[: len(answers)])
         if len(answers) < len(outcome.entries):
             self._stats["trimmed"] += 1
-            if size != MAX_TCP and (not answers or self._agent.config.dns_config.enable_truncate):
+            if self._marks_truncated(query, size, len(answers)):
                 renderer.flags |= _TC
         sections = ((ANSWER, answers), (AUTHORITY, authority), (ADDITIONAL, room.extras + opt))
         for section, found in sections:
@@ -125,6 +133,14 @@ class Responder:
                 if count % SLICE == 0:
                     await self._turns.wait()
 
+    def _marks_truncated(self, query: _Query, size: int, count: int) -> bool:
+        """Whether an answer that was trimmed to `count` records gets the TC flag."""
+        settings = self._agent.config.dns_config
+        if settings.enable_truncate is not None:
+            return settings.enable_truncate or not count
+        is_plain = query.edns < 0 and size == PLAIN_UDP
+        return not is_plain or count < max(settings.udp_answer_limit, 1)
+
 
 class _Room:
     """The bytes that are left in an answer, and the additional records that have been let in."""
@@ -133,7 +149,8 @@ class _Room:
         self.extras: list[Record] = []
         self._left = size - used
         self._compresses = size <= _LAST_POINTER
-        self._owners: set[tuple[bytes, ...]] = set()
+        self._end = used  # of the answer and authority sections
+        self._owners: dict[tuple[bytes, ...], bool] = {}  # whether a pointer reaches the name
 
     def take(self, entries: Sequence[Entry]) -> list[Record]:
         """Let in the first entries that fit with their additional records. Return their answers."""
@@ -141,19 +158,21 @@ class _Room:
         for entry in entries:
             owner = entry.extras[0].owner if entry.extras else None
             extras = () if owner is not None and owner.labels in self._owners else entry.extras
-            if not self._spend([entry.answer, *extras], compressed=self._compresses):
+            self._end += entry.answer.size
+            compressed = self._compresses or (self._end <= _LAST_POINTER and len(extras) == 1)
+            if not self._spend([entry.answer, *extras], compressed=compressed):
                 break
             taken.append(entry.answer)
             self.extras += extras
             if owner is not None:
-                self._owners.add(owner.labels)
+                self._owners.setdefault(owner.labels, compressed)
         return taken
 
     def take_texts(self, entries: Sequence[Entry]) -> None:
         """Let in the TXT records of the first nodes that fit."""
         for node, texts in {one.texts[0].owner: one.texts for one in entries if one.texts}.items():
-            is_named = node is None or node.labels in self._owners
-            if not self._spend(texts, compressed=self._compresses and is_named):
+            compressed = node is None or self._owners.get(node.labels, False)
+            if not self._spend(texts, compressed=compressed):
                 break
             self.extras += texts
 
@@ -185,9 +204,8 @@ def _parse(data: bytes) -> _Query | None:
     if len(message.question) != 1:
         return None
     (asked,) = message.question
-    return _Query(
-        asked.name, asked.rdtype, asked.rdclass, message.edns, message.payload, subnet[:1]
-    )
+    payload, flags = min(max(message.payload, PLAIN_UDP), MAX_UDP), int(message.ednsflags) & _DO
+    return _Query(asked.name, asked.rdtype, asked.rdclass, message.edns, payload, flags, subnet[:1])
 
 
 def _refusal(query: _Query) -> Outcome | None:
@@ -202,12 +220,12 @@ def _refusal(query: _Query) -> Outcome | None:
 
 def _opt(query: _Query, outcome: Outcome) -> Record:
     if not (outcome.reason or outcome.rcode or query.subnet):
-        return _plain_opt(query.payload)
+        return _plain_opt(query.payload, query.edns_flags)
     reasons = [EDEOption(outcome.code, outcome.reason)] if outcome.reason else []
     data = OPT(query.payload, RdataType.OPT, [*query.subnet, *reasons])
-    return record(root, to_flags(outcome.rcode)[1], data)
+    return record(root, to_flags(outcome.rcode)[1] | query.edns_flags, data)
 
 
 @lru_cache(maxsize=16)
-def _plain_opt(payload: int) -> Record:
-    return record(root, 0, OPT(payload, RdataType.OPT, []))
+def _plain_opt(payload: int, flags: int) -> Record:
+    return record(root, flags, OPT(payload, RdataType.OPT, []))

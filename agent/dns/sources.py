@@ -1,7 +1,8 @@
 """Where DNS answers come from: the servers, the cache of their answers, and the member table.
 
 Each query asks a server, so that an answer shows every earlier change. A name that is asked often
-is followed with a blocking query instead. If no server answers, the cache does.
+is followed with a blocking query instead. If no server answers, the cache does. Nodes that gossip
+reports as failed or left are left out of every answer, because the catalog may not know yet.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import re
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -17,6 +19,7 @@ from typing import TYPE_CHECKING, Generic, NamedTuple, TypeAlias, TypeVar
 from urllib.parse import quote
 
 from agent.dns.hosts import Host, instances_in, node_in
+from agent.dns.members import MemberTable
 from agent.forward.cache import Freshness, Result
 from agent.forward.forwarder import NO_PATH
 from agent.forward.messages import Answer
@@ -29,6 +32,7 @@ if TYPE_CHECKING:
     from agent.acl.rights import Rights
     from agent.agent import Agent
     from agent.dns.turns import Turns
+    from gossip.aio import Cluster
     from gossip.events import Member
     from gossip.system.tasks import Tasks
 
@@ -57,14 +61,15 @@ OFTEN = 20
 """Queries for one name within a second, from which it is followed."""
 OFTEN_AGE = 0.05
 """Seconds for which an answer for such a name is reused if the cache cannot follow it."""
+FOLLOWED_AGE = 5.0
+"""Seconds without a server's answer after which such a name is asked although it is followed."""
 MAX_COUNTED = 4096
 """Names whose queries are counted in one second."""
-MAX_SELECTIONS = 16
-"""Selections of members that are kept until a member changes."""
 WARNING_INTERVAL = 60.0
 """Seconds between warnings about the token."""
 
-_PRESENT = (MemberStatus.ALIVE, MemberStatus.LEAVING)
+_NO_PATIENCE = 0.001
+_FROM_GOSSIP = "no server, from gossip"
 
 
 class UnansweredError(Exception):
@@ -97,9 +102,7 @@ class Sources:
         self._asked_often: set[str] = set()
         self._second = 0
         self._scope: tuple[str, str] | None = None
-        self._members_version = -1
-        self._members: dict[str, Member] = {}
-        self._selections: dict[tuple[Rights | None, str, str], list[Host]] = {}
+        self._tables: dict[Cluster, MemberTable] = {}
         self._warned_at = -inf
 
     # The catalog
@@ -119,44 +122,57 @@ class Sources:
         return found
 
     async def node(self, name: str, datacenter: str) -> Found[Host | None]:
-        """Return a node. Without a server, what gossip knows about it takes precedence."""
-        member = await self._member(name) if datacenter == self._agent.config.datacenter else None
+        """Return a node or a member. Without a server, what gossip knows takes precedence."""
+        is_member = await self._member(name, datacenter) is not None
         target = f"/v1/catalog/node/{quote(name, safe='')}?"
         try:
             host, doubt = await self._catalog(
-                target, datacenter, node_in, PATIENCE if member else TIMEOUT
+                target, datacenter, node_in, PATIENCE if is_member else TIMEOUT
             )
         except UnansweredError:
-            if member is None:
+            if not is_member and not await self._has_member_below(name, datacenter):
                 raise
             host, doubt = None, "no server"
-        if doubt and member is not None:
-            known = Host(member.name, member.addr, meta=host.meta if host else {})
-            return Found(known if member.status in _PRESENT else None, "no server, from gossip")
+        if (doubt or host is None) and (member := await self._member(name, datacenter)):
+            host = Host(member.name, member.addr, meta=host.meta if host else {})
+            doubt = doubt and _FROM_GOSSIP
         if host is None:
             await self._warn_if_hidden("node", name)
         return Found(host, doubt)
 
+    async def has_node_below(self, name: str, datacenter: str) -> bool:
+        """Whether a node or member is known whose name ends in a dot and `name`."""
+        if await self._has_member_below(name, datacenter):
+            return True
+        pattern = json.dumps(f"(?i){re.escape(f'.{name}')}$", ensure_ascii=False)
+        try:
+            found = await self._search("nodes", f"Node matches {pattern}", datacenter, 2 * PATIENCE)
+        except UnansweredError:
+            return False
+        return bool(found.value)
+
     async def owner_of(self, ip: str) -> Found[str]:
         """Return ``<node>.node`` or ``<service>.service`` for an address, or else ""."""
-        datacenter = self._agent.config.datacenter
-
-        async def search(path: str, field: str) -> Found[list[object]]:
-            # Such a list changes with every node, so following it would cost more than it saves.
-            target = f"/v1/catalog/{path}?filter={quote(f'{field}=={json.dumps(ip)}')}&"
-            return await self._catalog(target, datacenter, _names_in, may_follow=False)
-
+        datacenter, text = self._agent.config.datacenter, json.dumps(ip)
+        tagged = f"ServiceTaggedAddresses.lan_ipv{6 if ':' in ip else 4}.Address"
         try:
-            names, doubt = await search("nodes", "Address")
-            if names:
-                return Found(f"{names[0]}.node", doubt)
-            names, doubt = await search("services", "ServiceAddress")
-            return Found(f"{names[0]}.service" if names else "", doubt)
+            names, doubt = await self._search("nodes", f"Address=={text}", datacenter)
+            if nodes := self.present([Host(name, ip) for name in names], datacenter, doubt):
+                return Found(f"{nodes[0].node}.node", doubt)
+            condition = f"ServiceAddress=={text} or {tagged}=={text}"
+            names, doubt = await self._search("services", condition, datacenter)
         except UnansweredError:
-            for host in await self.members():
-                if host.address == ip:
-                    return Found(f"{host.node}.node", "no server, from gossip")
+            if owner := await self._member_at(ip):
+                return Found(owner, _FROM_GOSSIP)
             raise
+        return Found(f"{names[0]}.service" if names else await self._member_at(ip), doubt)
+
+    async def _search(
+        self, path: str, condition: str, datacenter: str, within: float = TIMEOUT
+    ) -> Found[list[str]]:
+        # Such a list changes with every node, so following it would cost more than it saves.
+        target = f"/v1/catalog/{path}?filter={quote(condition)}&"
+        return await self._catalog(target, datacenter, _names_in, within, may_follow=False)
 
     async def may_exist(self, datacenter: str) -> bool:
         """Whether a datacenter exists, or no server is there to tell."""
@@ -188,7 +204,7 @@ class Sources:
         target += f"dc={quote(datacenter, safe='')}" if is_remote else ""
         target += f"&stale&max_stale={settings.max_stale:.3f}s" if settings.may_be_stale else ""
         key = f"dns {await self._cache_scope()} {target}"
-        freshness = self._freshness(key, may_follow=may_follow)
+        freshness = self._freshness(key, datacenter, may_follow=may_follow)
         result = self._agent.cache.fresh(key, freshness)
         answer, age, is_stale = result or await self._look_up(key, target, freshness, within)
         if answer.status == 403:
@@ -207,13 +223,20 @@ class Sources:
             doubt = "no leader"
         return Found(self._agent.cache.parsed(key, answer, read), doubt)
 
-    def _freshness(self, key: str, *, may_follow: bool) -> Freshness:
-        settings = self._agent.config.dns_config
+    def _freshness(self, key: str, datacenter: str, *, may_follow: bool) -> Freshness:
+        config, servers = self._agent.config, self._agent.servers
+        settings = config.dns_config
         max_stale = settings.max_stale if settings.may_be_stale else 0.0
+        is_cut_off = (
+            config.server and datacenter != config.datacenter and not servers.of(datacenter)
+        )
+        if is_cut_off or self._lacks_servers():  # a failed server may still hold our requests
+            return Freshness(0.0, max_stale, _NO_PATIENCE, follows=False)
         if may_follow and settings.use_cache:
-            return Freshness(max(settings.cache_max_age, 0) or inf, max_stale, PATIENCE)
+            max_age = min(max(settings.cache_max_age, 0) or inf, max_stale or inf)
+            return Freshness(max_age, max_stale, PATIENCE)
         if may_follow and max_stale and self._is_asked_often(key):
-            return Freshness(OFTEN_AGE, max_stale, PATIENCE)
+            return Freshness(min(FOLLOWED_AGE, max_stale), max_stale, PATIENCE, reuse=OFTEN_AGE)
         return Freshness(0.0, max_stale, PATIENCE, follows=False)
 
     def _is_asked_often(self, key: str) -> bool:
@@ -256,20 +279,13 @@ class Sources:
 
     # The member table
 
-    async def members(self, key: str = "", value: str = "") -> list[Host]:
-        """Return the alive members that the token may read, or those of them with a tag."""
-        rights, members = await self._rights(), self._member_table()
-        if (selection := (rights, key, value)) not in self._selections:
-            if len(self._selections) >= MAX_SELECTIONS:
-                del self._selections[next(iter(self._selections))]
-            self._selections[selection] = [
-                Host(one.name, one.addr, one.port)
-                for one in members.values()
-                if one.status is MemberStatus.ALIVE
-                and (not key or _has_tag(one, key, value))
-                and (rights is None or rights.reads("node", one.name))
-            ]
-        return self._selections[selection]
+    async def members(self, key: str = "", value: str = "", *, below: bool = False) -> list[Host]:
+        """Return the alive members that the token may read, or those of them with a tag.
+
+        With `below`, the tag's value must end in a dot and `value`.
+        """
+        rights = await self._rights()
+        return self._table().select(rights, key, value, below=below)
 
     async def servers(self) -> list[Host]:
         """Return the alive servers that the token may read, or else this agent."""
@@ -278,24 +294,39 @@ class Sources:
         hosts = [Host(one.name, one.address[0]) for one in servers] or [Host(own.name, own.addr)]
         return [host for host in hosts if rights is None or rights.reads("node", host.node)]
 
-    def is_gone(self, host: Host) -> bool:
-        """Whether gossip reports the node of an instance in this datacenter as failed or left."""
-        member = self._agent.cluster.member(host.node)
-        return host.gossips and (member is None or member.status not in _PRESENT)
+    def present(self, hosts: list[Host], datacenter: str, doubt: str) -> list[Host]:
+        """Leave out the hosts whose nodes gossip reports as failed or left."""
+        if datacenter == self._agent.config.datacenter:
+            table, is_stale = self._table(), bool(doubt)
+            if is_stale or table.departed:
+                return [one for one in hosts if not table.is_gone(one, is_stale=is_stale)]
+        elif self._agent.wan and (departed := self._table(self._agent.wan.cluster).departed):
+            # A server that has left the WAN pool may still run.
+            failed = {name for name, one in departed.items() if one.status is MemberStatus.FAILED}
+            return [one for one in hosts if f"{one.node.lower()}.{datacenter}" not in failed]
+        return hosts
 
-    async def _member(self, name: str) -> Member | None:
+    async def _member(self, name: str, datacenter: str) -> Member | None:
+        if datacenter != self._agent.config.datacenter:
+            return None
         rights = await self._rights()
-        member = self._agent.cluster.member(name) or self._member_table().get(name)
+        member = self._table().by_name.get(name)
         return member if member and (rights is None or rights.reads("node", member.name)) else None
 
-    def _member_table(self) -> dict[str, Member]:
-        cluster = self._agent.cluster
-        if self._members_version != cluster.members_version:
-            self._members_version, self._selections = cluster.members_version, {}
-            # Of two names that differ only in case, the alive one wins.
-            ordered = sorted(cluster.members(), key=lambda one: one.status is MemberStatus.ALIVE)
-            self._members = {one.name.lower(): one for one in ordered}
-        return self._members
+    async def _member_at(self, ip: str) -> str:
+        return next((f"{one.node}.node" for one in await self.members() if one.address == ip), "")
+
+    async def _has_member_below(self, name: str, datacenter: str) -> bool:
+        rights, is_local = await self._rights(), datacenter == self._agent.config.datacenter
+        return is_local and self._table().has_name_below(rights, name)
+
+    def _table(self, pool: Cluster | None = None) -> MemberTable:
+        """Return the current members of a pool, by default of the LAN pool."""
+        pool = pool or self._agent.cluster
+        table = self._tables.get(pool)
+        if table is None or table.version != pool.members_version:
+            table = self._tables[pool] = MemberTable(pool.members(), pool.members_version)
+        return table
 
     # The token
 
@@ -304,7 +335,7 @@ class Sources:
         if not agent.config.acl_datacenter:
             return ""
         token = agent.config.dns_token
-        scope = await self._checked(cache_scope(agent, token))
+        scope = await self._checked(cache_scope(agent, token, PATIENCE))
         # A token that may do everything during an outage may also have its earlier answers.
         if self._scope is None or self._scope[0] != token or not agent.acl.allows_all:
             self._scope = token, scope
@@ -314,7 +345,7 @@ class Sources:
         config = self._agent.config
         if not config.acl_datacenter:
             return None
-        return await self._checked(self._agent.acl.rights(config.dns_token))
+        return await self._checked(self._agent.acl.rights(config.dns_token, patience=PATIENCE))
 
     async def _checked(self, check: Awaitable[T]) -> T:
         try:
@@ -346,10 +377,6 @@ class Sources:
             log.warning(text, *values)
 
 
-def _names_in(body: bytes) -> list[object]:
+def _names_in(body: bytes) -> list[str]:
     """Read a list of nodes, or the object of services."""
     return [one if isinstance(one, str) else one["Node"] for one in json.loads(body)]
-
-
-def _has_tag(member: Member, key: str, value: str) -> bool:
-    return any(k.lower() == key and v.lower() == value for k, v in member.tags.items())

@@ -154,38 +154,42 @@ class Zone:
         config = self._agent.config
         every, doubt = await self._sources.service(subject.name, subject.datacenter)
         tagged = [one for one in every if subject.tag in one.tags] if subject.tag else every
-        if not tagged:
+        if config.dns_config.only_passing:
+            healthy, fault = [o for o in tagged if o.status is Status.PASSING], "none passing"
+        else:
+            healthy, fault = [o for o in tagged if o.status is not Status.CRITICAL], "all critical"
+        if not (hosts := self._sources.present(healthy, subject.datacenter, doubt)):
             # A tag with dots, or a name of RFC 2782, may continue to the left.
             ending = f".{subject.tag}"
             continues = any(tag.endswith(ending) for one in every for tag in one.tags)
             if continues if subject.tag else subject.name.startswith("_"):
                 return _branch().doubted(doubt)
-            return self._unknown("tag" if every else "service").doubted(doubt)
-        if config.dns_config.only_passing:
-            hosts, fault = [one for one in tagged if one.status is Status.PASSING], "none passing"
-        else:
-            hosts, fault = [o for o in tagged if o.status is not Status.CRITICAL], "all critical"
-        if doubt and hosts and subject.datacenter == config.datacenter:
-            hosts = [one for one in hosts if not self._sources.is_gone(one)]
-            fault += " or on nodes that failed or left"
-        if not hosts:
+            if not tagged:
+                return self._unknown("tag" if every else "service").doubted(doubt)
             count = f"{len(tagged)} instance{'s' * (len(tagged) != 1)}"
+            fault += " or on nodes that failed or left" if healthy else ""
             return _missing(f"{count}, {fault}").doubted(doubt)
         ttl = config.dns_config.ttl_of(subject.name)
         return Outcome(entries=await self._listed(hosts, question, ttl, suffix)).doubted(doubt)
 
     async def _members(self, subject: Subject, question: Question, suffix: str) -> Outcome:
         if not (hosts := await self._sources.members(subject.name, subject.tag)):
+            key, value = subject.name, subject.tag
+            if not key or await self._sources.members(key, value, below=True):
+                return _branch()
             hint = " that ACLs permit" if self._agent.config.acl_datacenter else ""
-            return _missing(f"no such alive member{hint}") if subject.name else _branch()
+            return _missing(f"no such alive member{hint}")
         ttl = self._agent.config.dns_config.node_ttl
         return Outcome(entries=await self._listed(hosts, question, ttl, suffix))
 
     async def _node(self, subject: Subject, question: Question) -> Outcome:
         settings = self._agent.config.dns_config
         host, doubt = await self._sources.node(subject.name, subject.datacenter)
-        if host is None:
-            return self._unknown("or departed node" if doubt else "node").doubted(doubt)
+        if host is None or not self._sources.present([host], subject.datacenter, doubt):
+            if await self._sources.has_node_below(subject.name, subject.datacenter):
+                return _branch().doubted(doubt)
+            missing = _missing("the node failed or left") if host else self._unknown("node")
+            return missing.doubted(doubt)
         entries = await self._addresses([host], question, settings.node_ttl)
         texts = records.texts(None, settings.node_ttl, host.meta)
         if question.type is RdataType.TXT or (question.type is RdataType.ANY and host.ip):
@@ -270,16 +274,20 @@ class Zone:
             return [Entry(one) for one in (alias, *onward)]
         sizes = _IP_SIZES.get(question.type, ())
         limit = max(self._agent.config.dns_config.a_record_limit, 0) or question.most + 1
+        limit = min(limit, question.most + 1)
         entries: dict[bytes, Entry] = {}
-        for count, host in enumerate(_shuffled([h for h in hosts if len(h.ip) in sizes]), 1):
-            if ttl not in host.memo:
-                host.memo[ttl] = Entry(records.address(None, ttl, host.ip))
-            entries[host.ip] = host.memo[ttl]
-            if len(entries) >= min(limit, question.most + 1):
+        fitting = [h for h in hosts if len(h.ip) in sizes or len(h.other_ip) in sizes]
+        for count, host in enumerate(_shuffled(fitting), 1):
+            for ip in (host.ip, host.other_ip):
+                if len(ip) in sizes:
+                    if (ttl, ip) not in host.memo:
+                        host.memo[ttl, ip] = Entry(records.address(None, ttl, ip))
+                    entries[ip] = host.memo[ttl, ip]
+            if len(entries) >= limit:
                 break
             if count % SLICE == 0:
                 await self._turns.wait()
-        return list(entries.values())
+        return list(entries.values())[:limit]
 
     async def _follow(self, target: Name, question: Question) -> list[Record]:
         """Return the addresses and aliases of a name, if it is under the domain."""

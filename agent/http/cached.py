@@ -76,9 +76,9 @@ def _plain_target(call: Call) -> str:
     return f"{path}?{'&'.join(kept)}"
 
 
-async def cache_scope(agent: Agent, token: str) -> str:
+async def cache_scope(agent: Agent, token: str, patience: float | None = None) -> str:
     """Check a token and return its part of a cache key, which changes with the token's rules."""
-    return f"{digest(token).hex()} {hash(await agent.acl.grant(token))}"
+    return f"{digest(token).hex()} {hash(await agent.acl.grant(token, patience))}"
 
 
 async def _key(route: Route, call: Call, target: str) -> str:

@@ -24,6 +24,14 @@ CATALOG = (
     instance("d", "10.0.0.4", "my_db", Address="db.example.org", meta={"rack": "2"}),
     instance("e", "2001:db8::5", "alias", Address="a.node.consul"),
     instance("e", "2001:db8::5", "own", Address="own.service.consul"),
+    instance(
+        "a",
+        "10.0.0.1",
+        "dual",
+        meta={"rack": "1", "rfc1035-x": "plain"},
+        Address="10.8.8.8",
+        TaggedAddresses={"lan_ipv6": {"Address": "fd00::5", "Port": 80}},
+    ),
     *(instance(f"n{n:02}", f"10.1.0.{n}", "many") for n in range(100)),
 )
 SAME = (
@@ -38,6 +46,7 @@ SAME = (
     *("down.service.consul", "x.service.consul", "x.node.consul", "x.query.consul"),
     *("web.service.dc9.consul", "-x 10.0.0.1", "-x 10.9.9.9", "-x 2001:db8::5", "example.org"),
     *("many.service.consul +tcp", "many.service.consul SRV +tcp"),
+    *("many.service.consul SRV +bufsize=8192", "dual.service.consul", "dual.service.consul AAAA"),
 )
 COUNTED = ("A +noedns", "SRV +noedns", "A +bufsize=512", "A +bufsize=1232", "A +bufsize=4096")
 
@@ -57,7 +66,7 @@ async def test_dig_gets_the_same_answers_as_from_consul(start_consul, ports):
                 found[question] = (reply.status, reply.flags, reply.answer, reply.additional)
             for options in COUNTED:
                 found[options] = len(
-                    (await dig(at, f"many.service.consul +nocookie {options}")).answer
+                    (await dig(at, f"many.service.consul +nocookie +ignore {options}")).answer
                 )
     assert ours == theirs
 

@@ -30,6 +30,7 @@ async def test_negative_answers_go_by_name_and_say_why(ask):
     await register(
         ask.agent,
         instance("a", "10.0.0.1", Tags=["v1.2"]),
+        instance("web1.Example.com", "10.0.0.3", status="critical", Tags=["2"]),
         *(instance(node, "10.0.0.2", "db", "critical") for node in "bcd"),
     )
     for question, status, reason in (
@@ -38,6 +39,15 @@ async def test_negative_answers_go_by_name_and_say_why(ask):
         ("nobody.node.consul MX", "NXDOMAIN", "unknown node"),
         ("nothing.service.consul SOA", "NXDOMAIN", "unknown service"),
         ("dc9.consul", "NXDOMAIN", "unknown datacenter"),
+        *((f"{name}.node.consul", "NXDOMAIN", "unknown node") for name in ("om", "c.m", '\\"\\(')),
+        *(
+            (f"{name}.{kind}.consul", "NXDOMAIN", "")
+            for name in (r"a\000b", r"\010", r"\255", r"\.\.", r"a/b?%", r"\194\160")
+            for kind in ("node", "service")
+        ),
+        (r"web.service.d\000.consul", "NXDOMAIN", "not the name"),
+        ("com.node.consul", "NOERROR", "only names below"),
+        ("example.COM.node.consul", "NOERROR", "only names below"),
         ("a.node.consul AAAA", "NOERROR", "no record of this type"),
         (f"{WEB} TXT", "NOERROR", "no record of this type"),
         ("0a000001.addr.consul AAAA", "NOERROR", "no record of this type"),
@@ -73,6 +83,45 @@ async def test_targets_are_valid_names_in_the_domain_of_the_question(ask):
     assert loop.data == ["pong.service.consul.", "ping.service.consul."]
 
 
+async def test_a_service_has_an_address_of_each_family(ask):
+    def tagged(key, ip):
+        return {"TaggedAddresses": {key: {"Address": ip, "Port": 80}}}
+
+    await register(
+        ask.agent,
+        instance("a", "10.0.0.1", Address="10.1.0.1", **tagged("lan_ipv6", "fd00::1")),
+        instance("b", "fd00::2", **tagged("lan_ipv4", "10.1.0.2")),
+        instance("c", "10.1.0.3", **tagged("lan_ipv6", "10.9.9.9")),
+        instance("d", "10.1.0.4", **tagged("wan_ipv6", "fd00::4")),
+        instance("e", "10.0.0.5", "db"),
+    )
+    assert (await ask(WEB)).data == ["10.1.0.1", "10.1.0.2", "10.1.0.3", "10.1.0.4"]
+    assert (await ask(f"{WEB} AAAA")).data == ["fd00::1", "fd00::2"]
+    assert len((await ask(f"{WEB} ANY")).data) == 6
+    for ip in ("fd00::1", "10.1.0.2"):
+        assert (await ask(f"-x {ip}")).data == ["web.service.dc1.consul."]
+
+
+async def test_a_member_outside_the_catalog_has_its_names(ask):
+    config = Config.lan("plain.lan", bind="127.0.0.2", port=0, tags={"version": "1.2.3"}, **FAST)
+    async with Cluster(config) as plain:
+        await plain.join([ask.agent.gossip])
+        await eventually(lambda: ask.agent.agent.cluster.member("plain.lan"))
+        target = (await ask("1.2.3.version.members.consul SRV")).data[0].split()[3]
+        reply = await ask(target)
+        assert (reply.data, reply.reason) == (["127.0.0.2"], "")
+        assert (await ask("-x 127.0.0.2")).data == [target]
+        for name in ("2.3.version.members", "3.version.members", "lan.node"):
+            assert (await ask(f"{name}.consul")).status == "NOERROR"
+        assert (await ask("1.2.version.members.consul")).status == "NXDOMAIN"
+
+
+async def test_the_opt_record_repeats_the_do_bit_and_states_the_size(ask):
+    for name in ("members.consul", "nobody.node.consul"):
+        assert "flags: do; udp: 8192" in (await ask(f"{name} +dnssec +bufsize=8192")).text
+        assert "flags:; udp: 512" in (await ask(f"{name} +bufsize=100")).text
+
+
 async def test_ttls_and_filters_follow_the_settings(ask):
     await register(
         ask.agent,
@@ -106,22 +155,29 @@ async def test_answers_are_trimmed_to_what_the_client_takes(ask):
     for options, size, least in (
         ("+noedns", 512, 3),
         ("+bufsize=1232", 1232, 7),
-        ("+bufsize=9000", 4096, 26),
+        ("+bufsize=512", 512, 2),
+        ("+bufsize=9000", 9000, 58),
+        ("+bufsize=16384", 16_384, 106),
+        ("+bufsize=32000", 32_000, 155),
         ("+tcp", 65_535, 240),
     ):
-        reply = await ask(f"{WEB} SRV {options}")
+        reply = await ask(f"{WEB} SRV +ignore {options}")
         addresses = [record.split()[0] for record in reply.additional if " A " in record]
         assert reply.size <= size
         assert len(reply.answer) >= least
-        assert "tc" not in reply.flags
+        assert ("tc" in reply.flags) == (options != "+noedns")
         assert sorted(data.split()[3] for data in reply.data) == addresses
     assert len((await ask(f"{WEB} +tcp")).answer) == 400
-    assert ask.stats["trimmed"] == 4
+    assert ask.stats["trimmed"] == 7
 
     await register(ask.agent, instance("wide", "10.1.0.1", "db", meta={"k": "v" * 500}))
     assert "tc" in (await ask("wide.node.consul TXT +noedns +ignore")).flags
+    ask.configure(udp_answer_limit=100)
+    assert "tc" in (await ask(f"{WEB} +noedns +ignore")).flags
+    ask.configure(enable_truncate=False)
+    assert "tc" not in (await ask(f"{WEB} +ignore")).flags
     ask.configure(enable_truncate=True)
-    assert "tc" in (await ask(f"{WEB} +ignore")).flags
+    assert "tc" in (await ask(f"{WEB} +noedns +ignore")).flags
     ask.configure(enable_truncate=True, a_record_limit=5)
     assert len((await ask(WEB)).answer) == 5
 

@@ -15,6 +15,7 @@ from agent.config.parse import parse
 from agent.dns import listener, sources
 from agent.dns.turns import PER_ROUND
 from agent.forward.messages import Answer
+from agent.process.first_use import ReplacedError
 from tests.agent.daemon.test_first_use import COMMAND
 from tests.agent.daemon.test_run import client, started
 from tests.support.agents import eventually, running
@@ -99,6 +100,52 @@ async def test_tcp_serves_several_queries_and_makes_room_for_new_clients(monkeyp
         reader, writer = await asyncio.open_connection("127.0.0.1", ask.port)
         stack.callback(writer.close)
         assert await reader.read() == b""
+
+
+async def test_queries_on_one_connection_are_answered_concurrently_up_to_a_bound(monkeypatch):
+    for module, name in ((sources, "TIMEOUT"), (listener, "TCP_TIMEOUT")):
+        monkeypatch.setattr(module, name, 60)
+    may_answer, bound = asyncio.Event(), listener.MAX_PIPELINED
+
+    async def slow_server(_target, _token):
+        await may_answer.wait()
+        return Answer(200, b"[]")
+
+    quick = dns.message.make_query("members.consul", "A").to_wire()
+    slow = framed(dns.message.make_query("web.service.consul", "A").to_wire())
+    async with running(server=True) as one:
+        monkeypatch.setattr(one.http, "ask", slow_server)
+        async with serving(one) as ask:
+            reader, writer = await asyncio.open_connection("127.0.0.1", ask.port)
+            with closing(writer):
+                writer.write(slow * 2 + framed(quick) + slow * bound)
+                writer.write_eof()
+                assert dns.message.from_wire(await next_answer(reader)).answer
+                await eventually(lambda: ask.stats["queries"] > bound)
+                for _ in range(20):
+                    await asyncio.sleep(0)
+                assert ask.stats["queries"] == bound + 1
+                may_answer.set()
+                for _ in range(bound + 2):
+                    assert dns.message.from_wire(await next_answer(reader)).rcode() == 3
+                assert await reader.read() == b""
+
+
+@pytest.mark.parametrize("edns", [True, False])
+async def test_after_an_upgrade_the_first_query_fails_with_the_reason(monkeypatch, edns):
+    def refuse(_name):
+        raise ReplacedError
+
+    monkeypatch.setattr(listener, "import_module", refuse)
+    query = dns.message.make_query("members.consul", "A", use_edns=edns)
+    async with running() as one, serving(one) as ask:
+        with closing(await asyncio_dgram.connect(("127.0.0.1", ask.port))) as stream:
+            await stream.send(query.to_wire())
+            answer = dns.message.from_wire((await stream.recv())[0])
+        assert ask.stats.pop("errors") == 1
+    assert query.is_response(answer)
+    assert answer.rcode().name == "SERVFAIL"
+    assert ("restart the agent" in answer.to_text()) == edns
 
 
 @pytest.mark.system

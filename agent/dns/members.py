@@ -54,10 +54,8 @@ class MemberTable:
 
     def has_name_below(self, rights: Rights | None, name: str) -> bool:
         """Whether the name of a readable, present member ends in a dot and `name`."""
-        return any(
-            one.lower().endswith(f".{name}") and (rights is None or rights.reads("node", one))
-            for one in self._dotted
-        )
+        below = self._below.get(name, ())
+        return any(rights is None or rights.reads("node", one) for one in below)
 
     def is_gone(self, host: Host, *, is_stale: bool) -> bool:
         """Whether the node of a catalog entry has failed or left.
@@ -73,8 +71,13 @@ class MemberTable:
         return host.gossips or has_address  # else an external node has the member's name
 
     @cached_property
-    def _dotted(self) -> list[str]:
-        return [m.name for n, m in self.by_name.items() if "." in n and n not in self.departed]
+    def _below(self) -> dict[str, list[str]]:
+        below: dict[str, list[str]] = {}
+        for name, member in self.by_name.items():
+            rest = name
+            while name not in self.departed and (rest := rest.partition(".")[2]):
+                below.setdefault(rest, []).append(member.name)
+        return below
 
 
 def _has_tag(member: Member, key: str, value: str, *, below: bool) -> bool:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-import re
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -63,6 +62,8 @@ OFTEN_AGE = 0.05
 """Seconds for which an answer for such a name is reused if the cache cannot follow it."""
 FOLLOWED_AGE = 5.0
 """Seconds without a server's answer after which such a name is asked although it is followed."""
+REUSE_PER_NODE = 0.002
+"""Seconds per entry for which the list of nodes with dots is reused. Each unknown node needs it."""
 MAX_COUNTED = 4096
 """Names whose queries are counted in one second."""
 WARNING_INTERVAL = 60.0
@@ -103,6 +104,7 @@ class Sources:
         self._second = 0
         self._scope: tuple[str, str] | None = None
         self._tables: dict[Cluster, MemberTable] = {}
+        self._dotted_nodes: Counter[str] = Counter()  # by datacenter
         self._warned_at = -inf
 
     # The catalog
@@ -144,35 +146,37 @@ class Sources:
         """Whether a node or member is known whose name ends in a dot and `name`."""
         if await self._has_member_below(name, datacenter):
             return True
-        pattern = json.dumps(f"(?i){re.escape(f'.{name}')}$", ensure_ascii=False)
+        target = "/v1/catalog/nodes?filter=" + quote('"." in Node') + "&"
+        reuse = self._dotted_nodes[datacenter] * REUSE_PER_NODE
         try:
-            found = await self._search("nodes", f"Node matches {pattern}", datacenter, 2 * PATIENCE)
+            (count, parents), _ = await self._catalog(
+                target, datacenter, _parents_in, 2 * PATIENCE, reuse=reuse
+            )
         except UnansweredError:
             return False
-        return bool(found.value)
+        self._dotted_nodes[datacenter] = count
+        return name in parents
 
     async def owner_of(self, ip: str) -> Found[str]:
         """Return ``<node>.node`` or ``<service>.service`` for an address, or else ""."""
         datacenter, text = self._agent.config.datacenter, json.dumps(ip)
         tagged = f"ServiceTaggedAddresses.lan_ipv{6 if ':' in ip else 4}.Address"
         try:
-            names, doubt = await self._search("nodes", f"Address=={text}", datacenter)
+            names, doubt = await self._search("nodes", f"Address=={text}")
             if nodes := self.present([Host(name, ip) for name in names], datacenter, doubt):
                 return Found(f"{nodes[0].node}.node", doubt)
             condition = f"ServiceAddress=={text} or {tagged}=={text}"
-            names, doubt = await self._search("services", condition, datacenter)
+            names, doubt = await self._search("services", condition)
         except UnansweredError:
             if owner := await self._member_at(ip):
                 return Found(owner, _FROM_GOSSIP)
             raise
         return Found(f"{names[0]}.service" if names else await self._member_at(ip), doubt)
 
-    async def _search(
-        self, path: str, condition: str, datacenter: str, within: float = TIMEOUT
-    ) -> Found[list[str]]:
+    async def _search(self, path: str, condition: str) -> Found[list[str]]:
         # Such a list changes with every node, so following it would cost more than it saves.
         target = f"/v1/catalog/{path}?filter={quote(condition)}&"
-        return await self._catalog(target, datacenter, _names_in, within, may_follow=False)
+        return await self._catalog(target, self._agent.config.datacenter, _names_in, reuse=0.0)
 
     async def may_exist(self, datacenter: str) -> bool:
         """Whether a datacenter exists, or no server is there to tell."""
@@ -196,15 +200,18 @@ class Sources:
         read: Callable[[bytes], T],
         within: float = TIMEOUT,
         *,
-        may_follow: bool = True,
+        reuse: float | None = None,
     ) -> Found[T]:
-        """Complete a target that ends in ``?`` or ``&``, and read the answer to it."""
+        """Complete a target that ends in ``?`` or ``&``, and read the answer to it.
+
+        With `reuse`, the target is never followed, and its answer serves for that many seconds.
+        """
         config = self._agent.config
         settings, is_remote = config.dns_config, datacenter != config.datacenter
         target += f"dc={quote(datacenter, safe='')}" if is_remote else ""
         target += f"&stale&max_stale={settings.max_stale:.3f}s" if settings.may_be_stale else ""
         key = f"dns {await self._cache_scope()} {target}"
-        freshness = self._freshness(key, datacenter, may_follow=may_follow)
+        freshness = self._freshness(key, datacenter, reuse)
         result = self._agent.cache.fresh(key, freshness)
         answer, age, is_stale = result or await self._look_up(key, target, freshness, within)
         if answer.status == 403:
@@ -223,7 +230,7 @@ class Sources:
             doubt = "no leader"
         return Found(self._agent.cache.parsed(key, answer, read), doubt)
 
-    def _freshness(self, key: str, datacenter: str, *, may_follow: bool) -> Freshness:
+    def _freshness(self, key: str, datacenter: str, reuse: float | None) -> Freshness:
         config, servers = self._agent.config, self._agent.servers
         settings = config.dns_config
         max_stale = settings.max_stale if settings.may_be_stale else 0.0
@@ -232,10 +239,12 @@ class Sources:
         )
         if is_cut_off or self._lacks_servers():  # a failed server may still hold our requests
             return Freshness(0.0, max_stale, _NO_PATIENCE, follows=False)
-        if may_follow and settings.use_cache:
+        if reuse is not None:
+            return Freshness(min(reuse, max_stale), max_stale, PATIENCE, follows=False, reuse=reuse)
+        if settings.use_cache:
             max_age = min(max(settings.cache_max_age, 0) or inf, max_stale or inf)
             return Freshness(max_age, max_stale, PATIENCE)
-        if may_follow and max_stale and self._is_asked_often(key):
+        if max_stale and self._is_asked_often(key):
             return Freshness(min(FOLLOWED_AGE, max_stale), max_stale, PATIENCE, reuse=OFTEN_AGE)
         return Freshness(0.0, max_stale, PATIENCE, follows=False)
 
@@ -375,6 +384,12 @@ class Sources:
         if self._clock() >= self._warned_at + WARNING_INTERVAL:
             self._warned_at = self._clock()
             log.warning(text, *values)
+
+
+def _parents_in(body: bytes) -> tuple[int, set[str]]:
+    """Read a list of nodes. Return its length, and all that follows a dot in their names."""
+    names = [name.lower().split(".") for name in _names_in(body)]
+    return len(names), {".".join(one[start:]) for one in names for start in range(1, len(one))}
 
 
 def _names_in(body: bytes) -> list[str]:

@@ -69,7 +69,7 @@ async def member(call: Call) -> Reply:
         raise HttpError(404, "Unknown member")
     if view == "history":
         return Reply(_rows(call, pool, found))
-    outages = Outages(call.agent, pool, await report_for(call))
+    outages = Outages(call.agent, pool, await report_for(call), call.monitor.holdups())
     found = pool.history.of(name) or found  # it may have changed during the wait
     with call.agent.asking() if call.has("ask") else nullcontext():
         return Reply(await explain(pool, found, call.shows, outages, ask=call.has("ask")))

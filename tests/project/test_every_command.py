@@ -57,7 +57,7 @@ WITH_AN_AGENT = [
     "explain peer",
     "rtt one one",
     "reachability",
-    "query -timeout=100ms load",
+    "query -timeout=30s load",
     "keyring -list",
     "event deploy v2",
     "events",
@@ -171,6 +171,7 @@ async def test_the_commands_that_need_an_agent(project):
             await eventually(registered, within=30, what="the server in its catalog")
             session = (await agent.call("PUT", "/v1/session/create")).json()["ID"]
             async with Cluster(config) as peer, monitor:
+                peer.on_query("load", lambda _query: b"0.1")
                 await eventually(logged, within=30, what="a line of the log")
                 monitor.signal(signal.SIGINT)
                 assert await monitor.wait(30) == 0

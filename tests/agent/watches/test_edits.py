@@ -250,7 +250,7 @@ async def test_a_second_signal_sends_sigterm_and_a_third_sigkill(tmp_path):
 @pytest.mark.slow
 async def test_a_handler_that_edits_its_own_watch_and_reloads_runs_once(tmp_path):
     file, settings, edited, port = (tmp_path / n for n in ("told", "s.json", "edited", "port"))
-    reload = f"{sys.executable} -m agent reload -http-addr=127.0.0.1:$(cat {port})"
+    reload = f'"{sys.executable}" -m agent reload -http-addr=127.0.0.1:$(cat {port})'
     old = f"grep -q ID || exit 0; cp {edited} {settings}; {reload} && echo 1 >>{file}"
     for path, handler in ((settings, old), (edited, busy(file, tmp_path))):
         path.write_text(json.dumps({"watches": [{"type": "event", "handler": handler}]}))

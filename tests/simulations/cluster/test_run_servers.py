@@ -119,7 +119,7 @@ class Workers:
         return await eventually(look, within=30, what=f"FailureTolerance is {tolerance}")
 
 
-@pytest.mark.slow
+@pytest.mark.system
 @pytest.mark.usefixtures("etcd")
 async def test_workers_lose_nothing_when_both_leaders_are_killed(tmp_path):
     async with make_run(tmp_path) as run, asyncio.TaskGroup() as group:

@@ -23,14 +23,14 @@ def consistency(folder, *arguments):
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.slow
+@pytest.mark.system
 def test_a_minute_of_faults_breaks_no_promise(tmp_path):
     done = consistency(tmp_path, "--seed=1", "--duration=60s")
     assert done.returncode == 0, done.stdout + done.stderr
     assert "No violation." in done.stdout
 
 
-@pytest.mark.slow
+@pytest.mark.system
 def test_stale_reads_are_rejected(tmp_path):
     done = consistency(tmp_path, "--stale", "--duration=5m")  # ends at the first violation
     assert done.returncode == 1

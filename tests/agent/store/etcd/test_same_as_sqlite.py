@@ -154,7 +154,7 @@ async def test_a_copy_to_etcd_and_back_keeps_every_entry(etcd, tmp_path, monkeyp
             await outcome(source, random_write(rng, source, sessions))
         with pytest.raises(ZeroDivisionError):
             await transfer.copy(first, shared, lambda *_: 1 / 0)
-        async with opened(etcd.url()) as early:
+        async with opened(etcd.url(), reachable=False) as early:
             assert early.index == 0, "an interrupted copy is not served"
         copied = await transfer.copy(first, shared, print)
         assert sorted(map(repr, await transfer.copy(shared, last, print))) == sorted(

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from types import TracebackType
 
     from gossip.api.queries import QueryHandler
-    from gossip.events import Admit, Event
+    from gossip.events import Admit, Event, OldFailure
     from gossip.serf.event_log.receipts import Receipts
     from gossip.serf.key_queries import KeyChange
 
@@ -176,6 +176,7 @@ class Cluster(PoolInsight):
                     path, self._stats, rejoin_after_leave=rejoin, machine=machine
                 )
                 self._snapshot.meter = self._meter
+                self._snapshot.snapshot.set_epoch(machine.wall() - self._clock())
                 self._history = self._snapshot.history
             event_log = EventLog(self.config, machine.nonce())
             if self._event_log_path is not None:
@@ -332,8 +333,8 @@ class Cluster(PoolInsight):
     async def force_leave(self, name: str, *, prune: bool = False) -> MemberStatus:
         """Declare that a failed member left; with `prune` it is forgotten.
 
-        A running member refutes this. It also works on a member that failed before this node
-        joined, which only the others list. The call waits until the broadcast has been sent, for at
+        A running member refutes this. It also works on a failed member that only other members
+        list. The call waits until the broadcast has been sent, for at
         most the broadcast timeout.
 
         Returns:
@@ -585,7 +586,7 @@ class Cluster(PoolInsight):
                 self._publish_event(event)
         self._publisher.look(node)
 
-    def _publish_event(self, event: Event) -> None:
+    def _publish_event(self, event: Event | OldFailure) -> None:
         if change := getattr(event, "change", None):
             self._publish_suspicions(change.number)
         for subscription in self._subscriptions:
@@ -610,4 +611,5 @@ class Cluster(PoolInsight):
         self._history.look(node)
         self.joiner.look()
         if self._snapshot is not None:
+            self._snapshot.snapshot.set_epoch(self._machine.wall() - self._clock())
             self._snapshot.look()

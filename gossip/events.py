@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 __all__ = [
     "Admit",
     "DeclaredFailed",
+    "Emitted",
     "Event",
     "EventsMissed",
     "Gap",
@@ -29,6 +30,7 @@ __all__ = [
     "MemberSuspected",
     "MemberUpdated",
     "NameConflictLost",
+    "OldFailure",
     "OptInEvent",
     "QueryAck",
     "QueryAnswer",
@@ -85,6 +87,17 @@ class MemberLeft:
 @dataclass(slots=True, frozen=True)
 class MemberFailed:
     """A member stopped answering."""
+
+    member: Member
+    change: Change | None = field(default=None, compare=False, repr=False, kw_only=True)
+
+
+@dataclass(slots=True, frozen=True)
+class OldFailure:
+    """A member is now listed as failed, because the snapshot or another member knew of its failure.
+
+    It takes the place of `MemberFailed`. Only subscriptions that name this class in `kinds` get it.
+    """
 
     member: Member
     change: Change | None = field(default=None, compare=False, repr=False, kw_only=True)
@@ -212,5 +225,7 @@ a merge (memberlist: merge_delegate.go). Each status is the one that the peer cl
 
 MemberEvent: TypeAlias = MemberJoined | MemberLeft | MemberFailed | MemberUpdated | MemberReaped
 Event: TypeAlias = MemberEvent | UserEvent | QueryReceived | NameConflictLost
-OptInEvent: TypeAlias = MemberSuspected | DeclaredFailed | EventsMissed
+OptInEvent: TypeAlias = MemberSuspected | DeclaredFailed | EventsMissed | OldFailure
 """The events that a subscription receives only if it names them."""
+Emitted: TypeAlias = Event | EventsMissed | OldFailure
+"""The events that come from the protocol's core."""

@@ -110,7 +110,14 @@ def tell(change: Change, *, wan: bool = False) -> Story:
         return _defended(change)
     if (change.before, change.after) == (State.SUSPECT, State.ALIVE):
         return _refuted(change)
-    if change.after is State.FAILED:
+    if change.is_old_failure:
+        step = _Cause.GONE.value[1]
+        witness = "its snapshot" if change.way is Way.SNAPSHOT else change.source or "a peer"
+        text = (
+            f"{name} failed earlier. This agent did not witness that since its start: "
+            f"it has the failure and its time from {witness}."
+        )
+    elif change.after is State.FAILED:
         cause, step, _ = _cause(change).value
         text = f"{name} failed: {cause}. {_verdict(change)}"
     elif (change.before, change.after) == (State.FAILED, State.ALIVE):

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from gossip.api.subscriptions import Subscription
 from gossip.events import (
-    Event,
+    Emitted,
     EventsMissed,
     Gap,
     Member,
@@ -25,6 +25,7 @@ from gossip.events import (
     MemberReaped,
     MemberUpdated,
     NameConflictLost,
+    OldFailure,
     QueryReceived,
     UserEvent,
 )
@@ -53,6 +54,7 @@ MEMBER_KINDS: Mapping[type[MemberEvent], str] = {
     MemberReaped: "member-reap",
 }
 """Serf's names for member events."""
+_MERGED: tuple[type[Emitted], ...] = (*MEMBER_KINDS, OldFailure, UserEvent, QueryReceived)
 
 
 @dataclass(slots=True, frozen=True)
@@ -83,9 +85,9 @@ class MergedEvents:
         known: Iterable[Member] = (),
     ) -> None:
         self._cluster = cluster
-        self._source = cluster.subscribe(limit=BACKLOG, on_missed=on_missed)
+        self._source = cluster.subscribe(limit=BACKLOG, on_missed=on_missed, kinds=_MERGED)
         self._subscriptions: list[Subscription[Shown]] = []
-        self._ready: list[Event | EventsMissed] = []
+        self._ready: list[Emitted] = []
         self._loop = asyncio.get_running_loop()
         self._turns = asyncio.Lock()
         self._timers = Timers()
@@ -129,12 +131,14 @@ class MergedEvents:
         for subscription in list(self._subscriptions):
             subscription.close()
 
-    def _take(self, event: Event | Gap) -> None:
+    def _take(self, event: Emitted | Gap) -> None:
         match event:
-            case NameConflictLost():
-                return  # it closes the cluster
             case Gap():  # already counted
-                self._members.catch_up(self._cluster.members(), self._loop.time())
+                members, changes = self._cluster.members(), self._cluster.last_changes()
+                for member in members:
+                    if (change := changes.get(member.name)) and change.is_old_failure:
+                        self._members.assume_failed(member)
+                self._members.catch_up(members, self._loop.time())
             case UserEvent() | QueryReceived():
                 self._user.offer(event, self._loop.time())
             case _:
@@ -157,7 +161,7 @@ class MergedEvents:
         self._publish()
 
 
-def _joined(events: list[Event | EventsMissed]) -> list[Shown]:
+def _joined(events: list[Emitted]) -> list[Shown]:
     """Return user events and queries unchanged, then one record per kind of member change.
 
     The coalescer delivers kind after kind, so each member's changes stay in order.
@@ -168,7 +172,7 @@ def _joined(events: list[Event | EventsMissed]) -> list[Shown]:
         match event:
             case UserEvent() | QueryReceived():
                 shown.append(event)
-            case NameConflictLost() | EventsMissed():
+            case NameConflictLost() | EventsMissed() | OldFailure():
                 pass
             case _:
                 kinds.setdefault(type(event), []).append(event.member)

@@ -31,6 +31,7 @@ from gossip.events import (
     MemberLeft,
     MemberReaped,
     MemberUpdated,
+    OldFailure,
 )
 from gossip.system.tasks import Tasks
 
@@ -54,7 +55,7 @@ DISK_INTERVAL = 15.0
 """Seconds before a server retries taking the lead after a disk error."""
 SAVE_INTERVAL = 2.0
 """Seconds between attempts to save whom this server follows."""
-_FOLLOWED = (MemberJoined, MemberUpdated, MemberFailed, MemberLeft, MemberReaped)
+_FOLLOWED = (MemberJoined, MemberUpdated, MemberFailed, MemberLeft, MemberReaped, OldFailure)
 
 
 class Leader:
@@ -210,7 +211,14 @@ class Leader:
         match event:
             case Gap():
                 return True
-            case MemberJoined() | MemberUpdated() | MemberFailed() | MemberLeft() | MemberReaped():
+            case (
+                MemberJoined()
+                | MemberUpdated()
+                | MemberFailed()
+                | MemberLeft()
+                | MemberReaped()
+                | OldFailure()
+            ):
                 member = event.member
                 return member.name == self._election.record.leader or (
                     may_lead(member) and member.name != self._name

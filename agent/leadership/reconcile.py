@@ -13,7 +13,7 @@ The write that makes serfHealth critical ends the sessions that depend on it, ex
 verdict (`agent.leadership.grace`). Nothing about those is stored: every leader ends the sessions that
 it finds on a failed or unknown node, once their time is up.
 
-Gossip does not tell a restarted leader about members that failed meanwhile, and the leader finds
+Only our members tell a restarted leader who failed meanwhile, and the leader finds
 the live ones gradually. An unknown node is therefore never removed while the leader is isolated,
 unless its leave was announced. Unknown nodes without a serfHealth check were registered externally
 and are never touched.
@@ -57,6 +57,7 @@ from gossip.events import (
     MemberReaped,
     MemberStatus,
     MemberUpdated,
+    OldFailure,
 )
 
 if TYPE_CHECKING:
@@ -212,7 +213,7 @@ def _consul_service(member: Member) -> ServiceEntry | None:
     )
 
 
-_FOLLOWED = (MemberJoined, MemberUpdated, MemberFailed, MemberLeft, MemberReaped)
+_FOLLOWED = (MemberJoined, MemberUpdated, MemberFailed, MemberLeft, MemberReaped, OldFailure)
 
 
 async def _waiting(events: AsyncIterator[object], until: float) -> list[object]:
@@ -291,7 +292,13 @@ class Reconciler:
             has_gap = False
             for event in await _waiting(events, until):
                 match event:
-                    case MemberJoined() | MemberUpdated() | MemberFailed() | MemberLeft():
+                    case (
+                        MemberJoined()
+                        | MemberUpdated()
+                        | MemberFailed()
+                        | MemberLeft()
+                        | OldFailure()
+                    ):
                         decisions[event.member.name] = partial(self._wanted, event.member.name)
                     case MemberReaped():
                         decisions[event.member.name] = partial(self._reaped, event.member)

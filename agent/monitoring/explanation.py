@@ -137,7 +137,7 @@ async def _inquire(
     """Ask the accusers in the member's latest incident, and the member if it is back."""
     cluster, name = pool.cluster, changes[0].member
     incident = next((one for one in changes if _is_trouble(one)), None)
-    if incident is None:
+    if incident is None or incident.is_old_failure:
         return [Story("Nobody was asked, because no accusation is on record.")]
     earlier = changes[changes.index(incident) :]
     began = next((one for one in earlier if one.before is State.ALIVE), earlier[-1])

@@ -137,7 +137,7 @@ class Overview:
         The other side cannot be observed. A machine that answered our TCP probe is not cut off,
         and if most did, the processes have ended.
         """
-        failed = self._changes_to(State.FAILED)
+        failed = [one for one in self._changes_to(State.FAILED) if not one.is_old_failure]
         times = [change.at for change in failed]
         spans = (range(n, bisect_right(times, at + PARTITION_WINDOW)) for n, at in enumerate(times))
         burst = [failed[n] for n in max(spans, key=len, default=range(0))]

@@ -35,4 +35,4 @@ class Census:
     def changes_to(self, *states: State) -> list[Change]:
         """Return the last changes of the members in these states, oldest first."""
         found = (change for state in states for change in self._by_state[state])
-        return sorted(found, key=attrgetter("number"))
+        return sorted(found, key=attrgetter("at", "number"))

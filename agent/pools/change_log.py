@@ -88,6 +88,8 @@ class _Joins:
 
 
 def _title(change: Change) -> str:
+    if change.is_old_failure:
+        return "OldFailure"
     returned = change.before in {State.LEFT, State.FAILED} and change.after is State.ALIVE
     return "MemberJoined" if returned or change.before is State.NONE else _TITLES[change.after]
 

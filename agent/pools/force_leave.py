@@ -1,6 +1,6 @@
 """Force-leave in one pool, also of a member that only other members know.
 
-A pool does not tell newcomers about its failed members. The leave intent is therefore broadcast for
+Serf and Consul do not tell newcomers about failed members. The leave intent is therefore broadcast for
 any name, as in Serf. The other members are asked first, so that a misspelt name can be reported.
 """
 

@@ -278,7 +278,7 @@ class PoolView:
             limit: events buffered for a slow consumer. A `Gap` reports any overflow.
             on_missed: called each time an event is dropped.
             kinds: event classes to deliver, or None for all. Others do not wake the consumer.
-                `MemberSuspected`, `DeclaredFailed` and `EventsMissed` must be named here.
+                `MemberSuspected`, `DeclaredFailed`, `EventsMissed` and `OldFailure` must be named.
             after: read the log instead, after an entry's ``cursor``, from the oldest entry with
                 ``"oldest"`` or ``""``, or after the newest with ``"now"``. Its events are not
                 coalesced, and `EventsMissed` is always delivered. Other classes must be named in

@@ -84,7 +84,8 @@ class JoinHistory:
         stats = node.stats
         if not self.known and stats["states_merged"]:
             self.known = self.unsaved = True
-        if self._alone_since is not None and (len(node.members) > 1 or stats["events_received"]):
+        has_met = len(node.membership.table) > 1  # the member list also has old failures
+        if self._alone_since is not None and (has_met or stats["events_received"]):
             self._alone_since, self.unsaved = None, True
         if (snapshot := self._snapshot) is not None:
             snapshot.event_clock = max(snapshot.event_clock, node.ring.min_time - 1)

@@ -60,6 +60,7 @@ _REPLACED: dict[str, Callable[[Any], object]] = {
     "Runs.changed": lambda _: {},
     "SerfMember.view": lambda _: None,
     "Snapshot._pending": lambda _: [],
+    "StoredFailures._entries": lambda _: {},
     "UserEvents._counted": lambda _: {},  # checksums would reveal short payloads
     "_Encoding._records": lambda _: [],
     "Merge._newcomers": lambda members: [None] * len(members),  # steps hold the verdict

@@ -17,6 +17,7 @@ from gossip.serf.views import is_view_payload
 from gossip.wire import serf
 from gossip.wire.body import BodyReader
 from gossip.wire.codec import pack_large, unpack
+from gossip.wire.failures import FailureAnswer, FailureRequest
 from gossip.wire.keyring import decode_key, encode_key
 from gossip.wire.limits import STREAM_SLICE
 from gossip.wire.messages import Message, PushPull, UserMessage, decode_message
@@ -41,6 +42,7 @@ _PUBLIC = {
     "EventLog._seed", "Runs.advertised", "Runs._remembered", "Runs._by_age", "Ordering.holes",
     "Ordering._own_run", "UserEvent.run", "EventsMissed.run", "Tally.subject",
     "PushPullNode.addr", "PushPullNode.meta", "PushPullNode.vsn", "StateSync.stamps",
+    "Failure.addr", "Failure.meta", "Failure.vsn",
 }  # fmt: skip
 _INVALID = b"\xc1"
 """Neither a message type nor the start of a msgpack value."""
@@ -126,6 +128,8 @@ class Cleaner:
                 case PullAnswer():
                     for event in message.events:
                         event.payload = self._payload(event.payload)
+                    return message.encode()
+                case FailureRequest() | FailureAnswer():
                     return message.encode()
                 case PullRequest() | Announce() | ReceiptQuestion() | ReceiptAnswer():
                     return self._without_stderr(message).encode()

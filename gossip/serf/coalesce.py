@@ -13,7 +13,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from gossip.events import (
-    Event,
+    Emitted,
     EventsMissed,
     Member,
     MemberEvent,
@@ -24,6 +24,7 @@ from gossip.events import (
     MemberStatus,
     MemberUpdated,
     NameConflictLost,
+    OldFailure,
     QueryReceived,
     UserEvent,
 )
@@ -90,7 +91,7 @@ class Coalescer:
         period: float,
         quiescent: float,
         timers: Timers,
-        deliver: Callable[[Event | EventsMissed], None],
+        deliver: Callable[[Emitted], None],
     ) -> None:
         self._period = period
         self._quiescent = quiescent
@@ -112,6 +113,11 @@ class Coalescer:
         """Treat members as delivered already."""
         self._delivered.update((member.name, member) for member in members)
 
+    def assume_failed(self, member: Member) -> None:
+        """Treat an old failure as delivered, unless the consumer still takes the member for alive."""
+        if self._delivered.get(member.name, member).status in _DEPARTURES:
+            self._delivered[member.name] = member
+
     def catch_up(self, members: Iterable[Member], now: float) -> None:
         """Make up for lost events, given the whole member list."""
         missing = self._delivered | {name: event.member for name, event in self._members.items()}
@@ -121,13 +127,19 @@ class Coalescer:
         for member in missing.values():
             self.offer(MemberReaped(member), now)
 
-    def offer(self, event: Event | EventsMissed, now: float) -> None:
+    def offer(self, event: Emitted, now: float) -> None:
         """Buffer an event, or deliver it now if it cannot be merged."""
         match event:
             case UserEvent(coalesce=True):
                 self._buffer(event)
             case UserEvent() | EventsMissed() | QueryReceived() | NameConflictLost():
                 self._deliver(event)
+                return
+            case OldFailure(member):
+                self._deliver(event)
+                if member.name in self._members:
+                    self._members[member.name] = MemberUpdated(member)
+                self.assume_failed(member)
                 return
             case _:
                 self._members[event.member.name] = event

@@ -4,7 +4,7 @@
 * ``notify_*`` dispatch member changes, name conflicts and Serf messages.
 * ``local_state`` and ``merge_remote_state`` exchange clocks, status times and recent events.
 * ``ack_payload`` supplies our network coordinate, and ``ack_digest`` the sum of our events.
-* ``answer_request`` serves the pulls and receipt questions of other members.
+* ``answer_request`` serves other members' pulls, receipt questions and requests for failures.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from gossip.serf.coordinates import distance
 from gossip.serf.members import describe_member
 from gossip.swim.members import Status
 from gossip.wire.address import join_host_port
+from gossip.wire.failures import FailureRequest
 from gossip.wire.pull import Announce, PullRequest
 from gossip.wire.receipt import ReceiptAnswer, ReceiptQuestion
 from gossip.wire.serf import (
@@ -50,6 +51,7 @@ _CLAIMED: Mapping[int, MemberStatus] = {
     Status.LEFT: MemberStatus.LEFT,
 }
 """The status passed to `admit` for a newcomer's claimed state. Other states map to ALIVE."""
+_REQUESTS = {bytes((SerfType.PULL,)), bytes((SerfType.FAILURES,))}
 
 
 class SerfDelegate:
@@ -137,13 +139,15 @@ class SerfDelegate:
                 node.stats["messages_unexpected_serf"] += 1
 
     def answer_request(self, data: bytes, exchange: Exchange, now: float) -> bytes | None:
-        """Answer a pull, or a question for a receipt."""
+        """Answer a pull, a question for a receipt or a request for failures."""
         with suppress(WireError):  # `notify_message` counts it
-            match decode_serf(data) if data[:1] == bytes((SerfType.PULL,)) else None:
+            match decode_serf(data) if data[:1] in _REQUESTS else None:
                 case PullRequest() as pull:
                     return self._node.user_events.answers.answer(pull, exchange, now)
                 case ReceiptQuestion() as question:
                     return self._node.receipts.answer(question, over_tcp=True)
+                case FailureRequest() as request if self._node.failures:
+                    return self._node.failures.answer(request, now)
         return None
 
     def local_state(self, *, join: bool) -> bytes:  # noqa: ARG002 - both kinds carry the same
@@ -159,6 +163,7 @@ class SerfDelegate:
             stamps=node.user_events.ring_stamps(node.local_time),
             sender=node.config.name,
             digest=node.event_log.runs.digest,
+            failures=node.failures.digest if node.failures else 0,
         ).encode()
 
     def merge_remote_state(self, data: bytes, job: Job, *, join: bool, ignore_old: bool) -> None:
@@ -180,11 +185,17 @@ class SerfDelegate:
         if all(seen <= 0 or node.witness(clock, seen - 1) for clock, seen in clocks):
             node.intents.merge(state, job)
             job.then(partial(self._merge_events, state, join and ignore_old))
+            if node.failures:
+                job.then(partial(node.failures.compare, state))
 
     def _merge_events(self, state: StateSync, ignore_old: bool, now: float) -> None:  # noqa: FBT001 - a step
         node = self._node
         # A join that reached only this node is not counted.
-        if has_peer := any(name != node.config.name for name in state.status_ltimes):
+        own = node.config.name
+        others = (name for name in state.status_ltimes if name != own)
+        if node.failures and state.sender == own:
+            others = (name for name in others if not node.failures.is_old(name))
+        if has_peer := any(others):
             node.stats["states_merged"] += 1
         node.user_events.merge(state, now, ignore_old=ignore_old, has_peer=has_peer)
 

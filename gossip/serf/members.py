@@ -16,7 +16,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from gossip.events import (
-    Event,
+    Emitted,
     Member,
     MemberFailed,
     MemberJoined,
@@ -24,6 +24,7 @@ from gossip.events import (
     MemberReaped,
     MemberStatus,
     MemberUpdated,
+    OldFailure,
 )
 from gossip.serf.tags import tags_of
 from gossip.swim.evidence import Change, State
@@ -89,7 +90,7 @@ class MemberRegistry:
         self,
         config: Config,
         intents: RecentIntents,
-        emit: Callable[[Event, float], None],
+        emit: Callable[[Emitted, float], None],
         membership: Membership | None = None,
     ) -> None:
         self.reconnect_timeout = config.reconnect_timeout
@@ -169,6 +170,17 @@ class MemberRegistry:
             self._set(member, MemberStatus.FAILED)
             self._count("member_failed")
             self._emit(MemberFailed(self.view(member), change=self._record(member, now)), now)
+
+    def list_failed(self, info: NodeInfo, ltime: int, age: float, now: float) -> None:
+        """List an unknown or failed member as having failed `age` seconds ago."""
+        member = self._members.setdefault(info.name, SerfMember(info))
+        member.info, member.gone_at = info, now - age
+        member.status_ltime = max(member.status_ltime, ltime)
+        self._set(member, MemberStatus.FAILED)
+        change = None
+        if self._membership is not None:
+            change = self._membership.journal.old_failure(info.name, age, now)
+        self._emit(OldFailure(self.view(member), change=change), now)
 
     # Intents. The caller has checked that they are newer than the member's status.
 

@@ -22,6 +22,7 @@ from gossip.serf.conflict import NameConflict
 from gossip.serf.delegate import SerfDelegate
 from gossip.serf.event_log.log import EventLog
 from gossip.serf.event_log.receipts import ReceiptDesk, Tally
+from gossip.serf.failures import Failures
 from gossip.serf.incoming_queries import Queries
 from gossip.serf.intents import Intents
 from gossip.serf.key_queries import KeyChange, KeyQueries
@@ -50,7 +51,7 @@ if TYPE_CHECKING:
     from random import Random
 
     from gossip.config import Config
-    from gossip.events import Admit, Event, EventsMissed, QueryReceived, QueryReply
+    from gossip.events import Admit, Emitted, QueryReceived, QueryReply
     from gossip.serf.snapshot import Snapshot
     from gossip.swim.broadcast import TransmitQueue
     from gossip.swim.exchange import Exchange
@@ -103,6 +104,9 @@ class Node:
         ConfigError: the tags do not fit.
     """
 
+    failures: Failures | None = None
+    """None in the flight record of a release without them."""
+
     def __init__(
         self,
         config: Config,
@@ -123,7 +127,7 @@ class Node:
         self.lifecycle = Lifecycle.ALIVE
         self.keyring = keyring
         self._local_clock = LocalClock(now)
-        self._events: list[Event | EventsMissed] = []
+        self._events: list[Emitted] = []
         self.member_clock = LamportClock(config.max_ltime_jump)
         self.event_clock = LamportClock(config.max_ltime_jump)
         self.query_clock = LamportClock(config.max_ltime_jump)
@@ -152,7 +156,7 @@ class Node:
         )
         self.stats = self.membership.stats
         self.journal = self.membership.journal
-        emit: Callable[[Event | EventsMissed, float], None] = self._emit
+        emit: Callable[[Emitted, float], None] = self._emit
         if config.coalesce_period:
             emit = Coalescer(
                 config.coalesce_period,
@@ -164,6 +168,8 @@ class Node:
         if snapshot is not None:
             emit = partial(self._record_and_emit, snapshot, emit)
         self.notify = emit
+        self.failures = Failures(self, snapshot)
+        emit = partial(self.failures.observe, emit)
         requests = Requests(self.membership.state_exchange.exchange_with_anyone)
         self.intents = Intents(self, requests)
         self.members = MemberRegistry(config, self.intents.early, emit, self.membership)
@@ -190,6 +196,7 @@ class Node:
             self._resume(snapshot)
             self._rejoin = Rejoin(self, snapshot, rng, now)
         self.membership.start(now)
+        self.failures.restore(now)
         self._check_mark()
         Upkeep(self, rng, now)
 
@@ -284,7 +291,7 @@ class Node:
         """Declare that a member left; a running one refutes it.
 
         Args:
-            name: the member. It may be unknown here, since newcomers are not told of failed ones.
+            name: the member. It may be unknown here, since Serf tells nobody of failed ones.
             now: the driver's time.
             prune: forget it altogether.
             on_sent: called with the local time once the broadcast has been sent.
@@ -433,7 +440,7 @@ class Node:
         """Lines for the operator's log."""
         return self.membership.take_notices()
 
-    def take_events(self) -> list[Event | EventsMissed]:
+    def take_events(self) -> list[Emitted]:
         """Return and clear the pending events, oldest first."""
         if not self._events:
             return []
@@ -512,7 +519,7 @@ class Node:
                 " other members will not fetch missed events from it"
             )
 
-    def _emit(self, event: Event | EventsMissed, _now: float) -> None:
+    def _emit(self, event: Emitted, _now: float) -> None:
         self._events.append(event)
 
     def _resume(self, snapshot: Snapshot) -> None:
@@ -526,8 +533,8 @@ class Node:
     def _record_and_emit(
         self,
         snapshot: Snapshot,
-        emit: Callable[[Event | EventsMissed, float], None],
-        event: Event | EventsMissed,
+        emit: Callable[[Emitted, float], None],
+        event: Emitted,
         now: float,
     ) -> None:
         """Record an event in the snapshot before coalescing or delivery."""

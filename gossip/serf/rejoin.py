@@ -161,13 +161,17 @@ class Rejoin:
 
     # After a successful join
 
+    def _is_unseen(self, name: str) -> bool:
+        node = self._node
+        return node.members.get(name) is None or bool(node.failures and node.failures.is_old(name))
+
     def _try_missing(self, now: float) -> None:
         """Try peers that were in the last run's pool and are not in this one's.
 
         Peers that failed during this run are left to the reconnect timer.
         """
         known = self._snapshot
-        self._unseen = {name for name in self._unseen if self._node.members.get(name) is None}
+        self._unseen = {name for name in self._unseen if self._is_unseen(name)}
         # Use the snapshot's order, because set order depends on the hash seed.
         missing = {
             name: address

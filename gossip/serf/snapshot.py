@@ -10,6 +10,7 @@ Our extensions are comments, which Serf skips:
 
 * ``#failed: NAME HOST:PORT``: a failed member. Serf forgets these, so after a full outage it tries
   only the last survivors.
+* ``#failure``, ``#no-failure`` and ``#former``: see `gossip.serf.stored_failures`.
 * ``#reserved: N``: event times up to N may have been used without being recorded.
 * ``#closed``: as the last line, marks a clean shutdown. Reopening appends ``#opened``.
 * ``#image: ...``: the first line; see `gossip.driver.history`.
@@ -23,6 +24,7 @@ unterminated last line is ignored. Replay never fails.
 from __future__ import annotations
 
 import re
+from functools import cached_property
 from typing import TYPE_CHECKING
 from zlib import crc32
 
@@ -35,13 +37,14 @@ from gossip.events import (
     MemberUpdated,
 )
 from gossip.serf.lamport import HIGHEST_TIME
+from gossip.serf.stored_failures import StoredFailures
 from gossip.wire.address import is_usable, join_host_port, parse_ip
 from gossip.wire.serf import UserEvent
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from gossip.events import Event, EventsMissed, Member
+    from gossip.events import Emitted, Member
     from gossip.serf.lamport import LamportClock
     from gossip.wire.address import Address
 
@@ -97,6 +100,11 @@ class Snapshot:
         self._reserved = 0
         self._clocks: tuple[LamportClock, ...] = ()
 
+    @cached_property
+    def failures(self) -> StoredFailures:
+        """The failures in full, for the member list. Older flight records lack this field."""
+        return StoredFailures(self._add)
+
     # Reading
 
     @classmethod
@@ -130,6 +138,7 @@ class Snapshot:
             self.closed = line == _CLOSED
             if line == b"leave":
                 if not keep:
+                    self.failures.note_leave([*self.failed, *self.alive])
                     self.alive.clear()
                     self.failed.clear()
                     self.clock = self.event_clock = self.query_clock = 0
@@ -157,7 +166,7 @@ class Snapshot:
             case b"#reserved" if value.isdigit() and len(value) <= 19:
                 self._reserved = int(value)
                 return True
-        return False
+        return self.failures.replay(key, value)
 
     def _replay_peer(self, value: bytes, *, alive: bool) -> bool:
         name, _, text = value.decode("utf-8", "surrogateescape").rpartition(" ")
@@ -220,7 +229,7 @@ class Snapshot:
         self._add(b"#reserved: %d" % self._reserved)
         return True
 
-    def record(self, event: Event | EventsMissed) -> bool:
+    def record(self, event: Emitted) -> bool:
         """Record an event. Return False if a member's name or address cannot be written."""
         self.closed = False
         match event:
@@ -251,6 +260,10 @@ class Snapshot:
             if (address := self.alive.get(name)) is not None:
                 self._add(b"not-alive: " + _encode(name))
                 self._add_failed(name, address)
+
+    def set_epoch(self, epoch: float) -> None:
+        """Note the Unix time at the driver's time 0. Call it before the node starts, and often."""
+        self._overflowed |= self.failures.set_epoch(epoch)
 
     def close(self) -> None:
         """Mark a clean shutdown in the next write."""
@@ -286,6 +299,7 @@ class Snapshot:
         lines = [*clocks]
         lines += (_peer_line(b"alive: ", *peer) for peer in self.alive.items())
         lines += (_peer_line(b"#failed: ", *peer) for peer in self.failed.items())
+        lines += self.failures.lines()
         if self.left:
             lines.append(b"leave")
         self._saved()

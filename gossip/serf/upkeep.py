@@ -56,6 +56,8 @@ class Upkeep:
         node.intents.early.expire(now)
         job = Job(Way.TIMEOUT)
         node.members.reap(job)
+        if node.failures:
+            node.failures.expire(job)
         job.then(self._tidy)
         node.membership.slices.add(job, now)
 
@@ -73,9 +75,11 @@ class Upkeep:
         """Try one failed member again, so that the pool tries each about once per interval."""
         node = self._node
         failed = node.members.with_status(MemberStatus.FAILED)
+        others = len(node.members) - len(failed) - node.members.counts[MemberStatus.LEFT]
+        if node.failures:
+            failed = [member for member in failed if node.failures.may_retry(member.info.name)]
         if not failed or node.lifecycle is not Lifecycle.ALIVE:
             return
-        others = len(node.members) - len(failed) - node.members.counts[MemberStatus.LEFT]
         if self._rng.random() < len(failed) / max(others, 1):
             info = failed[self._rng.randrange(len(failed))].info
             node.membership.state_exchange.join_member(

@@ -6,8 +6,8 @@
 A member answers if its `ticket` is at most the limit. This selects an exact sample of a large pool,
 whose names would not fit into a query.
 
-The digest covers only the names of alive members. A new member never learns of those that failed or
-left before it joined, so their records differ in a healthy pool.
+The digest covers only the names of alive members. A new member never learns of those that left
+before it joined, nor in older releases of those that failed, so their records differ in a healthy pool.
 """
 
 from __future__ import annotations

@@ -28,6 +28,7 @@ class Way(StrEnum):
     GOSSIP = auto()
     EXCHANGE = auto()
     INTENT = auto()
+    SNAPSHOT = auto()
 
 
 class Path(StrEnum):
@@ -72,7 +73,8 @@ class Change:
 
     Attributes:
         number: counts a node's changes from 1.
-        at: the driver's time, which is ``time.monotonic`` in a `gossip.Cluster`.
+        at: the driver's time, which is ``time.monotonic`` in a `gossip.Cluster`. An old failure
+            has the time of the failure, which is before earlier changes.
         accusers: the first accuser, then those that confirmed. A push/pull names none.
         source: the name of the member that told us, or else its IP address. Empty if none did.
         probe: our latest failed probe during the suspicion.
@@ -104,6 +106,11 @@ class Change:
     accused: tuple[str, ...] = ()
     mistakes: int = 0
     early: bool = False
+
+    @property
+    def is_old_failure(self) -> bool:
+        """Whether this process learned of a failure that it did not witness."""
+        return self.before is State.NONE and self.after is State.FAILED
 
 
 @dataclass(slots=True, frozen=True)

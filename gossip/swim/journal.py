@@ -178,7 +178,15 @@ class Journal:
             self._add_accuser(name, accuser, now)
             self.record(name, State.ALIVE, now)
 
-    def record(self, name: str, after: State, now: float, *, mistakes: int = 0) -> Change | None:
+    def old_failure(self, name: str, age: float, now: float) -> Change | None:
+        """Record a failure that this process did not witness. It replaces what we knew."""
+        self.latest.pop(name, None)
+        self.cases.pop(name, None)
+        return self.record(name, State.FAILED, now, age=age)
+
+    def record(
+        self, name: str, after: State, now: float, *, mistakes: int = 0, age: float = 0.0
+    ) -> Change | None:
         """Append a change and return it, or None if the journal is off."""
         if not self._ring.maxlen:
             return None
@@ -193,7 +201,7 @@ class Journal:
         self.number += 1
         change = self.latest[name] = Change(
             self.number,
-            at,
+            at - age,
             name,
             before,
             after,

@@ -22,6 +22,7 @@ from gossip.errors import WireError
 from gossip.wire.body import BodyReader
 from gossip.wire.codec import MapStream, StateScanner, decode_fields, unpack
 from gossip.wire.keyring import Keyring
+from gossip.wire.failures import FailureAnswer, FailureRequest
 from gossip.wire.limits import EVENTS_MAX, PUSH_PULL_NODES_MAX
 from gossip.wire.messages import MessageType, UserMessage, decode_message
 from gossip.wire.packet import PacketCodec
@@ -163,6 +164,15 @@ def _stream_message(data: bytes) -> dict[str, Any]:
 
 def _serf(data: bytes) -> dict[str, Any]:
     message = decode_serf(data)
+    if isinstance(message, FailureRequest):
+        body = {"To": message.target, "MaxAge": message.max_age, "Known": len(message.known)}
+        return {"serf_type": data[0], "serf_name": "failureRequest", "body": body}
+    if isinstance(message, FailureAnswer):
+        rows = [
+            {"Name": one.name, "LTime": one.ltime, "Age": one.age, "Ended": not one.addr}
+            for one in message.failures
+        ]
+        return {"serf_type": data[0], "serf_name": "failureAnswer", "body": {"Failures": rows}}
     if isinstance(message, PullMessage):
         return {"serf_type": data[0], **_pull(message)}
     described: dict[str, Any] = {"serf_type": data[0], "serf_name": _SERF_NAMES[SerfType(data[0])]}

@@ -13,6 +13,7 @@ __all__ = [
     "COMPOUND_PARTS_MAX",
     "ENCRYPTED_STREAM_MAX",
     "EVENTS_MAX",
+    "FAILURES_MAX",
     "FILTER_NODES_MAX",
     "KEY_SIZES",
     "LABEL_MAX",
@@ -86,6 +87,8 @@ PULL_RUNS_MAX: Final = 16_384
 """Runs in one pull or its answer (ours: a member remembers no more)."""
 PULL_EVENTS_MAX: Final = 4096
 """Events in the answer to a pull (ours: it ends after 1 MiB, and each counts for 256 bytes)."""
+FAILURES_MAX: Final = 12_288
+"""Names in a request for failures (ours: a member stores no more)."""
 FILTER_NODES_MAX: Final = 65_536
 """Node names in one filter of a query (ours; a packet cannot hold more)."""
 KEY_SIZES: Final = (16, 24, 32)

@@ -28,6 +28,7 @@ from gossip.wire.codec import (
     uint,
     unpack,
 )
+from gossip.wire.failures import FailureAnswer, FailureRequest, decode_failures
 from gossip.wire.limits import U32_MAX
 from gossip.wire.messages import field_error, read_fields
 from gossip.wire.pull import PullMessage, decode_pull
@@ -74,6 +75,8 @@ class SerfType(IntEnum):
     RELAY = 9
     PULL = 64
     """Ours; see `gossip.wire.pull`."""
+    FAILURES = 65
+    """Ours; see `gossip.wire.failures`."""
 
 
 class QueryFlag(IntEnum):
@@ -276,6 +279,8 @@ SerfMessage: TypeAlias = (
     | KeyResponse
     | Relay
     | PullMessage
+    | FailureRequest
+    | FailureAnswer
 )
 
 
@@ -408,4 +413,5 @@ _DECODERS: Final[dict[int, Callable[[bytes], SerfMessage]]] = {
     SerfType.PUSH_PULL.value: decode_state,
     SerfType.RELAY.value: _decode_relay,
     SerfType.PULL.value: decode_pull,
+    SerfType.FAILURES.value: decode_failures,
 }

@@ -38,7 +38,7 @@ class StateSync:
     (name, payload).
 
     The rest is our extension, under the keys ``G``. `stamps` are found by Lamport time and index in
-    the slot. `digest` sums up the events of `sender`.
+    the slot. `digest` sums up the events of `sender`, and `failures` its failed members.
     """
 
     ltime: int
@@ -50,6 +50,7 @@ class StateSync:
     stamps: dict[tuple[int, int], RingStamp] = field(default_factory=dict)
     sender: str = ""
     digest: int = 0
+    failures: int = 0
 
     def encode(self, *, slots: int = 0) -> bytes:
         """Write the message with its Serf type byte.
@@ -79,7 +80,8 @@ class StateSync:
             "StatusLTimes": self.status_ltimes,
         }
         if self.sender:
-            fields["G"] = {"Digest": self.digest, "From": self.sender}
+            failures = {"Failures": self.failures} if self.failures else {}
+            fields["G"] = {"Digest": self.digest, **failures, "From": self.sender}
         return b"\x02" + pack_large(fields)
 
     def _event(self, ltime: int, index: int, event_name: str, payload: bytes) -> dict[str, object]:
@@ -117,7 +119,7 @@ def decode_state(body: bytes) -> StateSync:
                 case b"Events":
                     state.events = _slots(scanner, state.stamps)
                 case b"G":
-                    state.sender, state.digest = _sender(scanner.value())
+                    state.sender, state.digest, state.failures = _sender(scanner.value())
                 case _:
                     scanner.skip()
     except FieldError as error:
@@ -130,8 +132,10 @@ def _is_name(value: object) -> bool:
     return type(value) is not bytes or len(value) <= NAME_MAX
 
 
-def _sender(value: object) -> tuple[str, int]:
-    return (name(value, b"From"), u64(value, b"Digest")) if type(value) is dict else ("", 0)
+def _sender(value: object) -> tuple[str, int, int]:
+    if type(value) is not dict:
+        return "", 0, 0
+    return name(value, b"From"), u64(value, b"Digest"), u64(value, b"Failures")
 
 
 def _clock(scanner: StateScanner) -> int:

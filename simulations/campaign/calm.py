@@ -1,4 +1,4 @@
-"""The calm phase: stop all faults and check the liveness invariants L1 to L9, L12, L13 and E2.
+"""The calm phase: stop all faults and check the liveness invariants L1 to L9, L12 to L16 and E2.
 
 L10 (a change wakes every blocking query) is tested with the agent.
 """
@@ -11,6 +11,7 @@ from gossip.events import MemberFailed, MemberStatus, UserEvent
 from gossip.swim.claims import ID_TAG
 from gossip.swim.members import Status
 from simulations.campaign.bounds import Bounds
+from simulations.campaign.failed import FailedMembers
 from simulations.campaign.plan import Step
 from simulations.campaign.whole import BecomesWhole
 from simulations.world.watch import Checker
@@ -40,6 +41,8 @@ PROMISES = {
     "L9": "a force-leave reaches every member",
     "L12": "the pool is whole",
     "L13": "a failed member that moved is alive",
+    "L15": "all list the same members as failed",
+    "L16": "a removed member stays removed",
 }
 """The liveness invariants that have deadlines. `Accuracy` checks L2."""
 LOOK_EVERY = 0.1
@@ -105,7 +108,9 @@ class Calm:
         if not self.agree():
             self._watch.violated("L3", "views diverged after converging")
         self._catch_up(healed_at)
-        for check in (self._event, self._move, self._death, self._leave):
+        failed = FailedMembers(self._watch, self._faults, bounds, self._reach, self._rng)
+        checks = (failed.agree, self._event, self._move, self._death, self._leave, failed.follow)
+        for check in checks:
             if self._watch.violations:
                 return
             check()

@@ -82,9 +82,11 @@ class Disk:
         elif stored.unsaved:
             self.events += b"".join(stored.take(now, wall))
 
-    def look(self, world: World) -> None:
-        """Schedule a write if the snapshot has unsaved changes."""
+    def look(self, world: World, skew: float | None = None) -> None:
+        """Schedule a write if the snapshot has unsaved changes. `skew` is that of the host."""
         snapshot = self._snapshot
+        if snapshot is not None and skew is not None:
+            snapshot.set_epoch(EPOCH - skew)
         self._whole |= self.history.unsaved
         if snapshot is not None and not self._booked and (self._whole or snapshot.unsaved):
             self._booked = True

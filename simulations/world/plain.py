@@ -2,7 +2,7 @@
 """Members that lack the protocol of `gossip.serf.event_log`, as Serf and release 0.2.0 do.
 
 They have no mark, stamp nothing, strip stamps from push/pulls, show no digest and neither send nor
-answer pulls. They forward gossip unchanged.
+answer pulls. They forward gossip unchanged, and know only the failures that they witness.
 """
 
 from __future__ import annotations
@@ -16,14 +16,16 @@ from gossip.events import UserEvent
 from gossip.serf import node as node_module
 from gossip.serf.delegate import SerfDelegate
 from gossip.serf.event_log.pulls import Pulls
+from gossip.serf.failures import Failures
 from gossip.serf.node import Node
 from gossip.serf.tags import encode_own_tags
 from gossip.serf.user_events import UserEvents
 from gossip.wire.state import decode_state
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
+    from gossip.events import Emitted
     from gossip.swim.exchange import Exchange
     from gossip.wire.address import Address
     from gossip.wire.state import StateSync
@@ -37,8 +39,9 @@ class PlainNode(Node):
     """A node that handles user events with the ring alone."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
-        with patch.object(node_module, "encode_own_tags", _unmarked):
+        with patch.multiple(node_module, encode_own_tags=_unmarked, Failures=_NoFailures):
             super().__init__(*args, **options)
+        self.failures = None
         self.membership.delegate.__class__ = _PlainDelegate
         self.user_events.__class__ = _PlainEvents
         self.user_events.pulls.__class__ = _NoPulls
@@ -48,6 +51,14 @@ class PlainNode(Node):
         self.membership.update_meta(_unmarked(tags), self.enter(now))
 
     def _check_mark(self) -> None:
+        pass
+
+
+class _NoFailures(Failures):
+    def observe(self, emit: Callable[[Emitted, float], None], event: Emitted, now: float) -> None:
+        emit(event, now)
+
+    def restore(self, now: float) -> None:
         pass
 
 

@@ -164,6 +164,7 @@ class World:
         event_log = EventLog(config, f"{self.seed} {life}".encode())
         if disk is not None:
             snapshot = disk.open()
+            snapshot.set_epoch(EPOCH)
             disk.open_events(None if plain else event_log, self.now, EPOCH + self.now)
         if len(self._journaling) < self.journals:
             self._journaling.add(name)
@@ -432,7 +433,7 @@ class World:
             self.watch.drained(host)
         if host.disk is not None:
             host.disk.history.look(node)
-            host.disk.look(self)
+            host.disk.look(self, host.skew)
             host.disk.write_events(node, EPOCH + self.now)
         lifecycle = node.lifecycle
         if lifecycle is Lifecycle.LEFT or lifecycle is Lifecycle.LOST_NAME:

@@ -13,12 +13,13 @@ from gossip.events import (
     MemberReaped,
     MemberStatus,
     MemberUpdated,
+    OldFailure,
     UserEvent,
 )
 from simulations.world.watch import Checker
 
 if TYPE_CHECKING:
-    from gossip.events import Event
+    from gossip.events import Emitted, Event
     from simulations.world.host import Host
     from simulations.world.watch import Watch
 
@@ -112,12 +113,12 @@ class EventsMatchTable(Checker):
         super().__init__(watch)
         self._folded: dict[Host, dict[str, MemberStatus]] = defaultdict(dict)
 
-    def told(self, host: Host, event: Event) -> None:
+    def told(self, host: Host, event: Emitted) -> None:
         folded = self._folded[host]
         match event:
             case MemberJoined(member):
                 folded[member.name] = MemberStatus.ALIVE
-            case MemberFailed(member):
+            case MemberFailed(member) | OldFailure(member):
                 folded[member.name] = MemberStatus.FAILED
             case MemberLeft(member):
                 folded[member.name] = MemberStatus.LEFT

@@ -15,6 +15,7 @@ from gossip.serf.event_log.log import EventLog
 from gossip.serf.event_log.ordering import Ordering
 from gossip.serf.event_log.receipts import ReceiptDesk
 from gossip.serf.event_log.twins import Twins
+from gossip.serf.failures import Failures
 from gossip.serf.lamport import LamportClock
 from gossip.serf.leave import Departure
 from gossip.serf.members import MemberRegistry
@@ -40,6 +41,8 @@ from simulations.campaign.planted.experiments import (
     CRASHES,
     EVENTS,
     EXPIRED,
+    FAILED_BEFORE,
+    FIVE,
     FLOOD,
     FORGETFUL,
     LATE,
@@ -280,6 +283,14 @@ PLANTED: tuple[Planted, ...] = (
     Planted(
         "a restarted node does not take the lead", "L8",
         replacing(Membership, _hear_about_ourselves=nothing, _refute=nothing), RESTART,
+    ),
+    Planted(
+        "newcomers are not told of failed members", "L15",
+        replacing(Failures, compare=nothing), FAILED_BEFORE,
+    ),
+    Planted(
+        "a force-leave does not end the stored failure", "L16",
+        replacing(Failures, _end=lambda self, name, *_: self._remove(name)), FIVE,
     ),
     Planted(
         "force-leave of the dead does nothing (R-19)", "L9",

@@ -60,6 +60,12 @@ TROUBLE = Plan(
     ),
 )
 CALM = Plan(nodes=4, seconds=10)
+FIVE = Plan(nodes=5, seconds=10)
+"""The smallest pool in which the calm phase follows a failure through restarts."""
+FAILED_BEFORE = Plan(
+    nodes=3, seconds=40,
+    steps=(Step(at=10, do="kill", nodes="last:1"), Step(at=35, do="join", nodes="late")),
+)  # fmt: skip
 MOVING = Plan(nodes=4, seconds=10, settings={"tags": NODE_ID})
 """The calm phase moves a member of a pool that has node IDs."""
 KEPT = {"gossip_to_the_dead_time": 3600.0}

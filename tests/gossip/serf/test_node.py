@@ -571,6 +571,7 @@ def test_local_state_has_clocks_status_times_left_members_and_events() -> None:
         events=[(8, [("x", b"1")])],
         query_ltime=4,
         sender="me",
+        failures=rig.node.failures.table.get("ann").checksum,
     )
 
 

@@ -1,0 +1,115 @@
+"""The latest failure of each name, or its end, in a form that two members can merge.
+
+Of two entries for a name, the one with the higher `Version` wins, so all members converge.
+"""
+
+from __future__ import annotations
+
+from itertools import chain
+from typing import TYPE_CHECKING, NamedTuple
+from zlib import crc32
+
+from gossip.swim.members import NodeInfo
+from gossip.wire.failures import Failure
+from gossip.wire.limits import FAILURES_MAX, U32_MAX
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+__all__ = ["MAX_ENDS", "MAX_FAILURES", "Entry", "FailureTable", "Version"]
+
+MAX_ENDS = 4096
+"""Most ends kept."""
+MAX_FAILURES = FAILURES_MAX - MAX_ENDS
+"""Most failures kept."""
+
+
+class Version(NamedTuple):
+    """Orders the entries of one name.
+
+    A member that restarts gets a higher status time. One that only refutes a verdict gets a higher
+    incarnation. An end outranks the failures at its own status time.
+    """
+
+    ltime: int
+    ended: bool
+    incarnation: int = 0
+    retry: bool = False
+
+
+class Entry(NamedTuple):
+    """A failure, or an end if `info` is None.
+
+    Attributes:
+        at: when it happened, in the driver's time, which also counts stalls.
+        checksum: of the version. It leaves out the name, which an anonymous flight record replaces.
+    """
+
+    version: Version
+    at: float
+    info: NodeInfo | None
+    checksum: int
+
+    @classmethod
+    def of(cls, version: Version, at: float, info: NodeInfo | None = None) -> Entry:
+        """Make an entry with its checksum."""
+        return cls(version, at, info, crc32(b"%d %d %d %d" % version))
+
+    @classmethod
+    def received(cls, failure: Failure, at: float) -> Entry:
+        """Convert a valid `Failure` that arrives at the driver's time `at`."""
+        at -= failure.age
+        if not failure.addr:
+            return cls.of(Version(failure.ltime, ended=True), at)
+        info = NodeInfo(failure.name, failure.addr, failure.port, failure.meta, failure.vsn)
+        version = Version(failure.ltime, False, failure.incarnation, failure.retry)  # noqa: FBT003
+        return cls.of(version, at, info)
+
+    def sent(self, name: str, at: float) -> Failure:
+        """Convert to a `Failure` that is sent at the driver's time `at`."""
+        ltime, _, incarnation, retry = self.version
+        age, info = min(max(round(at - self.at), 0), U32_MAX), self.info
+        if info is None:
+            return Failure(name, ltime, age)
+        return Failure(
+            name, ltime, age, incarnation, retry, info.addr, info.port, info.meta, info.vsn
+        )
+
+
+class FailureTable:
+    """Entries by name.
+
+    Attributes:
+        digest: the sum of all checksums; 0 if the table is empty.
+    """
+
+    def __init__(self) -> None:
+        self.digest = 0
+        self._failures: dict[str, Entry] = {}
+        self._ends: dict[str, Entry] = {}
+
+    def __len__(self) -> int:
+        return len(self._failures) + len(self._ends)
+
+    def __iter__(self) -> Iterator[tuple[str, Entry]]:
+        return chain(self._failures.items(), self._ends.items())
+
+    def get(self, name: str) -> Entry | None:
+        """Return the entry of a name, or None."""
+        return self._failures.get(name) or self._ends.get(name)
+
+    def in_the_way(self, name: str, entry: Entry) -> str | None:
+        """Return the name that must be removed to make room for an entry, if any."""
+        part, most = (self._failures, MAX_FAILURES) if entry.info else (self._ends, MAX_ENDS)
+        return next(iter(part)) if len(part) >= most and name not in part else None
+
+    def put(self, name: str, entry: Entry) -> None:
+        """Add or replace an entry."""
+        self.remove(name)
+        (self._failures if entry.info else self._ends)[name] = entry
+        self.digest += entry.checksum
+
+    def remove(self, name: str) -> None:
+        """Remove the entry of a name, if there is one."""
+        if entry := self._failures.pop(name, None) or self._ends.pop(name, None):
+            self.digest -= entry.checksum

@@ -1,0 +1,320 @@
+"""Keeps failed members listed across restarts, and at members that join later. Serf does neither.
+
+    a verdict --> failure --the member returns--> (none)
+                   |   `--reaped--> still stored, so that it is not listed again --> (none)
+                   `--it leaves, or is forced to--> end, which outranks the failure --> (none)
+
+Failures and ends are entries of a `FailureTable`, which the snapshot stores. A push/pull carries
+only the table's digest. A member whose digest differs fetches the entries that it lacks over TCP.
+
+An *old failure* is one that this process did not witness. It enters Serf's member list and never the
+membership layer, so it accuses nobody, and any alive message overrides it.
+
+A node that has left may start again in another pool. It therefore does not reconnect to the failed
+members of its snapshot, and shares them only once it has seen that its pool is the same.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING
+
+from gossip.errors import WireError
+from gossip.events import MemberFailed, MemberJoined, MemberLeft, MemberStatus
+from gossip.serf.failure_table import Entry, FailureTable, Version
+from gossip.serf.leave import Lifecycle
+from gossip.swim.evidence import Way
+from gossip.swim.exchange import RequestExchange
+from gossip.swim.members import Status
+from gossip.swim.slices import CHANGES, READS, Job
+from gossip.swim.validation import reject_reason
+from gossip.wire.failures import FailureAnswer, FailureRequest
+from gossip.wire.limits import LIST_MAX, U32_MAX
+from gossip.wire.messages import Alive
+from gossip.wire.serf import LeaveIntent, decode_serf
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from gossip.events import Emitted
+    from gossip.serf.node import Node
+    from gossip.serf.snapshot import Snapshot
+    from gossip.swim.exchange import Exchange
+    from gossip.swim.members import NodeInfo
+    from gossip.wire.failures import Failure
+    from gossip.wire.serf import StateSync
+
+__all__ = ["Failures"]
+
+KEPT_TIMEOUTS = 2
+"""Entries are stored for this many reconnect timeouts."""
+SAME_TIME = 60.0
+"""Seconds by which two members may date one failure differently."""
+
+
+class Failures:
+    """The failures that a `Node` knows of. Call `restore` once the node has started."""
+
+    def __init__(self, node: Node, snapshot: Snapshot | None) -> None:
+        self.table = FailureTable()
+        self._node = node
+        self._snapshot = snapshot
+        self._old: set[str] = set()
+        self._from_disk: set[str] = set()  # dated by the wall clock, until a member corrects them
+        self._fetching = False
+
+    def is_old(self, name: str) -> bool:
+        """Whether this process did not witness a member's failure."""
+        return name in self._old
+
+    def may_retry(self, name: str) -> bool:
+        """Whether to reconnect to a failed member."""
+        entry = self.table.get(name)
+        return entry is None or entry.version.retry or name not in self._old
+
+    @property
+    def digest(self) -> int:
+        """The digest for a push/pull; 0 if there is nothing to fetch from this node."""
+        return 0 if self._snapshot and self._snapshot.failures.former else self.table.digest
+
+    # What this node sees
+
+    def observe(self, emit: Callable[[Emitted, float], None], event: Emitted, now: float) -> None:
+        """Note a change of the member list, and pass its event on."""
+        emit(event, now)
+        if not isinstance(event, MemberJoined | MemberFailed | MemberLeft):
+            return
+        node, name = self._node, event.member.name
+        member, held = node.members.get(name), self.table.get(name)
+        self._old.discard(name)
+        if member is None or name == node.config.name or isinstance(event, MemberJoined):
+            if held and held.info:
+                self._remove(name)
+        elif isinstance(event, MemberLeft):
+            self._end(name, max(member.status_ltime, held.version.ltime if held else 0), now)
+        else:
+            record = node.membership.table.get(name)
+            # A pruned member can return without a join intent, so its status time may be old.
+            ltime = max(member.status_ltime, held.version.ltime + 1 if held else 0)
+            incarnation = record.incarnation if record else 0
+            version = Version(ltime, ended=False, incarnation=incarnation, retry=True)
+            self._store(name, Entry.of(version, node.driver_time(now), member.info), now)
+
+    def expire(self, job: Job) -> None:
+        """Add the step that removes the entries that nobody can bring back any more."""
+        job.walk([name for name, _ in self.table], self._expire, READS)
+
+    def _expire(self, names: Sequence[str], now: float) -> None:
+        oldest = self._node.driver_time(now) - self._max_age()
+        for name in names:
+            entry = self.table.get(name)
+            if entry and entry.at < oldest and not (entry.info and self._node.members.get(name)):
+                self._remove(name)
+
+    # The snapshot
+
+    def restore(self, now: float) -> None:
+        """List the failures of the previous run."""
+        node, snapshot = self._node, self._snapshot
+        if snapshot is not None and (failures := snapshot.failures.read(node.driver_time(now))):
+            job = Job(Way.SNAPSHOT)
+            job.walk(failures, self._restore, CHANGES)
+            node.membership.slices.add(job, now)
+
+    def _restore(self, failures: Sequence[Failure], now: float) -> None:
+        node = self._node
+        for failure in failures:
+            if self.table.get(failure.name):
+                continue
+            # A wrong wall clock can make a failure look due. Other members must not learn that.
+            is_due = failure.addr and failure.age > node.members.reconnect_timeout
+            if is_due or not self._learn(failure, now, admitted=True):
+                self._remove(failure.name)
+            elif failure.name in self._old:
+                self._from_disk.add(failure.name)
+                node.stats["failures_restored"] += 1
+
+    def _check_pool(self, state: StateSync, now: float) -> None:
+        """After a leave, drop the snapshot's entries if the first pool that we meet is another."""
+        node, snapshot = self._node, self._snapshot
+        if snapshot is None or not snapshot.failures.former:
+            return
+        others = state.status_ltimes.keys() - {node.config.name}
+        # A member on its own may be a newcomer that joins us.
+        if len(others) > 1 and others.isdisjoint(snapshot.failures.former):
+            node.stats["failures_of_another_pool"] += len(self._from_disk)
+            job = Job(Way.EXCHANGE)
+            job.walk([name for name, _ in self.table], self._drop, CHANGES)
+            job.then(snapshot.failures.forget_former)
+            node.membership.slices.add(job, now)
+        else:
+            snapshot.failures.forget_former(now)
+
+    def _drop(self, names: Sequence[str], now: float) -> None:
+        for name in names:
+            if name in self._old:
+                self._unlist(name, now)
+            self._remove(name)
+
+    # Other members
+
+    def compare(self, state: StateSync, now: float) -> None:
+        """Fetch from the sender of a merged state, if it may have entries that we lack."""
+        node = self._node
+        if state.sender == node.config.name:
+            return
+        self._check_pool(state, now)
+        if state.failures and (
+            state.failures != self.table.digest or self._from_disk or self._has_strangers(state)
+        ):
+            self._fetch(state.sender, now)
+
+    def _has_strangers(self, state: StateSync) -> bool:
+        """Whether a state lists an unknown name. Different names can have equal digests."""
+        known, left = self._node.members.get, set(state.left_members)
+        unknown = (name for name in state.status_ltimes if known(name) is None)
+        return any(name not in left and not self.table.get(name) for name in unknown)
+
+    def _fetch(self, peer: str, now: float) -> None:
+        membership = self._node.membership
+        record = membership.table.get(peer)
+        if self._fetching or not record or self._node.lifecycle is not Lifecycle.ALIVE:
+            return
+        known = {name: one.checksum for name, one in self.table if name not in self._from_disk}
+        request = FailureRequest(peer, self._max_age(), known).encode()
+        exchange = RequestExchange(membership, record.info.address, request, now)
+        exchange.on_done(partial(self._fetched, peer, exchange))
+        self._fetching = True
+        self._node.stats["failure_fetches"] += 1
+        membership.dial(exchange)
+
+    def answer(self, request: FailureRequest, now: float) -> bytes | None:
+        """Return the entries that a member lacks. None if it means another node at our address."""
+        if request.target != self._node.config.name:
+            return None
+        at, known = self._node.driver_time(now), request.known
+        lacking = (
+            entry.sent(name, at)
+            for name, entry in (self.table if self.digest else ())
+            if known.get(name) != entry.checksum and at - entry.at <= request.max_age
+        )
+        return FailureAnswer(list(islice(lacking, LIST_MAX))).encode()
+
+    def _fetched(self, peer: str, exchange: RequestExchange, _: Exchange, now: float) -> None:
+        try:
+            answer = decode_serf(exchange.take_answer())
+        except WireError:
+            answer = None
+        if not isinstance(answer, FailureAnswer):
+            self._fetching = False
+            self._node.stats["failure_fetches_failed"] += 1
+            return
+        before = self.table.digest, len(self._from_disk)
+        is_whole = len(answer.failures) < LIST_MAX
+        job = Job(Way.EXCHANGE, exchange.address)
+        job.walk(answer.failures, self._merge, CHANGES)
+        job.then(partial(self._merged, peer, is_whole, before))
+        self._node.membership.slices.add(job, now)
+
+    def _merge(self, failures: Sequence[Failure], now: float) -> None:
+        for failure in failures:
+            self._learn(failure, now)
+
+    def _merged(self, peer: str, is_whole: bool, before: tuple[int, int], now: float) -> None:  # noqa: FBT001 - a step
+        self._fetching = False
+        if is_whole:
+            self._from_disk.clear()
+        elif before != (self.table.digest, len(self._from_disk)):
+            self._fetch(peer, now)
+
+    # Entries that this process did not witness
+
+    def _learn(self, failure: Failure, now: float, *, admitted: bool = False) -> bool:
+        """Merge one entry, and return whether it was news."""
+        node, name = self._node, failure.name
+        alive = Alive(0, name, failure.addr, failure.port, failure.meta, failure.vsn)
+        if failure.addr and (counter := reject_reason(alive, None)):
+            node.stats[counter] += 1
+            return False
+        entry, held = Entry.received(failure, node.driver_time(now)), self.table.get(name)
+        if held and (
+            entry.version < held.version
+            or (entry.version == held.version and name not in self._from_disk)
+        ):
+            return False
+        if failure.age > self._max_age() or not node.witness(node.member_clock, failure.ltime):
+            return False
+        if held is None and self.table.in_the_way(name, entry):
+            node.stats["failures_dropped"] += 1
+            return False
+        if entry.info is not None:
+            return self._learn_failure(entry, entry.info, now, admitted=admitted)
+        if self._unlist(name, now):
+            node.stats["failures_ended_elsewhere"] += 1
+        self._store(name, entry, now)
+        return True
+
+    def _learn_failure(self, entry: Entry, info: NodeInfo, now: float, *, admitted: bool) -> bool:
+        node, name, ltime = self._node, info.name, entry.version.ltime
+        member, intent = node.members.get(name), node.intents.early.get(name)
+        status = member.status if member else MemberStatus.NONE
+        if status in {MemberStatus.ALIVE, MemberStatus.LEAVING}:
+            return False
+        has_left = member is None and isinstance(intent, LeaveIntent) and intent.ltime > ltime
+        if has_left or status is MemberStatus.LEFT:  # as in Serf, left does not become failed
+            self._end(name, ltime, now)
+            return True
+        delegate, is_listed = node.membership.delegate, member is not None and member.info == info
+        if not (admitted or is_listed) and delegate.admit([delegate.describe(info, Status.DEAD)]):
+            node.stats["members_refused"] += 1
+            return False
+        held, age = self.table.get(name), node.driver_time(now) - entry.at
+        if is_listed and held and abs(held.at - entry.at) <= SAME_TIME:
+            self._store(name, entry._replace(at=held.at), now)
+            return True
+        self._store(name, entry, now)
+        if age > node.members.reconnect_timeout:
+            self._unlist(name, now)
+        else:
+            self._old.add(name)
+            node.stats["failures_learned"] += not admitted
+            node.members.list_failed(info, ltime, age, now)
+        return True
+
+    def _unlist(self, name: str, now: float) -> bool:
+        """Forget a member if it is listed as failed, and return whether it was."""
+        member = self._node.members.get(name)
+        if member is None or member.status is not MemberStatus.FAILED:
+            return False
+        self._node.members.erase(member, now)
+        return True
+
+    # The table
+
+    def _max_age(self) -> int:
+        return int(min(KEPT_TIMEOUTS * self._node.members.reconnect_timeout, U32_MAX))
+
+    def _end(self, name: str, ltime: int, now: float) -> None:
+        self._store(name, Entry.of(Version(ltime, ended=True), self._node.driver_time(now)), now)
+
+    def _store(self, name: str, entry: Entry, now: float) -> None:
+        if (oldest := self.table.in_the_way(name, entry)) is not None:
+            self._node.stats["failures_dropped"] += 1
+            if oldest in self._old:  # or other members could grow the list without a bound
+                self._unlist(oldest, now)
+            self._remove(oldest)
+        self.table.put(name, entry)
+        self._from_disk.discard(name)
+        if entry.info is None:
+            self._old.discard(name)
+        if self._snapshot is not None:
+            at = self._node.driver_time(now)
+            self._snapshot.failures.put(entry.sent(name, at), at)
+
+    def _remove(self, name: str) -> None:
+        self.table.remove(name)
+        self._old.discard(name)
+        self._from_disk.discard(name)
+        if self._snapshot is not None:
+            self._snapshot.failures.remove(name)

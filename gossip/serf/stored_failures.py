@@ -1,0 +1,126 @@
+"""The snapshot's lines for `gossip.serf.failures`. Serf and earlier releases skip them as comments.
+
+    #failure: TIME ENTRY   a `Failure` with its age at the Unix time TIME, as msgpack in base64
+    #no-failure: NAME      removes the entry of a name, which is in base64
+    #former: NAME          a member of the pool that this node has left; without a name, none
+
+The wall clock measures only the time between two runs. If it went back, that time counts as 0.
+"""
+
+from __future__ import annotations
+
+from base64 import b64decode, b64encode
+from typing import TYPE_CHECKING
+
+from gossip.errors import WireError
+from gossip.wire.codec import pack, unpack
+from gossip.wire.failures import failure_from
+from gossip.wire.limits import FAILURES_MAX
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from gossip.wire.failures import Failure
+
+__all__ = ["StoredFailures"]
+
+MAX_FORMER = 256
+"""Most names kept of a pool that this node has left. One is enough to recognize the pool."""
+CLOCK_STEP = 2.0
+"""Seconds by which the wall clock must jump before the stored times follow it."""
+
+
+class StoredFailures:
+    """The failures in a snapshot. `append` receives each new line.
+
+    Attributes:
+        former: members of the pool that this node left in an earlier run, until it meets a pool.
+    """
+
+    def __init__(self, append: Callable[[bytes], None]) -> None:
+        self.former: list[str] = []
+        self._append = append
+        self._entries: dict[str, tuple[int, bytes]] = {}
+        self._epoch: float | None = None
+
+    # Reading
+
+    def replay(self, key: bytes, value: bytes) -> bool:
+        """Apply one line, and return whether it is a valid line of this module."""
+        try:
+            match key:
+                case b"#failure":
+                    time, _, text = value.partition(b" ")
+                    name, at = _decode(text).name, int(time[:19])
+                    if len(self._entries) < FAILURES_MAX or name in self._entries:
+                        self._entries[name] = at, text
+                case b"#no-failure":
+                    self._entries.pop(_decode_name(value), None)
+                case b"#former":
+                    self.former = [*self.former, _decode_name(value)][:MAX_FORMER] if value else []
+                case _:
+                    return False
+        except (ValueError, WireError):
+            return False
+        return True
+
+    def note_leave(self, peers: Sequence[str]) -> None:
+        """Apply a ``leave`` line, which follows the lines of these peers."""
+        self.former = list(dict.fromkeys([*self.former, *peers]))[:MAX_FORMER]
+
+    def read(self, at: float) -> list[Failure]:
+        """Return the entries with their ages at the driver's time `at`."""
+        failures, wall = [], self._wall(at)
+        for written, text in self._entries.values():
+            failure = _decode(text)
+            failure.age += max(wall - written, 0)
+            failure.retry &= not self.former
+            failures.append(failure)
+        return failures
+
+    # Writing
+
+    def put(self, failure: Failure, at: float) -> None:
+        """Store an entry whose age is that at the driver's time `at`."""
+        entry = self._entries[failure.name] = self._wall(at), b64encode(pack(failure.row()))
+        self._append(b"#failure: %d %s" % entry)
+
+    def remove(self, name: str) -> None:
+        """Remove the entry of a name, if there is one."""
+        if self._entries.pop(name, None):
+            self._append(b"#no-failure: " + _encode_name(name))
+
+    def forget_former(self, _now: float) -> None:
+        """Note that this node is in a pool again."""
+        self.former = []
+        self._append(b"#former: ")
+
+    def set_epoch(self, epoch: float) -> bool:
+        """Follow the wall clock, and return whether all lines must be written again."""
+        if self._epoch is None:
+            self._epoch = epoch
+        if abs(epoch - self._epoch) < CLOCK_STEP:
+            return False
+        step, self._epoch = round(epoch - self._epoch), epoch
+        self._entries = {name: (at + step, text) for name, (at, text) in self._entries.items()}
+        return bool(self._entries)
+
+    def lines(self) -> list[bytes]:
+        """Return the lines of a whole file."""
+        former = [b"#former: " + _encode_name(name) for name in self.former if self._entries]
+        return former + [b"#failure: %d %s" % entry for entry in self._entries.values()]
+
+    def _wall(self, at: float) -> int:
+        return round(at + (self._epoch or 0.0))
+
+
+def _decode(text: bytes) -> Failure:
+    return failure_from(unpack(b64decode(text, validate=True), "snapshot")[0])
+
+
+def _encode_name(name: str) -> bytes:
+    return b64encode(name.encode("utf-8", "surrogateescape"))
+
+
+def _decode_name(text: bytes) -> str:
+    return b64decode(text, validate=True).decode("utf-8", "surrogateescape")

@@ -26,7 +26,6 @@ from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptQuestion
 
 if TYPE_CHECKING:
     from gossip.recording.format import Effect, Step
-    from gossip.wire.pull import PullMessage
 
 __all__ = ["MESSAGES", "Cleaner", "blank", "stream_message"]
 
@@ -129,9 +128,14 @@ class Cleaner:
                     for event in message.events:
                         event.payload = self._payload(event.payload)
                     return message.encode()
-                case FailureRequest() | FailureAnswer():
-                    return message.encode()
-                case PullRequest() | Announce() | ReceiptQuestion() | ReceiptAnswer():
+                case (
+                    PullRequest()
+                    | Announce()
+                    | ReceiptQuestion()
+                    | ReceiptAnswer()
+                    | FailureRequest()
+                    | FailureAnswer()
+                ):
                     return self._without_stderr(message).encode()
         except WireError:
             pass
@@ -156,7 +160,7 @@ class Cleaner:
             pass
         return data if self._keep_payloads and not has_keys else self._stand_in(data)
 
-    def _without_stderr(self, message: PullMessage) -> PullMessage:
+    def _without_stderr(self, message: serf.SerfMessage) -> serf.SerfMessage:
         if isinstance(message, ReceiptAnswer):
             stderr = self._stderr(message.receipt.stderr.encode()).decode()
             message.receipt = Receipt(*message.receipt, stderr)

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 from gossip.errors import WireError
 from gossip.events import MemberFailed, MemberJoined, MemberLeft, MemberStatus
 from gossip.serf.failure_table import Entry, FailureTable, Version
-from gossip.serf.leave import Lifecycle
+from gossip.serf.tags import is_capable
 from gossip.swim.evidence import Way
 from gossip.swim.exchange import RequestExchange
 from gossip.swim.members import Status
@@ -179,7 +179,7 @@ class Failures:
     def _fetch(self, peer: str, now: float) -> None:
         membership = self._node.membership
         record = membership.table.get(peer)
-        if self._fetching or not record or self._node.lifecycle is not Lifecycle.ALIVE:
+        if self._fetching or membership.leaving or not record or not is_capable(record.info.meta):
             return
         known = {name: one.checksum for name, one in self.table if name not in self._from_disk}
         request = FailureRequest(peer, self._max_age(), known).encode()

@@ -21,8 +21,8 @@ from typing import TYPE_CHECKING, Any, Final
 from gossip.errors import WireError
 from gossip.wire.body import BodyReader
 from gossip.wire.codec import MapStream, StateScanner, decode_fields, unpack
-from gossip.wire.keyring import Keyring
 from gossip.wire.failures import FailureAnswer, FailureRequest
+from gossip.wire.keyring import Keyring
 from gossip.wire.limits import EVENTS_MAX, PUSH_PULL_NODES_MAX
 from gossip.wire.messages import MessageType, UserMessage, decode_message
 from gossip.wire.packet import PacketCodec

@@ -112,7 +112,7 @@ class FailedMembers:
 
     def _ours(self) -> list[Host]:
         running = (host for host in self._world.running() if host.pool == self._faults.pool)
-        return [host for host in running if not host.plain and not host.poisoned]
+        return [host for host in running if not host.plain]
 
 
 def _failed(host: Host) -> frozenset[str]:

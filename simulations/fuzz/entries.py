@@ -24,6 +24,7 @@ from gossip.swim.exchange import RequestExchange
 from gossip.swim.members import NodeInfo
 from gossip.swim.membership import own_versions
 from gossip.wire.address import parse_ip
+from gossip.wire.failures import Failure, FailureAnswer, FailureRequest
 from gossip.wire.keyring import Keyring
 from gossip.wire.lzw import compress, decompress
 from gossip.wire.messages import (
@@ -376,10 +377,18 @@ def _streams() -> list[bytes]:
         UserMessage(UserEvent(3, "deploy", b"v2", coalesce=True).encode()).encode_stream(),
         UserMessage(PullRequest("me", {RUN: 1}).encode()).encode_stream(),
         UserMessage(PullRequest("me", {}, 4).encode()).encode_stream(),
+        UserMessage(FailureRequest("me", 3600, {"ann": 7}).encode()).encode_stream(),
+        UserMessage(
+            FailureAnswer([_failure("dan"), Failure("eve", 4, 9)]).encode()
+        ).encode_stream(),
     ]
     bare = StreamCodec(new_nonce=lambda: bytes(12))
     squeezing = StreamCodec(compress=True, new_nonce=lambda: bytes(12))
     return [codec.encode(m, dialer=True) for codec in (bare, squeezing) for m in messages]
+
+
+def _failure(name: str) -> Failure:
+    return Failure(name, 3, 60, 2, True, SECOND, PORT, META, VSN)  # noqa: FBT003
 
 
 def _snapshots() -> list[bytes]:
@@ -389,6 +398,7 @@ def _snapshots() -> list[bytes]:
         snapshot.record(MemberJoined(describe_member(info, MemberStatus.ALIVE)))
         if number % 2:
             snapshot.record(MemberFailed(describe_member(info, MemberStatus.FAILED)))
+            snapshot.failures.put(_failure(info.name), 0.0)
         images.append(snapshot.image() + snapshot.take())
     snapshot.leave()
     return [*images, snapshot.image(), b"alive: a 10.0.0.1:7946\nclock: 5\nevent-clock: 3\nleave\n"]

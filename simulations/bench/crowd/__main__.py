@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from simulations.bench.comparison import run_comparison
 from simulations.bench.crowd.figures import FIGURES, measure
-from simulations.bench.crowd.members import MEMBERS_MAX, SEED
+from simulations.bench.crowd.members import FAILED_SHARE_MAX, MEMBERS_MAX, SEED
 from simulations.bench.crowd.subject import SYSTEMS, Stage
 from simulations.bench.installation import add_installation_options, installed
 from simulations.bench.lab import to_stderr
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
 EXAMPLES = """examples:
   python -m simulations.bench.crowd                              everything at 5,000, beside Consul
+  python -m simulations.bench.crowd -failed 0.1                  a tenth of them failed an hour ago
   python -m simulations.bench.crowd -n 1000,10000 -systems serf,consul,agent
   python -m simulations.bench.crowd -figures join,list -systems release,agent -release 37a7845
   python -m simulations.bench.crowd -keep -churn -arguments=-ui  keep an agent running until Ctrl-C
@@ -64,6 +65,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     )
     add = parser.add_argument
     add("-n", type=_sizes, default="5000", metavar="N,M", help="members (default %(default)s)")
+    add("-failed", type=float, default=0.0, metavar="SHARE", help="failed before the agent joins")
     add("-figures", default=",".join(FIGURES), metavar="A,B", help="any of %(default)s")
     add("-systems", metavar="A,B", help=f"any of {', '.join(SYSTEMS)} (default consul,agent)")
     add_installation_options(parser)
@@ -83,6 +85,8 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     options.figures = chosen(parser, "figures", options.figures, FIGURES)
     systems = options.systems or ("agent" if options.keep else "consul,agent")
     options.systems = chosen(parser, "systems", systems, SYSTEMS)
+    if not 0 <= options.failed <= FAILED_SHARE_MAX:
+        parser.error(f"-failed must be from 0 to {FAILED_SHARE_MAX}")
     if options.rounds < 1:
         parser.error("-rounds must be positive")
     if options.keep and (len(options.systems), len(options.n)) != (1, 1):
@@ -94,6 +98,11 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     return options
 
 
+def _stage(options: argparse.Namespace, size: int, release: Sequence[str]) -> Stage:
+    failed = round(size * options.failed)
+    return Stage(size - failed, release, options.arguments, failed)
+
+
 async def compare(options: argparse.Namespace) -> Report:
     """Measure the selected figures at each size, on each system."""
     groups = {
@@ -102,10 +111,11 @@ async def compare(options: argparse.Namespace) -> Report:
         for name, group in FIGURES.items()
     }
     about = {"members": options.n, "rounds": options.rounds, "loop": options.loop}
+    about |= {"failed": options.failed} if options.failed else {}
     report = Report(options.systems, about, groups)
     with installed(options) as release:
         for size in options.n:
-            stage = Stage(size, release, options.arguments)
+            stage = _stage(options, size, release)
             for system in options.systems * options.rounds:
                 say = partial(_say, f"{size} members: {system}")
                 names = set(options.figures)
@@ -133,7 +143,7 @@ def _add_shares(report: Report, size: int) -> None:
 async def keep(options: argparse.Namespace) -> int:
     """Run one agent in a crowd until it or the command ends. Return the exit status."""
     async with contextlib.AsyncExitStack() as stack:
-        stage = Stage(options.n[0], stack.enter_context(installed(options)), options.arguments)
+        stage = _stage(options, options.n[0], stack.enter_context(installed(options)))
         subject = await stack.enter_async_context(
             stage.subject(options.systems[0], server=options.server)
         )

@@ -7,6 +7,7 @@ import contextlib
 import time
 from typing import TYPE_CHECKING
 
+from gossip.wire.limits import LIST_MAX
 from simulations.bench.crowd.subject import WITHIN
 from simulations.bench.figure import Goal, Group, Quantity, Samples
 from simulations.bench.load import connected, encode
@@ -34,6 +35,7 @@ _PAUSE = (
     Quantity("share", "... over the CPU of Consul's push/pull", "", Goal(0.3, against=None)),
     Quantity("accused", "accusations for a late ack", "", Goal(0, against=None)),
 )
+_FETCHED = Quantity("fetched", "TCP bytes to fetch failures", "kB")
 
 
 def _cpu(goal: float | None = None) -> Quantity:
@@ -49,6 +51,7 @@ FIGURES = {
             (
                 _cpu(2),
                 Quantity("bytes", "UDP bytes sent after it", "kB/s", Goal(2, against="consul")),
+                _FETCHED,
                 Quantity("rss", "resident memory after it", "MiB"),
                 Quantity("later", "... once its news is sent", "MiB", Goal(0.75, against="consul")),
                 *_PAUSE,
@@ -62,7 +65,9 @@ FIGURES = {
                 Quantity("refutation", "first refutation leaves", "s", Goal(1, against=None)),
             ),
         ),
-        Group("pushpull", "a member exchanges its whole state with it", (_cpu(1.5), *_PAUSE)),
+        Group(
+            "pushpull", "a member exchanges its whole state with it", (_cpu(1.5), _FETCHED, *_PAUSE)
+        ),
         Group("list", "its member list, read after a change", (_cpu(0.5), *_PAUSE)),
         Group("watch", f"{WATCHERS} clients watch that list through {CHANGES} changes", _PAUSE),
         Group("seed", f"{JOINERS} members join through it at once", _PAUSE),
@@ -86,12 +91,22 @@ def _rss(subject: Subject) -> Samples:
     return {"rss": [memory(subject.agent.process.pid).rss / 2**20]}
 
 
+def _knows_failures(subject: Subject) -> bool:
+    return subject.system == "agent" and subject.crowd.failed > 0
+
+
+def _fetched(subject: Subject, before: int) -> Samples:
+    return (
+        {"fetched": [(subject.crowd.fetched - before) / 1000]} if _knows_failures(subject) else {}
+    )
+
+
 async def _join_cost(subject: Subject) -> Samples:
     cpu = await subject.cost(subject.join())
     before, started = subject.crowd.received, time.monotonic()
     await asyncio.sleep(TRAFFIC_WINDOW)
     rate = (subject.crowd.received - before) / (time.monotonic() - started)
-    return {"cpu": [cpu], "bytes": [rate / 1000], **_rss(subject)}
+    return {"cpu": [cpu], "bytes": [rate / 1000], **_fetched(subject, 0), **_rss(subject)}
 
 
 async def _join_memory(subject: Subject) -> Samples:
@@ -140,8 +155,13 @@ async def _server(subject: Subject) -> Samples:
 
 async def _push_pull(subject: Subject) -> Samples:
     state = await subject.crowd.periodic_state()
+    before = subject.crowd.fetched
     cpu = await subject.cost(subject.crowd.exchange(state))
-    return {"cpu": [cpu], **await _paused(subject, subject.crowd.exchange(state))}
+    return {
+        "cpu": [cpu],
+        **_fetched(subject, before),
+        **await _paused(subject, subject.crowd.exchange(state)),
+    }
 
 
 async def _change(subject: Subject) -> None:
@@ -181,8 +201,17 @@ async def _watch(subject: Subject) -> Samples:
 
 
 async def _seed(subject: Subject) -> Samples:
-    states = [subject.crowd.newcomer() for _ in range(JOINERS)]
-    return await _paused(subject, subject.crowd.exchange(*states))
+    crowd = subject.crowd
+    states = [crowd.newcomer() for _ in range(JOINERS)]
+
+    async def join() -> None:
+        await crowd.exchange(*states)
+        if _knows_failures(subject):
+            counts = await asyncio.gather(*(crowd.fetch_failures() for _ in states))
+            if min(counts) < min(crowd.failed, LIST_MAX):
+                raise RuntimeError(f"the agent passed on {min(counts)} of {crowd.failed} failures")
+
+    return await _paused(subject, join())
 
 
 async def _failure(subject: Subject) -> Samples:

@@ -2,6 +2,8 @@
 
 Both are bound to every address, so the crowd needs a network namespace of its own. Its members have
 the tags of Consul clients. They register no services and answer no queries.
+
+Some may have failed before the agent joins. The crowd then tells of them as our members do.
 """
 
 from __future__ import annotations
@@ -15,15 +17,20 @@ import struct
 import time
 import uuid
 from collections import deque
+from functools import cache
 from itertools import count
 from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
+from gossip.serf.failure_table import Entry
 from gossip.wire.coordinate import Coordinate
+from gossip.wire.failures import Failure, FailureAnswer, FailureRequest
+from gossip.wire.limits import LIST_MAX, U32_MAX
 from gossip.wire.messages import (
     Ack,
     Alive,
     Dead,
+    Message,
     NodeState,
     Ping,
     PushPull,
@@ -40,13 +47,24 @@ from gossip.wire.values import encode_coordinate, encode_tags
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable
 
-__all__ = ["AGENT", "MEMBERS_MAX", "PROBE_TIMEOUT", "SEED", "Crowd", "push_pull"]
+__all__ = [
+    "AGENT",
+    "FAILED_SHARE_MAX",
+    "MEMBERS_MAX",
+    "PROBE_TIMEOUT",
+    "SEED",
+    "Crowd",
+    "push_pull",
+]
 
 AGENT = "subject-1"
 """The name of the real agent."""
 PORT = 7946
 SEED = ("127.1.0.1", PORT)
 MEMBERS_MAX = 50_000
+FAILED_SHARE_MAX = 0.15
+FIRST_FAILED = 56_000
+"""The number of the first member that failed before the agent joined."""
 PROBE_TIMEOUT = 0.5
 """Seconds after which an ack is late, and the agent is accused."""
 GOSSIP_INTERVAL = 1 / 15
@@ -83,23 +101,56 @@ def _meta(number: int) -> bytes:
     return encode_tags(_TAGS | {"id": str(uuid.uuid5(uuid.NAMESPACE_DNS, _name(number)))})
 
 
-def push_pull(numbers: Iterable[int], *others: PushPullNode, join: bool = False) -> bytes:
-    """Encode the state of these members, compressed as Serf and Consul send it."""
+@cache
+def _failures(failed: int) -> list[tuple[Failure, int]]:
+    """Return so many failures of an hour ago, each with its checksum."""
+    failures = (
+        Failure(_name(n), 1, 3600, 1, True, _address(n), PORT, _meta(n), _VERSIONS)  # noqa: FBT003
+        for n in range(FIRST_FAILED, FIRST_FAILED + failed)
+    )
+    return [(failure, Entry.received(failure, 0.0).checksum) for failure in failures]
+
+
+def push_pull(
+    numbers: Iterable[int], *others: PushPullNode, join: bool = False, failed: int = 0
+) -> bytes:
+    """Encode the state of these members and of `failed` more, compressed as Consul sends it."""
     nodes = [
         PushPullNode(_name(n), _address(n), PORT, _meta(n), 1, NodeState.ALIVE, _VERSIONS)
         for n in numbers
     ]
-    serf = StateSync(2, {node.name: 1 for node in nodes}, [], 1, [], 1).encode(slots=512)
-    return _STREAMS.encode(PushPull(join, [*nodes, *others], serf).encode(), dialer=True)
+    serf = StateSync(2, {node.name: 1 for node in nodes}, [], 1, [], 1)
+    for failure, checksum in _failures(failed):
+        serf.status_ltimes[failure.name] = failure.ltime
+        serf.sender, serf.failures = _name(0), serf.failures + checksum
+    state = PushPull(join, [*nodes, *others], serf.encode(slots=512))
+    return _STREAMS.encode(state.encode(), dialer=True)
+
+
+async def _read(reader: asyncio.StreamReader, *, dialer: bool) -> Message | None:
+    """Return the first message of a connection, or None if it ends before."""
+    stream = StreamReader(_STREAMS, dialer=dialer)
+    while (message := stream.read()) is None:
+        if stream.busy:
+            await asyncio.sleep(0)
+        elif data := await reader.read(1 << 16):
+            stream.feed(data)
+        else:
+            break
+    return message
 
 
 class Crowd:
     """The members around one agent. They ack its pings, probe it, and accuse it if it is late."""
 
-    def __init__(self, size: int, state: bytes, agent: tuple[str, int]) -> None:
+    def __init__(self, size: int, state: bytes, agent: tuple[str, int], failed: int = 0) -> None:
         """`state` is the `push_pull` of the first `size` members. `agent` is a gossip address."""
         self.size = size
         self.agent = agent
+        self.failed = failed
+        """Further members, which failed before the agent joined."""
+        self.fetched = 0
+        """TCP bytes of the agent's requests for failures, and of their answers."""
         self.received = 0
         """UDP bytes from the agent, including IP headers."""
         self.accusations = 0
@@ -110,7 +161,7 @@ class Crowd:
         self._state = state
         self._periodic = b""
         self._newcomers = count(size)
-        self._failed: set[bytes] = set()
+        self._failed = {failure.addr for failure, _ in _failures(failed)}
         self._news: deque[bytes] = deque()
         self._incarnation = 0
         """The agent's incarnation; 0 until it has joined."""
@@ -161,12 +212,25 @@ class Crowd:
         """Return the state with which a new member joins; see `exchange`."""
         return push_pull([next(self._newcomers)], join=True)
 
+    async def fetch_failures(self) -> int:
+        """Ask the agent as a new member does, and return the number of entries in its answer."""
+        request = UserMessage(FailureRequest(AGENT, U32_MAX, {}).encode())
+        reader, writer = await asyncio.open_connection(*self.agent)
+        with contextlib.closing(writer):
+            writer.write(_STREAMS.encode(request.encode_stream(), dialer=True))
+            async with asyncio.timeout(60):
+                message = await _read(reader, dialer=True)
+        answer = decode_serf(message.payload) if isinstance(message, UserMessage) else None
+        return len(answer.failures) if isinstance(answer, FailureAnswer) else 0
+
     async def periodic_state(self) -> bytes:
         """Return the state of a member that knows the agent, by a record too old to refute."""
         if not self._periodic:
             host, port = socket.inet_aton(self.agent[0]), self.agent[1]
             agent = PushPullNode(AGENT, host, port, b"", 0, NodeState.ALIVE, _VERSIONS)
-            self._periodic = await asyncio.to_thread(push_pull, range(self.size), agent)
+            self._periodic = await asyncio.to_thread(
+                push_pull, range(self.size), agent, failed=self.failed
+            )
         return self._periodic
 
     async def exchange(self, *states: bytes) -> None:
@@ -216,20 +280,22 @@ class Crowd:
         with contextlib.closing(writer), contextlib.suppress(OSError, WireError):
             if socket.inet_aton(writer.get_extra_info("sockname")[0]) in self._failed:
                 return
-            stream = StreamReader(_STREAMS, dialer=False)
-            while (message := stream.read()) is None:
-                if stream.busy:
-                    await asyncio.sleep(0)
-                elif data := await reader.read(1 << 16):
-                    stream.feed(data)
-                else:
-                    return
-            match message:
+            match await _read(reader, dialer=False):
                 case Ping(seq_no=seq_no):
                     writer.write(Ack(seq_no).encode())
                 case PushPull(nodes=nodes):
                     self._note_incarnation(next(n.incarnation for n in nodes if n.name == AGENT))
                     writer.write(self._state)
+                case UserMessage(payload) if isinstance(
+                    ask := decode_serf(payload), FailureRequest
+                ):
+                    known = ask.known.get
+                    lacking = [
+                        one for one, mark in _failures(self.failed) if known(one.name) != mark
+                    ]
+                    answer = UserMessage(FailureAnswer(lacking[:LIST_MAX]).encode()).encode_stream()
+                    self.fetched += len(payload) + len(answer)
+                    writer.write(answer)
 
     async def _probe(self) -> None:
         """Ping once a second, which is what a member receives in a pool of any size."""

@@ -49,10 +49,12 @@ class Stage:
     """The command that starts an agent of the system `RELEASE`."""
     arguments: Sequence[str] = ()
     """Further arguments of our agent and of that release."""
+    failed: int = 0
+    """Members besides `size`, which failed before the agent joins."""
 
     @cached_property
     def _state(self) -> bytes:
-        return push_pull(range(self.size))
+        return push_pull(range(self.size), failed=self.failed)
 
     @contextlib.asynccontextmanager
     async def subject(self, system: str, *, server: bool = False) -> AsyncIterator[Subject]:
@@ -61,7 +63,7 @@ class Stage:
             ports = stack.enter_context(Ports())
             folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="gossip-crowd-"))
             agent = self._agent(system, ports, Path(folder), server=server)
-            crowd = Crowd(self.size, self._state, agent.gossip)
+            crowd = Crowd(self.size, self._state, agent.gossip, self.failed)
             await stack.enter_async_context(crowd.playing())
             stack.push_async_callback(agent.process.close)
             if isinstance(agent, SerfAgent):

@@ -112,7 +112,8 @@ class EventLimits(Checker):
 
         def dialing(exchange: Exchange) -> None:
             if isinstance(exchange, RequestExchange):
-                host.pulled_at = self.world.now
+                if exchange._request[0] == SerfType.PULL:
+                    host.pulled_at = self.world.now
                 there = [r for r in membership.table if r.info.address == exchange.address]
                 self._check_marked(host, there)
 

@@ -15,12 +15,15 @@ from gossip.events import (
     Gap,
     MemberFailed,
     MemberJoined,
+    MemberReaped,
     MemberStatus,
     MemberUpdated,
+    OldFailure,
     QueryReceived,
     UserEvent,
 )
 from gossip.serf.members import describe_member
+from gossip.swim.evidence import Change, State
 from tests.support.rigs import info_of
 
 if TYPE_CHECKING:
@@ -42,12 +45,16 @@ class FakeCluster:
     def __init__(self) -> None:
         self.subscription: Subscription[Event] | None = None
         self.listed = [OLD]
+        self.changes = {}
+
+    def last_changes(self):
+        return self.changes
 
     def members(self):
         return self.listed
 
-    def subscribe(self, *, limit: int, on_missed: Callable[[], None]) -> Subscription[Event]:
-        self.subscription = Subscription(limit, lambda _: None, on_missed)
+    def subscribe(self, *, limit: int, on_missed: Callable[[], None], kinds) -> Subscription[Event]:
+        self.subscription = Subscription(limit, lambda _: None, on_missed, (*kinds, Gap))
         return self.subscription
 
     def publish(self, *events: Event) -> None:
@@ -143,6 +150,18 @@ async def test_changes_that_were_dropped_are_taken_from_the_member_list(rig: Rig
         MemberChange(MemberFailed, (failed,)),
         MemberChange(MemberJoined, (ANN,)),
     ]
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("is_dropped", [False, True])
+async def test_an_old_failure_is_not_shown_but_its_end_is(rig: Rig, is_dropped) -> None:
+    failed = replace(ANN, status=MemberStatus.FAILED)
+    rig.cluster.listed = [OLD, failed]
+    rig.cluster.changes = {"ann": Change(2, 0.0, "ann", State.NONE, State.FAILED)}
+
+    await rig.publish(Gap(1) if is_dropped else OldFailure(failed), MemberReaped(failed))
+
+    assert await rig.pass_on(QUIET) == [MemberChange(MemberReaped, (failed,))]
 
 
 @pytest.mark.virtual_time

@@ -22,7 +22,7 @@ def crowd(*arguments):
 @pytest.mark.timeout(240)
 def test_every_quantity_is_measured_of_our_agent():
     require_namespaces()
-    result = crowd("-systems", "agent", "-format", "json")
+    result = crowd("-systems", "agent", "-failed", "0.1", "-format", "json")
 
     assert result.returncode == 0, result.stderr
     rows = json.loads(result.stdout)["figures"]
@@ -35,7 +35,8 @@ def test_every_quantity_is_measured_of_our_agent():
 
 
 @pytest.mark.parametrize(
-    "arguments", ["-n 5", "-n 100,x", "-figures other", "-churn", "-keep -n 100,200", "-rounds 0"]
+    "arguments",
+    ["-n 5", "-n 100,x", "-figures other", "-churn", "-keep -n 100,200", "-rounds 0", "-failed 1"],
 )
 def test_bad_usage_is_refused(arguments):
     with pytest.raises(SystemExit, match="2"):

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.config.schema import Ports
+from agent.leadership.reconcile import RECONCILE_INTERVAL
 from gossip.errors import ConfigError
 from gossip.events import MemberStatus
 from tests.support import internals
@@ -256,3 +257,46 @@ async def test_a_damaged_catalog_stops_the_start_and_says_what_to_do(tmp_path: A
     with pytest.raises(ConfigError, match="Move the file and those beside it"):
         async with leading("lead", "dc1", data_dir=str(tmp_path)):
             pass
+
+
+@pytest.mark.virtual_time
+async def test_a_failed_node_stays_listed_and_critical_after_the_leaders_restart(tmp_path) -> None:
+    settings = {"data_dir": str(tmp_path), "pool": HASTY}
+    async with leading("lead", "dc1", **settings) as lead:
+        async with running("web", datacenter="dc1", pool=HASTY) as web:
+            await join(web, lead)
+            await eventually(lambda: status(lead, "web") == ["passing"])
+        await eventually(lambda: status(lead, "web") == ["critical"])
+
+    async with (
+        leading("lead", "dc1", **settings) as lead,
+        running("late", datacenter="dc1") as late,
+    ):
+        await join(late, lead)
+        await asyncio.sleep(3 * RECONCILE_INTERVAL)
+
+        assert status(lead, "web") == ["critical"]
+        for agent in (lead, late):
+            members = (await agent.get("/v1/agent/members")).json
+            assert {one["Name"]: one["Status"] for one in members}["web"] == MemberStatus.FAILED
+            (change,) = agent.agent.lan.history.of("web")
+            assert "did not witness" in agent.agent.lan.history.render(change)["Text"]
+
+        await late.put("/v1/agent/force-leave/web")
+        await eventually(lambda: lead.store.catalog.node("web") is None)
+
+
+@pytest.mark.virtual_time
+async def test_a_failed_server_stays_listed_in_the_wan_pool_after_a_restart(tmp_path) -> None:
+    def is_failed(agent: TestAgent) -> bool:
+        member = agent.agent.wan.cluster.member("far.dc2")
+        return member is not None and member.status is MemberStatus.FAILED
+
+    async with leading("lead", "dc1", data_dir=str(tmp_path)) as lead:
+        async with leading("far", "dc2") as far:
+            await join_wan(far, lead)
+        await asyncio.sleep(600)
+        assert is_failed(lead)
+
+    async with leading("lead", "dc1", data_dir=str(tmp_path)) as lead:
+        assert is_failed(lead)

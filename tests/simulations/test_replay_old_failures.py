@@ -1,0 +1,43 @@
+"""A flight record replays the failures that a member restores and fetches."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from gossip import Cluster, Config, MemberFailed, MemberStatus, OldFailure
+from simulations.fixture.base import Options
+from simulations.fixture.virtual import VirtualCluster
+from simulations.replay.replay import Replay
+from tests.support.virtual_time import in_virtual_time
+
+
+@pytest.mark.parametrize("anonymous", [False, True])
+def test_a_record_with_old_failures_replays_exactly(anonymous, tmp_path):
+    async def run():
+        pool = VirtualCluster(Options(nodes=1), asyncio.get_running_loop())
+        await pool.start()
+        for name in ("database", "frontend"):
+            await pool.add(name)
+        await pool.kill("database")
+        await asyncio.sleep(20)
+        records = []
+        for _ in ("fetched", "restored"):
+            config = Config.lan("server", record_size=1 << 20)
+            async with Cluster(config, snapshot=tmp_path / "snapshot") as server:
+                events = server.subscribe(kinds=(OldFailure, MemberFailed))
+                await server.join([pool.address("frontend")])
+                await asyncio.sleep(70)
+                assert server.member("database").status is MemberStatus.FAILED
+                assert server.gone_for("database") > 80
+                records.append(await server.record(anonymous=anonymous))
+            assert [type(event) async for event in events] == [OldFailure]
+        await pool.close()
+        return records
+
+    for record in in_virtual_time(run()):
+        replay = Replay(record, {})
+        replay.run()
+        assert replay.difference is None
+        assert replay.node.members.counts[MemberStatus.FAILED] == 1

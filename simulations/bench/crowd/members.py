@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
 from gossip.serf.failure_table import Entry
+from gossip.serf.tags import encode_own_tags
 from gossip.wire.coordinate import Coordinate
 from gossip.wire.failures import Failure, FailureAnswer, FailureRequest
 from gossip.wire.limits import LIST_MAX, U32_MAX
@@ -42,7 +43,7 @@ from gossip.wire.messages import (
 from gossip.wire.packet import PacketCodec
 from gossip.wire.serf import StateSync, UserEvent, decode_serf
 from gossip.wire.stream import StreamCodec, StreamReader
-from gossip.wire.values import encode_coordinate, encode_tags
+from gossip.wire.values import decode_tags, encode_coordinate, encode_tags
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable
@@ -120,6 +121,8 @@ def push_pull(
         for n in numbers
     ]
     serf = StateSync(2, {node.name: 1 for node in nodes}, [], 1, [], 1)
+    if failed:  # only a member with our mark is asked for them
+        nodes[0].meta = encode_own_tags(decode_tags(nodes[0].meta))
     for failure, checksum in _failures(failed):
         serf.status_ltimes[failure.name] = failure.ltime
         serf.sender, serf.failures = _name(0), serf.failures + checksum

@@ -92,14 +92,12 @@ class FailedMembers:
         limit = self._bounds.converge
         if not self._reach("L16", limit, removed, f"{victim} was removed and is still failed"):
             return
-        seen = {host: len(host.events) for host in others}
+        seen = {host: len(host.told(OldFailure)) for host in others}
         self._faults.do(Step(at=0, do="restart", nodes=name, with_memory=True))
         if self._reach("L16", limit, removed, f"{name} has brought {victim} back"):
             world.run(self._bounds.spread / 2)
         for host, count in seen.items():
-            if any(
-                isinstance(e, OldFailure) and e.member.name == victim for e in host.events[count:]
-            ):
+            if any(event.member.name == victim for event in host.told(OldFailure)[count:]):
                 self._watch.violated("L16", f"{victim} is back at {host.name}", host.name)
 
     def _is_listed(self, invariant: str, name: str) -> bool:

@@ -31,6 +31,7 @@ from gossip.events import (
     MemberLeft,
     MemberReaped,
     MemberStatus,
+    OldFailure,
 )
 from tests.support import internals
 from tests.support.agents import eventually
@@ -342,7 +343,7 @@ class FakePool:
         self.fired.append((name, payload))
 
     def subscribe(self, *, kinds: tuple[type, ...]) -> FakePool:
-        assert set(kinds) == set(get_args(MemberEvent))
+        assert set(kinds) == {*get_args(MemberEvent), OldFailure}
         return self
 
     def close(self) -> None:

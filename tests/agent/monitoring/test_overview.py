@@ -88,6 +88,12 @@ async def test_a_difference_is_reported_everywhere_until_it_ends(capsys, monkeyp
 
         theirs.fail("ghost")
         await eventually(lambda: not one.agent.lan.agreement.differing)
+        await one.agent.join(two.gossip)
+        await eventually(lambda: one.agent.cluster.member("ghost"))
+        assert (await overview(one))["Headline"] == "1 of 3 members has failed"
+
+        await one.agent.cluster.force_leave("ghost", prune=True)
+        await one.agent.lan.agreement.compare()
         assert (await overview(one))["Headline"] == "All 2 members are alive, and all agree"
 
 

@@ -17,6 +17,7 @@ from gossip.serf.views import is_view_payload
 from gossip.wire import serf
 from gossip.wire.body import BodyReader
 from gossip.wire.codec import pack_large, unpack
+from gossip.wire.failures import FailureAnswer, FailureRequest
 from gossip.wire.keyring import decode_key, encode_key
 from gossip.wire.limits import STREAM_SLICE
 from gossip.wire.messages import Message, PushPull, UserMessage, decode_message
@@ -25,7 +26,6 @@ from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptQuestion
 
 if TYPE_CHECKING:
     from gossip.recording.format import Effect, Step
-    from gossip.wire.pull import PullMessage
 
 __all__ = ["MESSAGES", "Cleaner", "blank", "stream_message"]
 
@@ -41,6 +41,7 @@ _PUBLIC = {
     "EventLog._seed", "Runs.advertised", "Runs._remembered", "Runs._by_age", "Ordering.holes",
     "Ordering._own_run", "UserEvent.run", "EventsMissed.run", "Tally.subject",
     "PushPullNode.addr", "PushPullNode.meta", "PushPullNode.vsn", "StateSync.stamps",
+    "Failure.addr", "Failure.meta", "Failure.vsn",
 }  # fmt: skip
 _INVALID = b"\xc1"
 """Neither a message type nor the start of a msgpack value."""
@@ -127,7 +128,14 @@ class Cleaner:
                     for event in message.events:
                         event.payload = self._payload(event.payload)
                     return message.encode()
-                case PullRequest() | Announce() | ReceiptQuestion() | ReceiptAnswer():
+                case (
+                    PullRequest()
+                    | Announce()
+                    | ReceiptQuestion()
+                    | ReceiptAnswer()
+                    | FailureRequest()
+                    | FailureAnswer()
+                ):
                     return self._without_stderr(message).encode()
         except WireError:
             pass
@@ -152,7 +160,7 @@ class Cleaner:
             pass
         return data if self._keep_payloads and not has_keys else self._stand_in(data)
 
-    def _without_stderr(self, message: PullMessage) -> PullMessage:
+    def _without_stderr(self, message: serf.SerfMessage) -> serf.SerfMessage:
         if isinstance(message, ReceiptAnswer):
             stderr = self._stderr(message.receipt.stderr.encode()).decode()
             message.receipt = Receipt(*message.receipt, stderr)

@@ -31,6 +31,8 @@ class Step:
     """Seconds since the start."""
     do: str
     """One of `ACTIONS`."""
+    label: str = ""
+    """What reports and messages call the step. See `display_name`."""
     nodes: str = ""
     """The selector of the affected nodes."""
     to: str = ""
@@ -86,6 +88,10 @@ class Step:
     def lasting(self) -> float:
         """The planned duration in seconds, or 0 for an instantaneous step."""
         return self.seconds if self.do != "jump" else 0.0
+
+    def display_name(self, number: int) -> str:
+        """Return the label, or else ``steps[N]`` for the step with this index in its plan."""
+        return self.label or f"steps[{number}]"
 
     def names(self) -> list[str]:
         """Split `nodes` into names, for actions such as ``join`` that take only names."""
@@ -147,7 +153,7 @@ _TYPES: Final[dict[str, type | tuple[type, ...]]] = {
     "payload": str, "count": int, "tags": dict, "with_memory": bool, "new_address": bool,
     "machine": bool, "prune": bool, "udp_only": bool, "within": (int, float),
     "throughout": (int, float), "alive": str, "failed": str, "left": str, "event": str,
-    "program": str, "command": list, "size": int, "handled": bool,
+    "program": str, "command": list, "size": int, "handled": bool, "label": str,
 }  # fmt: skip
 _DEFAULTS: Final = {f.name: f.default for f in fields(Step)}
 
@@ -254,7 +260,7 @@ def check_step(step: Step, where: str, seconds: float) -> None:
         given = getattr(step, f.name) != _default(f.name) if f.name not in _ALWAYS else True
         if f.name in needed and not given:
             raise PlanError(f"{where}: {step.do} needs {f.name}")
-        if given and f.name not in (*_ALWAYS, *needed, *allowed):
+        if given and f.name not in (*_ALWAYS, "label", *needed, *allowed):
             raise PlanError(f"{where}.{f.name} does not apply to {step.do}")
     for key, least, most in (
         ("at", 0, seconds), ("seconds", 0, MAX_SECONDS), ("rate", 0, 1.0), ("delay", 0, 3600.0),

@@ -31,7 +31,7 @@ EXAMPLES = """examples:
   python -m simulations scenario all --quick                 experiments beside theory, with a report
   python -m simulations scenario lifeguard --seed 7 --out reports/lifeguard
   python -m simulations model --members 1000000              what to expect of a million members
-  python -m simulations cluster --plan partition-and-heal    a plan on real agents, as processes
+  python -m simulations cluster partition-and-heal           a plan on real agents, as processes
   python -m simulations compare                              one plan on real agents and in virtual time
   python -m simulations consistency --duration 5m            three servers on etcd under faults
   python -m simulations replay incident.rec                  run a file of 'gossip record save' again
@@ -57,6 +57,9 @@ def command_line(
         import_module(f"simulations.commands.{name}").add_to(subparsers)
     for one in (parser, *subparsers.choices.values()):
         one.epilog = (one.epilog or "").replace(PROGRAM, program)
+        # Flags take one dash or two, as those of the other commands. The help shows only two.
+        flags = one._option_string_actions  # noqa: SLF001 - argparse has no hidden aliases
+        flags |= {flag[1:]: action for flag, action in flags.items() if flag.startswith("--")}
     return parser
 
 

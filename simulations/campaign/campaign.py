@@ -146,7 +146,7 @@ def plan_of(seed: int, minutes: float) -> tuple[Plan, str]:
     encrypted = profile == "keys" or rng.random() < 0.3
     plan = Plan(
         name=f"seed {seed}", nodes=nodes, seconds=seconds, settings=settings,
-        encrypted=encrypted, steps=tuple(steps),
+        encrypted=encrypted, allow_no_effect=True, steps=tuple(steps),
     )  # fmt: skip
     return with_bursts(with_moves(plan, seed), seed), profile
 

@@ -23,7 +23,8 @@ A plan is a TOML or JSON file::
 nodes are node-000, node-001 and so on. Any other name must appear in a ``join`` step.
 
 `ACTIONS` lists the actions and their fields. A fault with ``seconds`` ends after that time. Other
-faults last until ``heal`` or the end of the plan.
+faults last until ``heal`` or the end of the plan. A time is a number of seconds, or a duration
+such as "1m30s".
 
 ``[[programs]]`` are commands that run beside the agents. They need real processes.
 """
@@ -45,6 +46,7 @@ from simulations.campaign.plan_steps import (
     ACTIONS,
     MAX_SECONDS,
     SELECTORS,
+    NoEffectError,
     PlanError,
     Step,
     as_table,
@@ -54,20 +56,28 @@ from simulations.campaign.plan_steps import (
     check_type,
     names_in,
     parse_command,
+    parse_seconds,
     parse_selector,
     parse_step,
     select,
+    step_place,
+    suggestion,
 )
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["ACTIONS", "Plan", "PlanError", "PlannedProgram", "Step", "select"]
+__all__ = ["ACTIONS", "NoEffectError", "Plan", "PlanError", "PlannedProgram", "Step", "select"]
 
 MAX_NODES = 100_000
 _PLANS: Final = Path(__file__).parents[1] / "plans"
+_TIMED_SETTINGS: Final = frozenset(f.name for f in fields(Config) if f.type in {"float", float})
 _PROGRAM_NAME: Final = re.compile(r"(?!earlier$)[A-Za-z0-9_-]{1,64}")
 """It becomes part of the name of a log, whose older half ends in ``.earlier.log``."""
+_GIVEN_VARIABLE: Final = re.compile(
+    r"PORT|CONSUL_HTTP_ADDR|GOSSIP_(NODE|ADDRESS|SEEDS|KEY|SHARED|FOLDER|PEERS)"
+)
+"""The variables that tell a program about its node."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -78,6 +88,12 @@ class PlannedProgram:
     command: tuple[str, ...]
     nodes: str = "all"
     """A selector, resolved once. ``all`` includes the nodes that join later."""
+    env: dict[str, str] = field(default_factory=dict)
+    """Further environment variables."""
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the program as a plan file has it."""
+        return {k: v for k, v in asdict(self).items() if v} | {"command": list(self.command)}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -97,6 +113,8 @@ class Plan:
     """How many of the last initial nodes handle events as Serf does. Only in the simulator."""
     servers: int = 0
     """How many of the first nodes are servers."""
+    allow_no_effect: bool = False
+    """A step may select nobody, as those of a random plan do."""
     programs: tuple[PlannedProgram, ...] = ()
     steps: tuple[Step, ...] = ()
     folder: Path = field(default=Path(), compare=False)
@@ -112,9 +130,12 @@ class Plan:
         if not 0 <= self.servers <= self.nodes:
             raise PlanError(f"servers {self.servers} is not between 0 and {self.nodes}")
         config = _checked_config(self.settings)
+        labels: dict[str, int] = {}
         for number, step in enumerate(self.steps):
-            where = f"steps[{number}]"
+            where = step_place(number, step.label)
             check_step(step, where, self.seconds)
+            if step.label and labels.setdefault(step.label, number) != number:
+                raise PlanError(f"{where}: steps[{labels[step.label]}] has the same label")
             if step.do == "rotate_key" and not self.encrypted:
                 raise PlanError(f"{where}: rotate_key needs encrypted = true")
             size = len(step.name.encode()) + len(step.payload.encode())
@@ -129,16 +150,23 @@ class Plan:
         """Reject unknown node names, which would make a step silently do nothing."""
         known = {*self.names, *self._joining}
         selectors = {f"programs[{i}].nodes": item.nodes for i, item in enumerate(self.programs)} | {
-            f"steps[{number}].{key}": getattr(step, key)
+            f"{step_place(number, step.label)}.{key}": getattr(step, key)
             for number, step in enumerate(self.steps)
             for key in SELECTORS
         }
         for where, selector in selectors.items():
             if unknown := [name for name in names_in(selector) if name not in known]:
-                raise PlanError(
+                raise NoEffectError(
                     f"{where} {unknown[0]!r} is unknown: the nodes are {self.names[0]} to "
-                    f"{self.names[-1]}, and nodes added by join steps"
+                    f"{self.names[-1]}, and nodes added by join steps{self._meant(unknown[0])}"
                 )
+
+    def _meant(self, name: str) -> str:
+        """Suggest a node or selector for an unknown name. Another number is no suggestion."""
+        if numbered := re.fullmatch(r"(.*?)([0-9]+)", name):
+            same = f"node-{int(numbered[2]):03}"
+            return suggestion(name, [*self._joining, *[same] * (same in self.names)])
+        return suggestion(name, [*self._joining, "all", "first", "last", "random", "dead"])
 
     def _check_programs(self) -> None:
         for number, program in enumerate(self.programs):
@@ -151,6 +179,7 @@ class Plan:
             if any(other.name == program.name for other in self.programs[:number]):
                 raise PlanError(f"{where}.name {program.name!r} is used twice")
             check_command(program.command, f"{where}.command")
+            _check_env(program.env, f"{where}.env")
             check_selector(program.nodes, f"{where}.nodes")
             if not self.nodes_of(program):
                 raise PlanError(f"{where}.nodes {program.nodes!r} selects none of the plan's nodes")
@@ -160,14 +189,14 @@ class Plan:
         for number, step in enumerate(self.steps):
             if not step.program:
                 continue
+            where = step_place(number, step.label)
             if step.program not in places:
-                raise PlanError(
-                    f"steps[{number}].program {step.program!r} is unknown; the plan has "
-                    f"{', '.join(places) or 'no programs'}"
-                )
+                known = f"the plan has {', '.join(places) or 'no programs'}"
+                hint = suggestion(step.program, places, known)
+                raise PlanError(f"{where}.program {step.program!r} is unknown{hint}")
             for name in names_in(step.nodes):
                 if name not in places[step.program]:
-                    raise PlanError(f"steps[{number}]: {step.program} does not run on {name}")
+                    raise NoEffectError(f"{where}: {step.program} does not run on {name}")
 
     @property
     def _joining(self) -> list[str]:
@@ -175,7 +204,7 @@ class Plan:
 
     @property
     def has_commands(self) -> bool:
-        """Whether the plan has programs, or expectations with a command."""
+        """Whether the plan has programs, or steps with a command."""
         return bool(self.programs) or any(step.command for step in self.steps)
 
     def nodes_of(self, program: PlannedProgram) -> list[str]:
@@ -203,8 +232,10 @@ class Plan:
         """
         ours = _PLANS / f"{text}.toml"
         if Path(text).name == text and not Path(text).exists() and not ours.exists():
-            known = ", ".join(sorted(path.stem for path in _PLANS.glob("*.toml")))
-            raise PlanError(f"{text} is neither a file nor a plan in simulations/plans: {known}")
+            known = sorted(path.stem for path in _PLANS.glob("*.toml"))
+            files = [path.name for kind in ("toml", "json") for path in Path().glob(f"*.{kind}")]
+            hint = suggestion(text, [*known, *files], f"those are {', '.join(known)}")
+            raise PlanError(f"{text} is neither a file nor a plan in simulations/plans{hint}")
         return cls.load(ours if not Path(text).exists() and ours.exists() else Path(text))
 
     @classmethod
@@ -221,11 +252,16 @@ class Plan:
         try:
             data = json.loads(text) if path.suffix == ".json" else tomllib.loads(text)
         except (json.JSONDecodeError, tomllib.TOMLDecodeError, RecursionError) as error:
-            raise PlanError(f"{path} is not valid {path.suffix[1:] or 'TOML'}: {error}") from None
+            problem = f"is not valid {path.suffix[1:]}: {error}"
+            if path.suffix.lower() in {".yaml", ".yml"}:
+                problem = "cannot be read: plans are TOML or JSON, not YAML"
+            elif path.suffix not in {".toml", ".json"}:
+                problem = f"is not valid TOML: {error}; plans are TOML, or JSON in a .json file"
+            raise PlanError(f"{path} {problem}") from None
         try:
             return cls.parse(data, path.absolute().parent)
         except PlanError as error:
-            raise PlanError(f"{path}: {error}") from None
+            raise type(error)(f"{path}: {error}") from None
 
     @classmethod
     def parse(cls, data: object, folder: Path = Path()) -> Plan:
@@ -234,33 +270,44 @@ class Plan:
         Raises:
             PlanError: naming the field.
         """
-        table = as_table(data, "the plan")
+        table = dict(as_table(data, "the plan"))
         if not table:
             raise PlanError("the plan is empty")
         known = {f.name for f in fields(cls)} - {"folder"}
         for key in table:
             if key not in known:
-                raise PlanError(f"{key} is unknown; a plan has {', '.join(sorted(known))}")
+                hint = suggestion(key, known, f"a plan has {', '.join(sorted(known))}")
+                raise PlanError(f"{key} is unknown{hint}")
+        if "seconds" in table:
+            table["seconds"] = parse_seconds(table["seconds"], "seconds")
         kinds: dict[str, type | tuple[type, ...]] = {
             "name": str, "nodes": int, "seconds": (int, float), "settings": dict,
             "encrypted": bool, "plain": int, "servers": int, "programs": list, "steps": list,
+            "allow_no_effect": bool,
         }  # fmt: skip
         for key, value in table.items():
             check_type(value, kinds[key], key)
-        steps = [parse_step(item, f"steps[{i}]") for i, item in enumerate(table.get("steps", []))]
+        table["settings"] = {
+            key: parse_seconds(value, f"settings.{key}") if key in _TIMED_SETTINGS else value
+            for key, value in table.get("settings", {}).items()
+        }
+        steps = [
+            parse_step(item, step_place(i, isinstance(item, dict) and item.get("label")))
+            for i, item in enumerate(table.get("steps", []))
+        ]
         programs = [
             _program(item, f"programs[{i}]") for i, item in enumerate(table.get("programs", []))
         ]
         parsed = {"steps": tuple(steps), "programs": tuple(programs), "folder": folder}
-        return cls(**(dict(table) | parsed))
+        return cls(**(table | parsed))
 
     def to_dict(self) -> dict[str, Any]:
         """Return the plan in the form that `parse` accepts, omitting defaults."""
-        programs = [asdict(item) | {"command": list(item.command)} for item in self.programs]
         plan = {
             "name": self.name, "nodes": self.nodes, "seconds": self.seconds,
             "settings": dict(self.settings), "encrypted": self.encrypted, "plain": self.plain,
-            "servers": self.servers, "programs": programs,
+            "servers": self.servers, "allow_no_effect": self.allow_no_effect,
+            "programs": [program.to_dict() for program in self.programs],
             "steps": [step.to_dict() for step in self.steps],
         }  # fmt: skip
         return {k: v for k, v in plan.items() if v not in ({}, [], False)}
@@ -272,9 +319,11 @@ class Plan:
 
 def _program(data: object, where: str) -> PlannedProgram:
     table = as_table(data, where)
+    known = [f.name for f in fields(PlannedProgram)]
     for key in table:
-        if key not in {"name", "command", "nodes"}:
-            raise PlanError(f"{where}.{key} is unknown; a program has name, command, nodes")
+        if key not in known:
+            hint = suggestion(key, known, f"a program has {', '.join(known)}")
+            raise PlanError(f"{where}.{key} is unknown{hint}")
     for key in ("name", "command"):
         if key not in table:
             raise PlanError(f"{where} has no {key}")
@@ -283,7 +332,21 @@ def _program(data: object, where: str) -> PlannedProgram:
         name=table["name"],
         command=parse_command(table["command"], f"{where}.command"),
         nodes=parse_selector(table.get("nodes", "all"), f"{where}.nodes"),
+        env=dict(as_table(table.get("env", {}), f"{where}.env")),
     )
+
+
+def _check_env(env: Mapping[str, object], where: str) -> None:
+    """Reject variables that no process can have. The messages omit values, which may be secret."""
+    for name, value in env.items():
+        if not name or "=" in name or not name.isprintable():
+            raise PlanError(f"{where}: {name!r} is not the name of a variable")
+        if _GIVEN_VARIABLE.fullmatch(name):
+            raise PlanError(f"{where}.{name} cannot be changed: it is set for each node")
+        if not isinstance(value, str):
+            raise PlanError(f"{where}.{name} is {type(value).__name__}, not str; put it in quotes")
+        if re.search("[\0\ud800-\udfff]", value):
+            raise PlanError(f"{where}.{name} contains NUL or invalid Unicode")
 
 
 def _checked_config(settings: Mapping[str, Any]) -> Config:
@@ -291,7 +354,8 @@ def _checked_config(settings: Mapping[str, Any]) -> Config:
     defaults = {f.name: f.default for f in fields(Config) if f.name not in {"name", "keys"}}
     for key, value in settings.items():
         if key not in defaults:
-            raise PlanError(f"settings.{key} is unknown; a setting is a field of gossip.Config")
+            hint = suggestion(key, defaults, "a setting is a field of gossip.Config")
+            raise PlanError(f"settings.{key} is unknown{hint}")
         if isinstance(default := defaults[key], bool | int | float):
             check_type(
                 value, (int, float) if type(default) is float else type(default), f"settings.{key}"

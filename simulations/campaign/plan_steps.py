@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import asdict, dataclass, field, fields
+from difflib import get_close_matches
 from math import isfinite
 from typing import TYPE_CHECKING, Any, Final
 
@@ -11,16 +12,23 @@ from gossip.errors import GossipError
 from gossip.wire.user_event import LARGE_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
     from random import Random
 
 MAX_SECONDS = 30 * 24 * 3600.0
+MAX_LABEL = 100
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,128}")
 _COUNTED: Final = frozenset({"first", "last", "random", "dead"})
+_UNITS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
+_AMOUNT: Final = re.compile(r"([0-9]+(?:\.[0-9]+)?|\.[0-9]+)(ms|s|m|h)")
 
 
 class PlanError(GossipError):
     """A plan is invalid. The message names the field, its value and the limit."""
+
+
+class NoEffectError(PlanError):
+    """A step is well-formed, but is certain to have no effect."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -70,7 +78,9 @@ class Step:
     program: str = ""
     """A kill, pause or restart affects only this program. A command gets its port and folder."""
     command: tuple[str, ...] = ()
-    """An expectation is met when this exits with 0."""
+    """A ``run`` step succeeds, or an expectation is met, when this exits with 0."""
+    timeout: float = 60.0
+    """Seconds after which the command of a ``run`` step is killed."""
     within: float = 0.0
     """Seconds in which an expectation must be met once, or for which receipts are collected."""
     throughout: float = 0.0
@@ -92,6 +102,11 @@ class Step:
     def display_name(self, number: int) -> str:
         """Return the label, or else ``steps[N]`` for the step with this index in its plan."""
         return self.label or f"steps[{number}]"
+
+    @property
+    def has_verdicts(self) -> bool:
+        """Whether the step passes or fails on each of its nodes, instead of injecting a fault."""
+        return self.do in {"expect", "run"}
 
     def names(self) -> list[str]:
         """Split `nodes` into names, for actions such as ``join`` that take only names."""
@@ -131,6 +146,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     "rotate_key": ((), ()),
     "plaintext": (("nodes",), ("count",)),
     "poison": (("nodes",), ("rate", "seconds")),
+    "run": (("nodes", "command"), ("timeout", "program")),
     "expect": (
         ("nodes",),
         ("command", "within", "throughout", "alive", "failed", "left", "event", "program"),
@@ -144,6 +160,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
 ``reuse_address`` kills a node and gives its address to a node of another pool, until it restarts.
 """
 
+_DURATIONS = ("at", "seconds", "delay", "jitter", "within", "throughout", "timeout")
 _ALWAYS = ("at", "do")
 SELECTORS = ("nodes", "to", "alive", "failed", "left")
 _CLAIMS = ("alive", "failed", "left", "event")
@@ -154,6 +171,7 @@ _TYPES: Final[dict[str, type | tuple[type, ...]]] = {
     "machine": bool, "prune": bool, "udp_only": bool, "within": (int, float),
     "throughout": (int, float), "alive": str, "failed": str, "left": str, "event": str,
     "program": str, "command": list, "size": int, "handled": bool, "label": str,
+    "timeout": (int, float),
 }  # fmt: skip
 _DEFAULTS: Final = {f.name: f.default for f in fields(Step)}
 
@@ -198,22 +216,51 @@ def check_type(value: object, kind: type | tuple[type, ...], where: str) -> None
         raise PlanError(f"{where} {value!r} is {type(value).__name__}, not {wanted}")
 
 
+def suggestion(word: str, known: Iterable[str], otherwise: str = "") -> str:
+    """Return the end of an error message: the closest known word, or else `otherwise`."""
+    if near := get_close_matches(word.lower(), list(known), n=1):
+        return f"; did you mean {near[0]!r}?"
+    return otherwise and f"; {otherwise}"
+
+
+def parse_seconds(value: object, where: str) -> float:
+    """Return the seconds of a number, or of a duration such as ``1m30s``."""
+    if isinstance(value, int | float) and not isinstance(value, bool):
+        return value
+    if not isinstance(value, str) or not 0 < len(value) <= 64 or _AMOUNT.sub("", value):
+        raise PlanError(
+            f"{where} {value!r} is neither a number of seconds nor a duration "
+            'such as "250ms", "10s" or "1m30s"'
+        )
+    return round(sum(float(number) * _UNITS[unit] for number, unit in _AMOUNT.findall(value)), 9)
+
+
+def step_place(number: int, label: object) -> str:
+    """Name a step in an error about the plan's file: by its index, and by its label if it has one."""
+    return f"steps[{number}]" + (f" ({label})" if label else "")
+
+
 def parse_step(data: object, where: str) -> Step:
     """Build a step from a decoded table, checking the types of its fields."""
     table = as_table(data, where)
-    for key in _ALWAYS:
-        if key not in table:
-            raise PlanError(f"{where} has no {key}")
     given = dict(table)
     for key, value in table.items():
         if key not in _TYPES:
-            raise PlanError(f"{where}.{key} is unknown; a step has {', '.join(_TYPES)}")
+            needed, allowed = ACTIONS.get(str(table.get("do")), ((), ()))
+            own = (*_ALWAYS, "label", *needed, *allowed)
+            hint = suggestion(key, own, f"this step takes {', '.join(own)}")
+            raise PlanError(f"{where}.{key} is unknown{hint}")
         if key in SELECTORS:
             given[key] = parse_selector(value, f"{where}.{key}")
+        elif key in _DURATIONS:
+            given[key] = parse_seconds(value, f"{where}.{key}")
         elif key == "command":
             given[key] = parse_command(value, f"{where}.{key}")
         else:
             check_type(value, _TYPES[key], f"{where}.{key}")
+    for key in _ALWAYS:
+        if key not in table:
+            raise PlanError(f"{where} has no {key}")
     for tag, value in table.get("tags", {}).items():
         check_type(value, str, f"{where}.tags.{tag}")
     return Step(**given)
@@ -254,7 +301,10 @@ def check_command(command: Sequence[str], where: str) -> None:
 def check_step(step: Step, where: str, seconds: float) -> None:
     """Reject a step that is invalid in any plan that lasts `seconds`."""
     if step.do not in ACTIONS:
-        raise PlanError(f"{where}.do {step.do!r} is not one of {', '.join(ACTIONS)}")
+        hint = suggestion(step.do, ACTIONS, "--help lists the actions")
+        raise PlanError(f"{where}.do {step.do!r} is unknown{hint}")
+    if len(step.label) > MAX_LABEL or not step.label.isprintable():
+        raise PlanError(f"{where}.label must be at most {MAX_LABEL} printable characters")
     needed, allowed = ACTIONS[step.do]
     for f in fields(Step):
         given = getattr(step, f.name) != _default(f.name) if f.name not in _ALWAYS else True
@@ -262,10 +312,12 @@ def check_step(step: Step, where: str, seconds: float) -> None:
             raise PlanError(f"{where}: {step.do} needs {f.name}")
         if given and f.name not in (*_ALWAYS, "label", *needed, *allowed):
             raise PlanError(f"{where}.{f.name} does not apply to {step.do}")
+    if step.at > seconds:
+        raise NoEffectError(f"{where}.at {step.at} is after the plan's end at {seconds:g} s")
     for key, least, most in (
         ("at", 0, seconds), ("seconds", 0, MAX_SECONDS), ("rate", 0, 1.0), ("delay", 0, 3600.0),
         ("jitter", 0, 3600.0), ("count", 1, 100_000), ("within", 0, MAX_SECONDS),
-        ("throughout", 0, MAX_SECONDS), ("size", 0, LARGE_MAX),
+        ("throughout", 0, MAX_SECONDS), ("size", 0, LARGE_MAX), ("timeout", 0.001, MAX_SECONDS),
     ):  # fmt: skip
         value = getattr(step, key)
         if not isfinite(value) or not least <= value <= most:
@@ -307,6 +359,6 @@ def check_selector(selector: str, where: str) -> None:
     else:
         good = all(_NAME.fullmatch(name) for name in names_in(selector))
     if not good:
-        raise PlanError(
-            f"{where} {selector!r} is not a selector: names, all, first:N, last:N, random:N or dead:N"
-        )
+        near = [f"{other}:{count}" for other in _COUNTED if count.isdecimal() and int(count)]
+        hint = suggestion(selector, near, "write names, all, first:N, last:N, random:N or dead:N")
+        raise PlanError(f"{where} {selector!r} is not a selector{hint}")

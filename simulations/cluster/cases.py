@@ -1,4 +1,4 @@
-"""Judge a `Record`: one `Case` per expectation, per program and for the pool, with the evidence."""
+"""Judge a `Record`: one `Case` per expectation, command and program, and for the pool, with the evidence."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from simulations.cluster.outcomes import ProgramRun, Verdict
     from simulations.cluster.record import Record
 
-__all__ = ["cases_of", "expected", "pool_case", "summary"]
+__all__ = ["cases_of", "expected", "has_failed", "pool_case", "summary"]
 
 WITH_LOGS = 3
 """How many failures of one step or program show logs. The others show only their output."""
@@ -39,14 +39,25 @@ def cases_of(plan: Plan, record: Record) -> list[Case]:
     return [*_expectations(plan, record), *_programs(record)]
 
 
+def has_failed(record: Record) -> bool:
+    """Return whether a run has a failure already, whatever happens later."""
+    return (
+        bool(record.problems)
+        or any(verdict.until is not None and not verdict.met for verdict in record.verdicts)
+        or any(run.status for run in record.runs)
+    )
+
+
 def pool_case(record: Record) -> Case:
     """Return whether all steps worked, views converged and events arrived."""
     wrong = [problem.replace("\n  ", "; ") for problem in record.problems]
-    if not record.settled():
-        wrong.append("some node did not show exactly the running nodes alive in the end")
-    if missing := record.undelivered():
-        wrong.append(f"{missing} deliveries of events were missing")
     name = "all steps work, and the nodes agree in the end"
+    if record.stopped and not wrong:
+        return Case("pool", name, "skipped", "the run stopped at its first failure")
+    if not record.stopped and not record.settled():
+        wrong.append("some node did not show exactly the running nodes alive in the end")
+    if not record.stopped and (missing := record.undelivered()):
+        wrong.append(f"{missing} deliveries of events were missing")
     return Case("pool", name, "failure" if wrong else "passed", "; ".join(wrong))
 
 
@@ -61,7 +72,7 @@ def summary(cases: Sequence[Case]) -> str:
 
 
 def expected(step: Step) -> str:
-    """Describe what an ``expect`` step asks for."""
+    """Describe what an ``expect`` or ``run`` step asks for."""
     claims = {"alive": step.alive, "failed": step.failed, "left": step.left}
     parts = [f"sees {whom} {status}" for status, whom in claims.items() if whom]
     if step.event:
@@ -75,20 +86,22 @@ def expected(step: Step) -> str:
 
 def _expectations(plan: Plan, record: Record) -> Iterator[Case]:
     for number, step in enumerate(plan.steps):
-        if step.do != "expect":
+        if not step.has_verdicts:
             continue
-        group = f"steps[{number}] ({expected(step)})"
+        group = f"{step.display_name(number)} ({expected(step)})"
         verdicts = sorted((v for v in record.verdicts if v.step == number), key=lambda v: v.node)
         if not verdicts:
             yield Case(group, group, "skipped", f"the run ended before second {step.at:g}")
         unmet = 0
         for verdict in verdicts:
-            case = _expectation(record, group, verdict, with_logs=unmet < WITH_LOGS)
+            case = _expectation(record, step, group, verdict, with_logs=unmet < WITH_LOGS)
             unmet += case.failed
             yield case
 
 
-def _expectation(record: Record, group: str, verdict: Verdict, *, with_logs: bool) -> Case:
+def _expectation(
+    record: Record, step: Step, group: str, verdict: Verdict, *, with_logs: bool
+) -> Case:
     name = f"{group} on {verdict.node or 'no node'}"
     if verdict.until is None:
         return Case(group, name, "skipped", "the run ended before it was decided")
@@ -97,6 +110,8 @@ def _expectation(record: Record, group: str, verdict: Verdict, *, with_logs: boo
         return Case(group, name, seconds=took)
     since = f", checked since {verdict.at:.1f} s" if took >= 0.1 else ""
     message = f"expectation {name} was unmet at {verdict.until:.1f} s{since}: {verdict.why}"
+    if step.do == "run":
+        message = f"step {name} failed at {verdict.until:.1f} s: {verdict.why}"
     logs = _logs(record, verdict.node, verdict.until) if with_logs else ()
     return Case(group, name, "failure", message, [*_output(verdict.output), *logs], took)
 

@@ -1,4 +1,4 @@
-"""Decide the ``expect`` steps of a plan on real processes."""
+"""Decide the ``expect`` and ``run`` steps of a plan on real processes."""
 
 from __future__ import annotations
 
@@ -31,14 +31,16 @@ MAX_PREPARED = 4
 
 
 class Expectations:
-    """Runs ``expect`` steps and adds their verdicts to `record`. Always call `close`."""
+    """Runs ``expect`` and ``run`` steps and adds their verdicts to `record`. Always call `close`."""
 
-    def __init__(self, plan: Plan, pool: Pool, observer: Observer, record: Record) -> None:
+    def __init__(
+        self, plan: Plan, pool: Pool, observer: Observer, record: Record, seed: int
+    ) -> None:
         self._plan = plan
         self._pool = pool
         self._observer = observer
         self._record = record
-        self._rng = random.Random("expectations")  # adding one must not change the plan's faults
+        self._rng = random.Random(f"claims {seed}")  # adding one must not change the plan's faults
         self._forking = asyncio.Semaphore(2)  # many forks at once would delay other steps
         self._all: list[Program] = []
         self._idle: defaultdict[str, list[Program]] = defaultdict(list)
@@ -106,7 +108,10 @@ class Expectations:
                 return
 
     async def _repeat(self, step: Step, host: Host, verdict: Verdict) -> None:
-        """Repeat a command until it succeeds, then for as long as it must keep succeeding."""
+        """Repeat a command until it succeeds, then for as long as it must keep succeeding.
+
+        The command of a ``run`` step has neither time, so it runs once.
+        """
         observer, idle = self._observer, self._idle[host.name]
         if idle:
             program = idle.pop()
@@ -132,7 +137,8 @@ class Expectations:
                 pass
         if not verdict.why and (step.throughout or not step.within):
             deadline = observer.now + step.throughout
-            while await succeeds(max(deadline - observer.now, TRY_WITHIN)):
+            least = step.timeout if step.do == "run" else TRY_WITHIN
+            while await succeeds(max(deadline - observer.now, least)):
                 if not await is_time_left(deadline):
                     break
         await program.kill()

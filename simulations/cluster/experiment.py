@@ -12,6 +12,7 @@ from statistics import fmean
 from typing import TYPE_CHECKING
 
 from simulations.campaign.plan import PlanError
+from simulations.cluster.cases import has_failed
 from simulations.cluster.expectations import Expectations
 from simulations.cluster.faults import RealFaults, check, needs_machines, needs_mounts, needs_relay
 from simulations.cluster.machines import TUN, Router, private_mounts
@@ -42,6 +43,8 @@ push/pull: every 30 s with up to 32 members, every 60 s with up to 64.
 ONE_WAY = "seconds from one process to another"
 PROGRESS_INTERVAL = 5.0
 """Seconds between two rows of the live table."""
+FAILURE_INTERVAL = 0.05
+"""Seconds between two looks for a failure, in a run that stops at the first one."""
 OPEN_FILES = 16_384
 """The limit that a plan with commands asks for. Each command costs this process two pipes."""
 
@@ -69,7 +72,13 @@ class Interrupted(KeyboardInterrupt):
 
 
 def run_processes(
-    plan: Plan, on_progress: Callable[[Row], None], *, idle: float = 0.0, logs: Path | None = None
+    plan: Plan,
+    on_progress: Callable[[Row], None],
+    *,
+    idle: float = 0.0,
+    logs: Path | None = None,
+    seed: int = 1,
+    fail_fast: bool = False,
 ) -> Record:
     """Run a plan on processes and clean up afterwards, even on failure.
 
@@ -81,6 +90,8 @@ def run_processes(
         on_progress: receives a progress row after each step and every five seconds.
         idle: seconds to wait after joining, while probes measure the latency.
         logs: the folder for the logs of agents and programs. Without it, they are discarded.
+        seed: decides which nodes the steps select with ``random:N`` and ``dead:N``.
+        fail_fast: stop at the first failure, and set `Record.stopped`.
 
     Raises:
         PlanError: a step is not supported here, or an executable is missing. Nothing was started.
@@ -92,8 +103,8 @@ def run_processes(
         _allow_open_files()
     with ScratchFolder("gossip-") as folder:
         router = _router_for(plan)
-        experiment = _Experiment(plan, folder, router, on_progress, logs)
-        return asyncio.run(_interruptible(experiment, idle))
+        experiment = _Experiment(plan, folder, router, on_progress, logs, seed=seed)
+        return asyncio.run(_interruptible(experiment, idle, fail_fast=fail_fast))
 
 
 def _allow_open_files() -> None:
@@ -121,7 +132,7 @@ def _router_for(plan: Plan) -> Router | None:
     return router
 
 
-async def _interruptible(experiment: _Experiment, idle: float) -> Record:
+async def _interruptible(experiment: _Experiment, idle: float, *, fail_fast: bool) -> Record:
     """Run the experiment, treating SIGTERM like Ctrl-C."""
     task = asyncio.current_task()
     assert task is not None  # noqa: S101 - we run in it
@@ -129,7 +140,7 @@ async def _interruptible(experiment: _Experiment, idle: float) -> Record:
     try:
         async with experiment.started():
             await experiment.measure_latency(idle)
-            return await experiment.run()
+            return await (experiment.run_until_failure() if fail_fast else experiment.run())
     except asyncio.CancelledError:
         raise Interrupted(experiment.so_far()) from None
 
@@ -144,6 +155,8 @@ class _Experiment:
         router: Router | None,
         on_progress: Callable[[Row], None],
         logs: Path | None,
+        *,
+        seed: int,
     ) -> None:
         self._plan = plan
         self._on_progress = on_progress
@@ -153,8 +166,8 @@ class _Experiment:
         self._pool = Pool(plan, folder, self._ports, router, self._observer, logs=logs)
         self._network = Network(router, self._pool.addresses, folder)
         self._record = Record("processes")
-        self._faults = RealFaults(self._pool, self._network, self._observer, self._record)
-        self._expectations = Expectations(plan, self._pool, self._observer, self._record)
+        self._faults = RealFaults(self._pool, self._network, self._observer, self._record, seed)
+        self._expectations = Expectations(plan, self._pool, self._observer, self._record, seed)
         self._record.runs = self._pool.runs
         if logs is not None:
             self._record.logs = self._pool.logs.files
@@ -194,6 +207,19 @@ class _Experiment:
             took = await one_way_time(self._pool.running()[0].agent)
             self._record.facts[ONE_WAY] = took
 
+    async def run_until_failure(self) -> Record:
+        """Like `run`, but stop as soon as something has failed."""
+        running = asyncio.create_task(self.run())
+        try:
+            while not (await asyncio.wait([running], timeout=FAILURE_INTERVAL))[0]:
+                if has_failed(self._record):
+                    self._record.stopped = True
+                    return self._record
+            return running.result()
+        finally:
+            running.cancel()
+            await asyncio.wait([running])
+
     async def run(self) -> Record:
         """Run the steps on schedule, then heal and wait until all views are correct."""
         record, observer = self._record, self._observer
@@ -208,7 +234,8 @@ class _Experiment:
                 # A slow step, such as a restart, must not delay the next one.
                 steps.add(asyncio.create_task(self._do(number, step)))
                 await asyncio.sleep(0)
-                self._say(" ".join(filter(None, (step.do, step.program, step.nodes))))
+                action = " ".join(filter(None, (step.do, step.program, step.nodes)))
+                self._say(f"{step.label}: {action}" if step.label else action)
             await asyncio.sleep(self._plan.seconds - observer.now)
             await asyncio.gather(*steps)
             self._note_cost(cpu)
@@ -228,7 +255,7 @@ class _Experiment:
         return record
 
     async def _do(self, number: int, step: Step) -> None:
-        if step.do == "expect":
+        if step.has_verdicts:
             await self._expectations.decide(number, step)
         else:
             await self._faults.do(step)

@@ -93,12 +93,15 @@ def needs_mounts(plan: Plan) -> bool:
 class RealFaults:
     """Runs the steps of a validated plan and logs them in `record`."""
 
-    def __init__(self, pool: Pool, network: Network, observer: Observer, record: Record) -> None:
+    def __init__(
+        self, pool: Pool, network: Network, observer: Observer, record: Record, seed: int = 1
+    ) -> None:
         self._pool = pool
         self._network = network
         self._observer = observer
         self._record = record
-        self._rng = random.Random("choices 1")
+        self._rng = random.Random(f"choices {seed}")
+        self._noise = random.Random(f"noise {seed}")  # its draws vary from run to run
         self._heals = 0
         self._cuts = 0
         self._keys = 0
@@ -252,7 +255,7 @@ class RealFaults:
         for host in hosts:
             path = host.data / "serf" / "local.snapshot"
             if path.exists():
-                path.write_bytes(damaged(path.read_bytes(), self._rng))
+                path.write_bytes(damaged(path.read_bytes(), self._noise))
         return hosts
 
     # Application actions
@@ -376,8 +379,8 @@ class RealFaults:
             for host in hosts:
                 others = [other for other in self._pool.running() if other is not host] or [host]
                 for _ in range(step.count):
-                    victim = self._rng.choice(others).name
+                    victim = self._noise.choice(others).name
                     stranger.sendto(
-                        stranger_packet(victim, host.name, self._rng), host.agent.gossip
+                        stranger_packet(victim, host.name, self._noise), host.agent.gossip
                     )
         return hosts

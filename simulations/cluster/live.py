@@ -24,13 +24,16 @@ BRIEF = 5
 """Lines of each output and log that the terminal shows."""
 
 
-def live_table(plan: Plan, say: Callable[[str], None]) -> Callable[[Row], None]:
+def live_table(
+    plan: Plan, say: Callable[[str], None], seed: int | None = None
+) -> Callable[[Row], None]:
     """Announce the plan and return a function that prints one table row.
 
     Times count from the start of the plan, so rows printed during startup have none.
     """
     say(
         f"{printable(plan.name)}: starting {plan.nodes} agents, then {len(plan.steps)} steps in {plan.seconds:g} s"
+        + ("" if seed is None else f", seed {seed}")
     )
     head = f"{'second':>7} {'running':>8} {'paused':>7} {'views right':>12} {'events':>7} {'seen':>6}  step"
     shown = False
@@ -60,6 +63,9 @@ def record_lines(
     yield ""
     for problem in record.problems:
         yield from map(printable, f"PROBLEM: {problem}".splitlines())
+    if record.stopped:
+        yield f"Stopped at the first failure, after {record.length:.1f} s."
+        return
     yield (
         "Every node showed exactly the running nodes alive in the end."
         if record.settled()

@@ -1,6 +1,6 @@
 """Observe agents' members and events through their HTTP API.
 
-Each agent gets two blocking queries, ``/v1/agent/members`` and ``/v1/event/list``, so an idle
+Each agent gets two blocking queries, ``/v1/agent/members`` and ``/v1/event/feed``, so an idle
 cluster is not disturbed. Changes are timestamped when the response arrives. `cpu_seconds` reports
 the observer's cost; the cost of responding counts towards the agents' CPU time.
 """
@@ -13,9 +13,11 @@ import time
 from itertools import combinations
 from statistics import median
 from typing import TYPE_CHECKING, Any
+from urllib.parse import urlencode
 
 from gossip.serf.coordinates import Coordinate, distance
 from simulations.local.agent import ALIVE
+from simulations.local.http_requests import HttpError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -79,7 +81,7 @@ class Observer:
         self._nodes.add(agent.name)
         self._tasks[agent.name] = [
             asyncio.create_task(self._follow(agent, "/v1/agent/members", self._members)),
-            asyncio.create_task(self._follow(agent, "/v1/event/list", self._events)),
+            asyncio.create_task(self._follow_feed(agent)),
         ]
         for task in self._tasks[agent.name]:
             task.add_done_callback(self._ended)
@@ -133,6 +135,23 @@ class Observer:
             ):  # the agent is starting, stopping or was killed mid-response
                 index = 0
                 await asyncio.sleep(RETRY)
+
+    async def _follow_feed(self, agent: LocalAgent) -> None:
+        """Read the event log. The list holds only 256 events, which a node can get all at once."""
+        cursor = ""
+        while True:
+            query = urlencode({"after": cursor, "wait": f"{WAIT:g}s"})
+            try:
+                answer = await agent.call("GET", f"/v1/event/feed?{query}", within=2 * WAIT)
+                at, page = self.now, json.loads(answer.body)
+            except (OSError, ValueError) as error:  # as in `_follow`
+                if isinstance(error, HttpError) and error.status == 404:  # an agent without a log
+                    await self._follow(agent, "/v1/event/list", self._events)
+                await asyncio.sleep(RETRY)
+                continue
+            cursor = page["Cursor"]
+            self._events(agent.name, [one for one in page["Entries"] if one["Kind"] == "event"], at)
+            self._notify(agent.name)
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         """Record a task's exception as a problem, since nothing awaits these tasks."""

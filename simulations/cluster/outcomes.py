@@ -32,7 +32,7 @@ class ProgramRun:
 
 @dataclass(slots=True)
 class Verdict:
-    """The result of one ``expect`` step on one node."""
+    """The result of one ``expect`` or ``run`` step on one node."""
 
     step: int
     """The step's index in the plan."""

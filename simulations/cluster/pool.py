@@ -194,6 +194,9 @@ class Pool:
                 "GOSSIP_FOLDER": str(own.folder),
                 "GOSSIP_PEERS": ",".join(peers),
             }
+        for planned in self._plan.programs:
+            if planned.name == program:
+                variables |= planned.env
         return variables
 
     async def begin(self) -> None:

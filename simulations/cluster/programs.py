@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from simulations.campaign.plan import PlanError
+from simulations.campaign.plan_steps import step_place
 from simulations.cluster.outcomes import ProgramRun
 
 if TYPE_CHECKING:
@@ -32,11 +33,17 @@ def search_path() -> str:
 
 def check_executables(plan: Plan) -> None:
     """Raise PlanError for the first command whose executable is missing."""
-    commands = {f"programs[{i}]": program.command for i, program in enumerate(plan.programs)}
-    commands |= {f"steps[{i}]": step.command for i, step in enumerate(plan.steps) if step.command}
+    commands = [(f"programs[{i}]", one.command, one.name) for i, one in enumerate(plan.programs)]
+    commands += [
+        (step_place(i, step.label), step.command, step.program)
+        for i, step in enumerate(plan.steps)
+        if step.command
+    ]
     folder = plan.folder.absolute()
-    path = os.pathsep.join(str(folder / entry) for entry in search_path().split(os.pathsep))
-    for where, (name, *_) in commands.items():
+    paths = {one.name: one.env["PATH"] for one in plan.programs if "PATH" in one.env}
+    for where, (name, *_), program in commands:
+        entries = paths.get(program, search_path()).split(os.pathsep)
+        path = os.pathsep.join(str(folder / entry) for entry in entries)
         file = folder / name
         if shutil.which(file if "/" in name else name, path=path):
             continue

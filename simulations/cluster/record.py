@@ -96,6 +96,8 @@ class Record:
         """Members that are not nodes of the plan, such as programs that embed the library."""
         self.logs: dict[tuple[str, str], Path] = {}
         """Log files by node and program. The agent's program is the empty string."""
+        self.stopped = False
+        """The run was stopped at its first failure, so the nodes had no time to settle."""
         self.epoch = 0.0
         """The Unix time of second 0, for finding lines in the logs."""
 
@@ -333,6 +335,7 @@ class Record:
             "origin": self.origin,
             "figures": figures([self]),
             "settled": self.settled(),
+            "stopped": self.stopped,
             "deeds": [
                 {
                     "at": deed.at,

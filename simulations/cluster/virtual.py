@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from gossip.errors import LimitError
 from gossip.events import EventsMissed, UserEvent
 from simulations.campaign.faults import Faults
+from simulations.cluster.cases import has_failed
 from simulations.cluster.experiment import JOIN_WITHIN, SETTLE_WITHIN
 from simulations.cluster.record import Record
 from simulations.cluster.virtual_claims import VirtualClaims
@@ -33,11 +34,13 @@ def run_virtual(
     *,
     one_way: float | None = None,
     on_progress: Callable[[str], None] = lambda _step: None,
+    fail_fast: bool = False,
 ) -> Record:
     """Run a plan in virtual time.
 
     `one_way` is the latency between processes in seconds, excluding the plan's delays. None uses
     the simulator's LAN default. `on_progress` receives a message every virtual second.
+    `fail_fast` stops the run within a virtual second of its first failure.
 
     Raises:
         PlanError: the plan has commands.
@@ -55,10 +58,18 @@ def run_virtual(
     world.begin()
     faults.book_steps()
     end = world.now + plan.seconds
-    while world.now < end:
+
+    def must_stop() -> bool:
+        return fail_fast and has_failed(world.record)
+
+    while world.now < end and not must_stop():
         on_progress(f"measuring second {world.second:.0f} of {plan.seconds:.0f}")
         world.run_to(min(world.now + 1.0, end))
-    world.run_until(world.claims.decided, inf)
+    world.run_until(lambda: world.claims.decided() or must_stop(), inf)
+    if must_stop():
+        world.record.stopped, world.record.length = True, world.second
+        world.record.end_faults(world.second)
+        return world.record
     faults.heal()
     world.record.end_faults(plan.seconds)
     try:

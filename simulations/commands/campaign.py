@@ -91,8 +91,13 @@ def on_all_cores(
     seeds: Sequence[int],
     jobs: int | None,
     failure: Callable[[Outcome], str],
+    *,
+    fail_fast: bool = False,
 ) -> list[Outcome]:
-    """Run seeds in parallel and return the results in order. Report each `failure` immediately."""
+    """Run seeds in parallel and return the results in order. Report each `failure` immediately.
+
+    With `fail_fast`, only the results up to the first failure are returned.
+    """
     jobs = jobs or os.cpu_count() or 1
     progress = Progress(len(seeds), "seeds")
     results: dict[int, Outcome] = {}
@@ -103,7 +108,9 @@ def on_all_cores(
             failed += 1
             sys.stderr.write(f"\nseed {seed} fails: {why}\n")
         progress.advance(len(results), failed)
-    return [results[seed] for seed in seeds]
+        if failed and fail_fast:
+            break
+    return [results[seed] for seed in seeds if seed in results]
 
 
 def _failure(result: Result) -> str:

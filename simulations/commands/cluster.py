@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import random
 import re
 import shlex
 import sys
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from simulations.campaign.plan import Plan, PlanError
+from simulations.campaign.plan import NoEffectError, Plan, PlanError
+from simulations.campaign.plan_effects import check_effects
 from simulations.cluster.cases import cases_of, pool_case
 from simulations.cluster.compare import compare_with_virtual
 from simulations.cluster.experiment import Interrupted, run_processes
@@ -40,7 +43,7 @@ if TYPE_CHECKING:
     from simulations.commands.terminal import Subparsers
     from simulations.reports.document import Document
 
-__all__ = ["add_to", "guarded", "junit_option", "run_on_processes", "save_junit"]
+__all__ = ["add_to", "guarded", "junit_option", "plan_arguments", "run_on_processes", "save_junit"]
 
 
 def add_to(commands: Subparsers) -> None:
@@ -50,22 +53,21 @@ def add_to(commands: Subparsers) -> None:
         "Run a plan on real agents, measured through their HTTP API, and end everything that was started.",
         f"""examples:
   python -m simulations cluster                              kill-and-pause on ten agents: a good minute
-  python -m simulations cluster --plan partition-and-heal    faults of the network: root or user namespaces
-  python -m simulations cluster --plan faults.toml --nodes 20 --out reports/mine
+  python -m simulations cluster partition-and-heal           faults of the network: root or user namespaces
+  python -m simulations cluster faults.toml --nodes 20 --out reports/mine
+  python -m simulations cluster faults.toml --seed 7         random:N selects as in that earlier run
 
 It takes as long as the plan says, and some seconds for the agents to start and to agree in the end.
 
 {PLAN_FORMAT}
-exit status: 1 when an expectation is unmet, a program ends by itself with an error, a step did not work,
-a view is wrong in the end or an event is missing.
+exit status: 1 when an expectation is unmet, a program ends by itself with an error, a step did not work
+or has no effect, a view is wrong in the end or an event is missing.
 """,
         parents=[json_option(), junit_option()],
     )  # fmt: skip
-    command.add_argument(
-        "--plan",
-        default="kill-and-pause",
-        help="a .toml or .json file, or one of simulations/plans by its name (kill-and-pause)",
-    )
+    plan_arguments(command, "kill-and-pause")
+    command.add_argument("--seed", type=int, help="decides what random:N selects (a random one)")
+    command.add_argument("--fail-fast", action="store_true", help="stop at the first failure")
     _add_common(command, "reports/cluster")
     command.set_defaults(do=cluster)
 
@@ -80,12 +82,21 @@ exit status: 1 when medians are too far apart, an expectation is unmet or a step
 """,
         parents=[json_option()],
     )  # fmt: skip
-    command.add_argument(
-        "plan", nargs="?", default="events-and-kills", help="as for cluster (events-and-kills)"
-    )
+    plan_arguments(command, "events-and-kills")
     command.add_argument("--seeds", type=positive, default=20, help="runs in virtual time (20)")
     _add_common(command, "reports/compare")
-    command.set_defaults(do=compare)
+    command.set_defaults(do=compare, seed=1)
+
+
+def plan_arguments(command: argparse.ArgumentParser, default: str | None = None) -> None:
+    """Let a command take its plan as an argument or as ``--plan``, for `guarded`."""
+    either = command.add_mutually_exclusive_group(required=default is None)
+    about = "a .toml or .json file, or one of simulations/plans by its name"
+    either.add_argument(
+        "plan_argument", nargs="?", metavar="PLAN", help=about + f" ({default})" * bool(default)
+    )
+    either.add_argument("--plan", help="the same as the argument PLAN")
+    command.set_defaults(default_plan=default)
 
 
 def _add_common(command: argparse.ArgumentParser, folder: str) -> None:
@@ -116,6 +127,8 @@ def save_junit(
 
 def cluster(options: argparse.Namespace) -> int:
     """Run a plan on processes. Return 0 if every check passed."""
+    if options.seed is None:
+        options.seed = random.SystemRandom().randrange(1, 1_000_000)
     return guarded(options, _cluster)
 
 
@@ -129,6 +142,9 @@ def guarded(options: argparse.Namespace, run: Callable[[argparse.Namespace, Plan
 
     The report folder and the JUnit file are checked before the run.
     """
+    if options.plan is None:
+        given = options.plan_argument
+        options.plan = options.default_plan if given is None else given
     try:
         # This also replaces an earlier result, which would mislead if this process were killed.
         save_junit(options, options.plan, [_unfinished("the run did not finish")])
@@ -139,6 +155,7 @@ def guarded(options: argparse.Namespace, run: Callable[[argparse.Namespace, Plan
         plan = Plan.find(options.plan)
         if options.nodes:
             plan = plan.with_nodes(options.nodes)
+        sys.stderr.writelines(f"warning: {printable(line)}\n" for line in check_effects(plan))
         return run(options, plan) if options.out is None or writable(options.out) else 2
     except (PlanError, OSError, RuntimeError, NotReachedError) as error:
         refused = isinstance(error, PlanError)
@@ -146,7 +163,7 @@ def guarded(options: argparse.Namespace, run: Callable[[argparse.Namespace, Plan
         sys.stderr.writelines(f"{printable(line)}\n" for line in message.splitlines())
         with contextlib.suppress(OSError):  # writing it may be what failed
             save_junit(options, options.plan, [_unfinished(message)])
-        return 2 if refused else 1
+        return 2 if refused and not isinstance(error, NoEffectError) else 1
     except KeyboardInterrupt as interrupt:
         sys.stderr.write("\nInterrupted; every process has ended.\n")
         if isinstance(interrupt, Interrupted) and interrupt.record is not None:
@@ -167,7 +184,7 @@ def _save_stopped(options: argparse.Namespace, plan: Plan, record: Record) -> No
     cases = [*cases_of(plan, record), stop]
     save_junit(options, plan.name, cases, record.length)
     sys.stderr.writelines(f"{line}\n" for line in case_lines(cases))
-    document = record_document(plan, record, _again("cluster --plan", options.plan, plan), cases)
+    document = _document(options, plan, record, cases)
     rest = f"the plan after second {record.length:.0f} of {plan.seconds:g}"
     path = document.without([rest]).save(options.out)
     sys.stderr.write(f"{path} has what happened until then.\n")
@@ -188,15 +205,31 @@ def _cluster(options: argparse.Namespace, plan: Plan) -> int:
 def run_on_processes(options: argparse.Namespace, plan: Plan) -> tuple[bool, Document, list[str]]:
     """Run a plan with a live table. Return a success flag, the report and the summary lines."""
     _discard_earlier_run(options.out)
-    record = run_processes(plan, live_table(plan, progress_of(options)), logs=options.out)
-    record.end_faults(plan.seconds)
+    table = live_table(plan, progress_of(options), options.seed)
+    record = run_processes(
+        plan, table, logs=options.out, seed=options.seed, fail_fast=options.fail_fast
+    )
+    record.end_faults(min(plan.seconds, record.length))
     cases = [*cases_of(plan, record), pool_case(record)]
     save_junit(options, plan.name, cases, record.length)
     good = not any(case.failed for case in cases)
     if options.json and not good:
         sys.stderr.writelines(f"{line}\n" for line in case_lines(cases))
-    document = record_document(plan, record, _again("cluster --plan", options.plan, plan), cases)
-    return good, document, [*record_lines(record, plan), *case_lines(cases)]
+    lines = [*record_lines(record, plan), *case_lines(cases)]
+    if not good:
+        lines.append(f"again: {printable(_cluster_again(options, plan))}")
+    return good, _document(options, plan, record, cases), lines
+
+
+def _document(
+    options: argparse.Namespace, plan: Plan, record: Record, cases: Sequence[Case]
+) -> Document:
+    document = record_document(plan, record, _cluster_again(options, plan), cases)
+    return replace(document, data={**document.data, "seed": options.seed})
+
+
+def _cluster_again(options: argparse.Namespace, plan: Plan) -> str:
+    return f"{_again('cluster --plan', options.plan, plan)} --seed {options.seed}"
 
 
 def _discard_earlier_run(folder: Path) -> None:

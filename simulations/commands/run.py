@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from simulations.campaign.campaign import run_plan
+from simulations.campaign.campaign import Result, run_plan
 from simulations.campaign.faults import refuse_commands
 from simulations.cluster.cases import cases_of
 from simulations.cluster.live import case_lines, record_lines
@@ -17,7 +17,7 @@ from simulations.cluster.record import Record
 from simulations.cluster.report import record_document
 from simulations.cluster.virtual import run_virtual
 from simulations.commands.campaign import on_all_cores, results_json, say_failure
-from simulations.commands.cluster import guarded, junit_option, save_junit
+from simulations.commands.cluster import guarded, junit_option, plan_arguments, save_junit
 from simulations.commands.terminal import (
     PLAN_FORMAT,
     Steps,
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Callable
 
-    from simulations.campaign.campaign import Result
     from simulations.campaign.plan import Plan
     from simulations.commands.terminal import Subparsers
 
@@ -56,15 +55,14 @@ def add_to(commands: Subparsers) -> None:
 A plan with programs or commands needs real processes: use cluster.
 
 {PLAN_FORMAT}
-exit status: 1 when an expectation is unmet or an invariant broke.
+exit status: 1 when an expectation is unmet, a step has no effect or an invariant broke.
 """,
         parents=[json_option(), jobs_option(), junit_option()],
     )  # fmt: skip
-    command.add_argument(
-        "plan", help="a .toml or .json file, or one of simulations/plans by its name"
-    )
+    plan_arguments(command)
     command.add_argument("--seed", type=int, default=1, help="the first seed (1)")
     command.add_argument("--seeds", type=positive, default=1, help="number of seeds (1)")
+    command.add_argument("--fail-fast", action="store_true", help="stop at the first failure")
     command.add_argument("--out", type=Path, metavar="DIR", help="write a report to this folder")
     command.set_defaults(do=lambda options: guarded(options, _run), nodes=None)
 
@@ -89,12 +87,16 @@ class _Seed:
 
 
 def _run_seed(
-    path: str, plan: Plan, seed: int, on_progress: Callable[[str], None] = lambda _step: None
+    path: str,
+    plan: Plan,
+    seed: int,
+    on_progress: Callable[[str], None] = lambda _step: None,
+    *,
+    fail_fast: bool = False,
 ) -> _Seed:
     again = f"gossip simulate run {shlex.quote(path)} --seed {seed}"
-    result = run_plan(plan, seed, replay=again, on_progress=on_progress)
     try:
-        record = run_virtual(plan, seed, on_progress=on_progress)
+        record = run_virtual(plan, seed, on_progress=on_progress, fail_fast=fail_fast)
         cases = cases_of(plan, record)
     except Exception as error:  # noqa: BLE001 - a bug in the core must not hide its violation's trace
         record = Record("simulator")
@@ -104,6 +106,12 @@ def _run_seed(
             for case in cases_of(plan, record)
         ]
     invariants = Case("invariants", "the protocol's invariants hold")
+    if record.stopped:
+        result = Result(seed, plan.nodes, plan.seconds / 60, "plan", replay=again)
+        why = "the run stopped at its first failure"
+        invariants = replace(invariants, result="skipped", message=why)
+    else:
+        result = run_plan(plan, seed, replay=again, on_progress=on_progress)
     if result.violations:
         first, *rest = result.violations[0].splitlines()
         trace = Excerpt("Trace", [printable(line) for line in (*rest, *result.trace)])
@@ -116,19 +124,21 @@ def _run(options: argparse.Namespace, plan: Plan) -> int:
     if plan.servers:
         sys.stderr.write("servers is ignored: in virtual time there is no catalog or KV store\n")
     numbers = range(options.seed, options.seed + options.seeds)
-    work = partial(_run_seed, options.plan, plan)
+    work = partial(_run_seed, options.plan, plan, fail_fast=options.fail_fast)
     if len(numbers) == 1:
         seeds = [work(numbers[0], on_progress=Steps().on_progress)]
         cases = seeds[0].cases
     else:
-        seeds = on_all_cores(work, numbers, options.jobs, lambda seed: seed.failure)
+        seeds = on_all_cores(
+            work, numbers, options.jobs, lambda seed: seed.failure, fail_fast=options.fail_fast
+        )
         cases = [
             replace(
                 case,
-                name=f"seed {number}: {case.name}",
-                message=f"seed {number}: {case.message}",
+                name=f"seed {seed.result.seed}: {case.name}",
+                message=f"seed {seed.result.seed}: {case.message}",
             )
-            for number, seed in zip(numbers, seeds, strict=True)
+            for seed in seeds
             for case in seed.cases
         ]
     save_junit(options, plan.name, cases)
@@ -163,9 +173,9 @@ def _say(plan: Plan, seeds: list[_Seed], shown: _Seed, cases: list[Case]) -> Non
     broken = [seed.result for seed in seeds if seed.result.violations]
     for result in broken:
         say_failure(result)
-    if not broken:
+    if not broken and not shown.record.stopped:
         say("No invariant of the protocol broke.")
-    if len(seeds) == 1:
+    if len(seeds) == 1 and not shown.record.stopped:
         say(f"trace {shown.result.digest}")
     for line in case_lines(cases):
         say(line)

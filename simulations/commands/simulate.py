@@ -69,7 +69,7 @@ exit status: 1 when a goal was missed, or processes did not agree in the end.
     command.add_argument(
         "--out", type=Path, default=FOLDER, metavar="DIR", help=f"the report's folder ({FOLDER})"
     )
-    command.set_defaults(do=simulate, size=Size.QUICK)
+    command.set_defaults(do=simulate, size=Size.QUICK, fail_fast=False)
 
 
 def simulate(options: argparse.Namespace) -> int:

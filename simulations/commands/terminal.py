@@ -31,15 +31,17 @@ def _fields(needed: Sequence[str], others: Sequence[str]) -> str:
 PLAN_FORMAT = """a plan is a TOML file, or the same as JSON:
   name = "some die"
   nodes = 5                  # node-000 to node-004, joined before the first step
-  seconds = 60
+  seconds = 60               # any time may be a duration: "250ms", "10s", "1m30s"
   [[steps]]
   at = 10
+  label = "two crash"        # optional: the step's name in reports
   do = "kill"
   nodes = "random:2"         # or ["node-000", "node-001"], all, first:N, last:N;
                              # dead:N selects stopped nodes
 
 actions, with their required and [optional] fields
-(slow, jump, poison, seed_name and reuse_address: in virtual time only):
+(slow, jump, deliver, poison, seed_name and reuse_address: in virtual time only;
+run, and expect with a command: on processes only):
 """ + "".join(
     f"  {action:12} {_fields(*known)}".rstrip() + "\n" for action, known in ACTIONS.items()
 )

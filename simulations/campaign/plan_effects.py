@@ -1,0 +1,140 @@
+"""Find the steps of a plan that are certain to have no effect, without running it.
+
+The steps are followed in order, with what is known of each node: it runs, it is stopped, or either
+may be true, as after ``kill random:1``. Whatever depends on chance or timing is left to the run.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from math import inf
+from typing import TYPE_CHECKING, Final
+
+from simulations.campaign.plan_steps import NoEffectError, names_in
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from simulations.campaign.plan import Plan, Step
+
+__all__ = ["check_effects"]
+
+_ALSO_STOPPED: Final = frozenset(
+    {"restart", "reuse_address", "disk_full", "disk_damage", "cut", "partition", "expect", "run"}
+)
+"""Actions that also affect a stopped node in ``nodes``."""
+
+
+def check_effects(plan: Plan) -> list[str]:
+    """Return a warning for each step that asks for more nodes than there can be.
+
+    Raises:
+        NoEffectError: with one line for each step that is certain to have no effect.
+    """
+    if plan.allow_no_effect:
+        return []
+    nodes = _Nodes(plan)
+    errors, warnings = [], []
+    for number, step in sorted(enumerate(plan.steps), key=lambda item: item[1].at):
+        name = f"{step.display_name(number)} ({step.do} at {step.at:g} s)"
+        if why := nodes.objection(step):
+            errors.append(f"{name} would have no effect: {why}")
+        else:
+            warnings += [f"{name}: {shortage}" for shortage in nodes.shortages(step)]
+            nodes.apply(step)
+    if errors:
+        raise NoEffectError("\n".join(errors))
+    return warnings
+
+
+@dataclass(frozen=True, slots=True)
+class _Selection:
+    certain: set[str]
+    possible: set[str]
+    """Includes `certain`."""
+
+
+class _Nodes:
+    """What is known of a plan's nodes before a step."""
+
+    def __init__(self, plan: Plan) -> None:
+        self._plan = plan
+        self._places = {program.name: set(plan.nodes_of(program)) for program in plan.programs}
+        self._runs: dict[str, bool | None] = dict.fromkeys(plan.names, True)
+        """By name, in the order of the first start. None if it may be running or stopped."""
+
+    def objection(self, step: Step) -> str:
+        """Say why a step is certain to have no effect. Empty if it may have one."""
+        for key, selector, found in self._selections(step):
+            if not found.possible:
+                reason = "no node is stopped" if selector.startswith("dead") else "none is running"
+                reason = "it has not joined yet" if names_in(selector) else reason
+                return f"{key} = {selector!r} selects no node, because {reason}"
+            needs_running = key == "nodes" and (step.do not in _ALSO_STOPPED or _on_program(step))
+            if needs_running and not self._may_run(found.possible):
+                return f"{key} = {selector!r} selects no running node"
+        if step.do == "partition" and self._is_one_sided(step):
+            return f"nodes = {step.nodes!r} leaves all running nodes on one side"
+        return ""
+
+    def shortages(self, step: Step) -> Iterator[str]:
+        """Describe the selectors whose count cannot be reached."""
+        for key, selector, found in self._selections(step):
+            if int(selector.partition(":")[2] or 0) > len(found.possible):
+                yield f"{key} = {selector!r} selects at most {len(found.possible)}"
+
+    def apply(self, step: Step) -> None:
+        """Note which nodes a step starts or stops."""
+        if step.do == "join":
+            self._runs |= dict.fromkeys(step.names(), True)
+        elif step.do in {"kill", "restart", "leave", "reuse_address"} and not step.program:
+            found, runs = self._select(step.nodes), step.do == "restart"
+            at_once = step.do in {"kill", "restart"}  # a leaving node runs on for a while
+            for name in found.possible:
+                if self._runs[name] != runs:
+                    self._runs[name] = runs if at_once and name in found.certain else None
+
+    def _selections(self, step: Step) -> Iterator[tuple[str, str, _Selection]]:
+        """Yield the field, the selector and the result of each selection that a step depends on."""
+        keys = ["nodes", "alive", "failed", "left", *["to"] * (step.do in {"cut", "force_leave"})]
+        for key in () if step.do in {"join", "seed_name"} else keys:
+            if selector := getattr(step, key):
+                yield key, selector, self._select(selector, step.program)
+
+    def _select(self, selector: str, program: str = "") -> _Selection:
+        """Resolve a selector as `simulations.campaign.plan_steps.select` will."""
+        known = [name for name in self._runs if not program or name in self._places[program]]
+        if names := set(names_in(selector)):
+            return _Selection(names.intersection(known), names.intersection(known))
+        kind, _, count = selector.partition(":")
+        wanted = kind != "dead"
+        possible = [name for name in known if self._runs[name] in {wanted, None}]
+        certain = {name for name in possible if self._runs[name] is not None}
+        number = int(count or 1)
+        if kind == "all" or number >= len(possible):
+            return _Selection(certain, set(possible))
+        if kind in {"first", "last"} and len(certain) == len(possible):
+            chosen = set(possible[:number] if kind == "first" else possible[-number:])
+            return _Selection(chosen, chosen)
+        return _Selection(set(), set(possible))
+
+    def _may_run(self, names: set[str]) -> set[str]:
+        return {name for name in names if self._runs[name] is not False}
+
+    def _is_one_sided(self, step: Step) -> bool:
+        """Whether a partition separates no running nodes, also none that start while it lasts."""
+        inside, everybody = self._select(step.nodes), set(self._runs)
+        end = step.at + (step.seconds or inf)
+        during = [other for other in self._plan.steps if step.at <= other.at <= end]
+        if any(other.do == "join" for other in during):
+            return False
+        restarts = any(other.do == "restart" and not other.program for other in during)
+        running = everybody if restarts else self._may_run(everybody)
+        if running <= inside.certain or (step.nodes == "all" and not restarts):
+            return True
+        return not step.to and not running & inside.possible
+
+
+def _on_program(step: Step) -> bool:
+    """Whether a step is a fault of one program."""
+    return bool(step.program) and not step.has_verdicts

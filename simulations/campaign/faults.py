@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError, GossipError, LimitError
 from gossip.wire.keyring import Keyring
 from gossip.wire.messages import Dead, Ping
+from simulations.campaign.active import CUTS, ActiveFaults, Fault, shortfall
 from simulations.campaign.plan import PlanError, select
 from simulations.campaign.poison import Poisoner
 from simulations.campaign.seeds import SeedName, is_newcomer
 from simulations.campaign.strangers import reuse_address
 from simulations.world.disk import Disk
-from simulations.world.network import Weather
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
     from random import Random
 
     from gossip.swim.members import NodeInfo
+    from gossip.wire.address import Address
     from simulations.campaign.plan import Plan, Step
     from simulations.world.host import Host
     from simulations.world.world import World
@@ -54,8 +57,12 @@ class Faults:
         self._with_handlers = set(plan.names[::2])
         self._key = FIRST_KEY
         self._keys = 0
-        self._cuts = 0
-        self._heals = 0
+        self._active = ActiveFaults()
+        self._calm = replace(world.network.weather)
+        self._seed_addresses: dict[int, list[Address]] = {}
+        self._poisoners: list[Poisoner] = []
+        self._number = 0
+        """The index of the step that is being carried out."""
         self._steps: dict[str, Callable[[Step], None]] = {
             name.removeprefix("_do_"): getattr(self, name)
             for name in dir(self)
@@ -70,10 +77,12 @@ class Faults:
             name, pool=self.pool, keyring=self._keyring(), disk=Disk(),
             plain=name in self._plain, **self.plan.settings,
         )  # fmt: skip
-        self._start_handlers(host)
+        self._started(host)
         return host
 
-    def _start_handlers(self, host: Host) -> None:
+    def _started(self, host: Host) -> None:
+        self._apply_to(host)
+        self._active.look([host.name])
         if host.name in self._with_handlers:
             self.world.run_handlers(host)
 
@@ -94,17 +103,21 @@ class Faults:
             if step.do == "expect":
                 self.world.at(self.world.now + step.at, self.expect, number, step)
             else:
-                self.world.at(self.world.now + step.at, self.do, step)
+                self.world.at(self.world.now + step.at, self.do, step, number)
 
     def expect(self, number: int, step: Step) -> None:
         """Let subclasses check the expectation with this index. It never changes the history."""
+
+    def failed(self, number: int, why: str) -> None:
+        """Let subclasses report a step that did less than it says. Campaigns draw such steps."""
 
     def stay_joined(self, host: Host) -> None:
         """Have a node join through the pool's seed name, and stay joined while it runs."""
         self.seed_name.retry_join(host)
 
-    def do(self, step: Step) -> None:
-        """Carry out one step now."""
+    def do(self, step: Step, number: int = 0) -> None:
+        """Carry out one step now. `number` is its index in the plan."""
+        self._number = number
         self.world.covered[f"did_{step.do}"] += 1
         self.world.note("plan", step.nodes, step.to, text=step.do)
         self._steps[step.do](step)
@@ -112,46 +125,74 @@ class Faults:
     def heal(self) -> None:
         """End all network and machine faults. Killed nodes are not restarted."""
         world = self.world
-        self._heals += 1
-        self.seed_name.change(None)
+        self._end()
+        for poisoner in self._poisoners:
+            poisoner.stop()
         world.network.mend()
-        world.network.weather = Weather()
         for host in world.hosts.values():
-            if host.disk is not None:
-                host.disk.full = False
-            host.loss_in = host.loss_out = host.delay = host.slowness = 0.0
             world.resume(host)
 
     def _running(self) -> list[Host]:
         return [host for host in self.world.running() if host.pool == self.pool]
 
-    def _chosen(self, selector: str) -> list[Host]:
-        hosts = [host for host in self.world.hosts.values() if host.pool == self.pool]
-        running = [host.name for host in hosts if host.running]
-        dead = [host.name for host in hosts if not host.running]
-        return [self.world.hosts[name] for name in select(selector, running, dead, self._rng)]
+    def _chosen(self, selector: str, *, only_running: bool = False) -> list[Host]:
+        hosts = {name: host for name, host in self.world.hosts.items() if host.pool == self.pool}
+        running = [name for name, host in hosts.items() if host.running]
+        dead = [name for name, host in hosts.items() if not host.running]
+        names = select(selector, running, dead, self._rng)
+        stopped = [name for name in names if only_running and not hosts[name].running]
+        if why := shortfall(selector, names, stopped):
+            self.failed(self._number, why)
+        return [hosts[name] for name in names if name not in stopped]
 
     def _chosen_running(self, selector: str) -> list[Host]:
-        return [host for host in self._chosen(selector) if host.running]
+        return self._chosen(selector, only_running=True)
 
     def _keyring(self) -> Keyring | None:
         return Keyring([self._key]) if self.plan.encrypted else None
 
-    def _later(self, seconds: float, action: Callable[..., object], *args: object) -> None:
-        """Schedule the end of a fault. A `heal` in the meantime cancels it."""
-        heals = self._heals
+    # Lasting faults
 
-        def end() -> None:
-            if self._heals == heals:
-                action(*args)
+    def _begin(self, step: Step, hosts: Iterable[Host] = (), to: Iterable[Host] = ()) -> None:
+        """Put a fault in force until its time is up, or until `heal`."""
+        nodes, others = (frozenset(host.name for host in side) for side in (hosts, to))
+        fault = Fault(step, self._number, nodes, others)
+        fault.look(host.name for host in self._running())
+        self._active.add(fault)
+        self._apply()
+        if step.seconds:
+            self.world.at(self.world.now + step.seconds, self._end, fault)
 
-        if seconds:
-            self.world.at(self.world.now + seconds, end)
+    def _end(self, fault: Fault | None = None) -> None:
+        for ended in self._active.end(fault):
+            if ended.problem:
+                self.failed(ended.number, ended.problem)
+        self._apply()
+
+    def _apply(self) -> None:
+        """Derive the state of the world from the active faults."""
+        network = self.world.network
+        network.weather = self._active.weather(self._calm)
+        for udp_only in (False, True):
+            key = f"{self.pool}/{udp_only}"
+            network.mend(key)
+            if cuts := [f for f in self._active.of(*CUTS) if f.step.udp_only is udp_only]:
+                network.cut(key, partial(_is_cut, cuts), udp_only=udp_only)
+        wrong = self._active.of("seed_name")
+        self.seed_name.change(self._seed_addresses[wrong[-1].number] if wrong else None)
+        for host in self.world.hosts.values():
+            self._apply_to(host)
+
+    def _apply_to(self, host: Host) -> None:
+        host.loss_in = self._active.loss_to(host.name)
+        host.slowness = self._active.slowness(host.name)
+        if host.disk is not None:
+            host.disk.full = self._active.disk_is_full(host.name)
 
     # Processes
 
     def _do_join(self, step: Step) -> None:
-        known = {host.name for host in self._chosen("all")}
+        known = {host.name for host in self._running()}
         for name in step.names():
             if name not in known:
                 self.stay_joined(self.start_node(name))
@@ -179,7 +220,7 @@ class Faults:
                 host, ip=ip, with_memory=step.with_memory, keyring=self._keyring(),
                 plain=host.plain, **self.plan.settings,
             )  # fmt: skip
-            self._start_handlers(new)
+            self._started(new)
             remembered = step.with_memory and any(new.resumed or ())
             self.world.covered["restarts_with_memory" if remembered else "restarts_without"] += 1
             self.stay_joined(new)
@@ -194,19 +235,14 @@ class Faults:
             self.world.pause(host, step.seconds)
 
     def _do_slow(self, step: Step) -> None:
-        for host in self._chosen_running(step.nodes):
-            host.slowness = step.delay
-            self._later(step.seconds, setattr, host, "slowness", 0.0)
+        self._begin(step, self._chosen_running(step.nodes))
 
     def _do_jump(self, step: Step) -> None:
         for host in self._chosen_running(step.nodes):
             self.world.jump(host, step.seconds)
 
     def _do_disk_full(self, step: Step) -> None:
-        for host in self._chosen(step.nodes):
-            if (disk := host.disk) is not None:
-                disk.full = True
-                self._later(step.seconds, setattr, disk, "full", False)  # noqa: FBT003
+        self._begin(step, self._chosen(step.nodes))
 
     def _do_disk_damage(self, step: Step) -> None:
         for host in self._chosen(step.nodes):
@@ -225,7 +261,8 @@ class Faults:
             for _ in range(step.count):
                 try:
                     self.world.fire(host, step.name, step.payload.encode())
-                except LimitError:
+                except LimitError as error:
+                    self.failed(self._number, f"{host.name}: {error}")
                     self.world.covered["events_refused"] += 1
 
     def _do_deliver(self, step: Step) -> None:
@@ -236,71 +273,37 @@ class Faults:
                     world.deliver(
                         host, step.name, payload, step.within, handled=step.handled, large=True
                     )
-                except GossipError:
+                except GossipError as error:
+                    self.failed(self._number, f"{host.name}: {error}")
                     world.covered["events_refused"] += 1
 
     def _do_tags(self, step: Step) -> None:
         for host in self._chosen_running(step.nodes):
             try:
                 self.world.set_tags(host, step.tags)
-            except ConfigError:
+            except ConfigError as error:
+                self.failed(self._number, f"{host.name}: {error}")
                 self.world.covered["tags_refused"] += 1
 
     # The network
 
     def _do_loss(self, step: Step) -> None:
-        if not step.nodes:
-            self._weather("loss", step.rate, step.seconds)
-            return
-        for host in self._chosen_running(step.nodes):
-            host.loss_in = step.rate
-            self._later(step.seconds, setattr, host, "loss_in", 0.0)
-
-    def _do_duplicate(self, step: Step) -> None:
-        self._weather("duplicate", step.rate, step.seconds)
-
-    def _do_reorder(self, step: Step) -> None:
-        self.world.network.weather.reorder_delay = step.delay or 0.05
-        self._weather("reorder", step.rate, step.seconds)
-
-    def _do_delay(self, step: Step) -> None:
-        self._weather("latency", step.delay, step.seconds)
-        self._weather("jitter", step.jitter, step.seconds)
-
-    def _weather(self, what: str, value: float, seconds: float) -> None:
-        weather = self.world.network.weather
-        setattr(weather, what, value)
-        self._later(seconds, setattr, weather, what, getattr(Weather(), what))
+        self._begin(step, self._chosen_running(step.nodes) if step.nodes else ())
 
     def _do_cut(self, step: Step) -> None:
-        sources = frozenset(host.name for host in self._chosen(step.nodes))
-        targets = frozenset(host.name for host in self._chosen(step.to))
-        key = self._next_cut()
-        self.world.network.cut(
-            key, lambda a, b: a.name in sources and b.name in targets, udp_only=step.udp_only
-        )
-        self._later(step.seconds, self.world.network.mend, key)
+        self._begin(step, self._chosen(step.nodes), self._chosen(step.to) if step.to else ())
 
-    def _do_partition(self, step: Step) -> None:
-        groups = [{host.name for host in self._chosen(step.nodes)}]
-        if step.to:
-            groups.append({host.name for host in self._chosen(step.to)} - groups[0])
-        key = self._next_cut()
-        self.world.network.partition(key, groups)
-        self._later(step.seconds, self.world.network.mend, key)
+    _do_partition = _do_cut
+    _do_duplicate = _do_reorder = _do_delay = _do_loss
 
     def _do_seed_name(self, step: Step) -> None:
         chosen = [host.address for host in self._chosen(step.nodes)] if step.nodes else []
         dead = [(f"198.18.{n // 250 % 250}.{n % 250 + 1}", 7946) for n in range(step.count)]
-        self.seed_name.change([*chosen, *dead])
-        self._later(step.seconds, self.seed_name.change, None)
+        self._seed_addresses[self._number] = [*chosen, *dead]
+        self._begin(step)
 
     def _do_heal(self, _step: Step) -> None:
         self.heal()
-
-    def _next_cut(self) -> str:
-        self._cuts += 1
-        return f"{self.pool}/{self._cuts}"
 
     # Keys and attacks
 
@@ -356,7 +359,12 @@ class Faults:
         for host in self._chosen_running(step.nodes):
             rate = POISON_PER_SECOND * (step.rate or 1.0)
             until = self.world.now + (step.seconds or self.plan.seconds)
-            Poisoner(self.world, host, self._rng, rate, until).start()
+            self._poisoners.append(Poisoner(self.world, host, self._rng, rate, until))
+            self._poisoners[-1].start()
+
+
+def _is_cut(faults: Iterable[Fault], source: Host, target: Host) -> bool:
+    return any(fault.separates(source.name, target.name) for fault in faults)
 
 
 def stranger_packet(victim: str, reader: str, rng: Random) -> bytes:

@@ -39,6 +39,10 @@ class Poisoner:
         self._host.poisoned = True
         self._send()
 
+    def stop(self) -> None:
+        """Send no more."""
+        self._until = self._world.now
+
     def _send(self) -> None:
         world, rng, host = self._world, self._rng, self._host
         if world.now >= self._until or not host.running:

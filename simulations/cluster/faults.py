@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import contextlib
 import json
 import random
 import signal
@@ -17,17 +16,17 @@ import socket
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
+from simulations.campaign.active import Fault, shortfall
 from simulations.campaign.faults import stranger_packet
 from simulations.campaign.plan import PlanError
-from simulations.cluster.network import among
-from simulations.cluster.nftables import Rule
+from simulations.cluster.network import BY_RULES, BY_THE_RELAY
 from simulations.cluster.pool import check_settings
 from simulations.cluster.programs import check_executables
 from simulations.cluster.servers import check_servers
 from simulations.world.disk import damaged
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
 
     from simulations.campaign.plan import Plan, Step
     from simulations.cluster.network import Network
@@ -47,9 +46,7 @@ _IMPOSSIBLE: Final = {
     "reuse_address": "it needs a second pool",
     "poison": "a real agent cannot be made to send false messages",
 }
-_ON_THE_NETWORK = frozenset({"loss", "duplicate", "reorder", "delay", "cut", "partition"})
-_BY_THE_RELAY = frozenset({"duplicate", "reorder", "delay"})
-_REORDER_DELAY = 0.05
+_ON_THE_NETWORK = (*BY_RULES, *BY_THE_RELAY)
 
 
 def check(plan: Plan) -> None:
@@ -80,7 +77,7 @@ def needs_machines(plan: Plan) -> str:
 def needs_relay(plan: Plan) -> str:
     """The first step that delays, reorders or duplicates packets, as text; empty when none does."""
     for number, step in enumerate(plan.steps):
-        if step.do in _BY_THE_RELAY:
+        if step.do in BY_THE_RELAY:
             return f"steps[{number}]: {step.do}"
     return ""
 
@@ -102,11 +99,10 @@ class RealFaults:
         self._record = record
         self._rng = random.Random(f"choices {seed}")
         self._noise = random.Random(f"noise {seed}")  # its draws vary from run to run
-        self._heals = 0
-        self._cuts = 0
+        self._active = network.faults
         self._keys = 0
         self._ends: set[asyncio.Task[None]] = set()
-        self._steps: dict[str, Callable[[Step], Awaitable[Iterable[Host]]]] = {
+        self._steps: dict[str, Callable[[Step, int], Awaitable[Iterable[Host]]]] = {
             name.removeprefix("_do_"): getattr(self, name)
             for name in dir(self)
             if name.startswith("_do_")
@@ -118,33 +114,34 @@ class RealFaults:
             task.cancel()
         await asyncio.gather(*self._ends, return_exceptions=True)
 
-    async def do(self, step: Step) -> None:
-        """Run one step now. Record a failure, since later steps may depend on this one."""
+    async def do(self, step: Step, number: int = 0) -> None:
+        """Run the step with this index now. Record a failure, since later steps may depend on it."""
         at = self._observer.now
+        action = self._on_program if step.program else self._steps[step.do]
         try:
-            whom = list(await (self._on_program if step.program else self._steps[step.do])(step))
+            whom = [host.name for host in await action(step, number)]
         except (OSError, RuntimeError) as error:
-            self._record.problems.append(f"{at:.1f} s {step.do} {step.nodes}: {error}")
+            self._record.step_failed(number, step, str(error))
             return
-        what = f"{step.do} {step.program}".strip()
-        self._record.did(at, at + step.lasting, what, [host.name for host in whom])
+        self._record.did(at, at + step.lasting, f"{step.do} {step.program}".strip(), whom, number)
 
     # Selection and timing
 
-    def _chosen(self, selector: str) -> list[Host]:
-        return self._pool.select(selector, self._rng)
-
-    def _chosen_running(self, selector: str) -> list[Host]:
-        return [host for host in self._chosen(selector) if host.running]
+    def _chosen(self, step: Step, number: int, selector: str = "", *, running: bool) -> list[Host]:
+        """Resolve `selector`, or else the step's nodes. With `running`, the step needs them to run."""
+        selector = selector or step.nodes
+        hosts = self._pool.select(selector, self._rng, step.program)
+        stopped = [host.name for host in hosts if running and not host.running]
+        if why := shortfall(selector, [host.name for host in hosts], stopped):
+            self._record.step_failed(number, step, why)
+        return [host for host in hosts if host.name not in stopped]
 
     def _later(self, seconds: float, action: Callable[[], Awaitable[None]]) -> None:
-        """Schedule the end of a fault. A `heal` in the meantime cancels it."""
-        heals = self._heals
+        """Schedule the end of a fault. It must do no harm after a `heal`."""
 
         async def end() -> None:
             await asyncio.sleep(seconds)
-            if self._heals == heals:
-                await action()
+            await action()
 
         if seconds:
             task = asyncio.create_task(end())
@@ -156,41 +153,75 @@ class RealFaults:
         if not task.cancelled() and (error := task.exception()) is not None:
             self._record.problems.append(f"{self._observer.now:.1f} s end of a fault: {error}")
 
+    # Lasting faults
+
+    async def _begin(
+        self, step: Step, number: int, hosts: Sequence[Host] = (), to: Sequence[Host] = ()
+    ) -> Sequence[Host]:
+        """Put a fault in force until its time is up, or until `heal`. Return `hosts`."""
+        nodes, others = (frozenset(host.name for host in side) for side in (hosts, to))
+        fault = Fault(step, number, nodes, others)
+        fault.look(host.name for host in self._pool.running())
+        self._active.add(fault)
+        self._later(step.seconds, lambda: self._end(self._active.end(fault)))
+        await self._apply([fault])
+        return hosts
+
+    async def _end(self, ended: Sequence[Fault]) -> None:
+        await self._apply(ended)
+        for fault in ended:
+            if fault.problem:
+                self._record.step_failed(fault.number, fault.step, fault.problem)
+            if fault.step.do in _ON_THE_NETWORK:
+                self._record.packets[fault.number] = self._network.packets[fault]
+
+    async def _apply(self, changed: Sequence[Fault]) -> None:
+        """Derive the disks and the network from the active faults."""
+        for name in {name for f in changed if f.step.do == "disk_full" for name in f.nodes}:
+            self._pool.hosts[name].set_disk_full(full=self._active.disk_is_full(name))
+        await self._network.apply()
+
+    async def heal(self) -> None:
+        """End all network and machine faults. Killed nodes are not restarted."""
+        resumed = [host.resume(early=True) for host in self._pool.running()]
+        await asyncio.gather(*resumed, self._end(self._active.end()))
+
     # Processes
 
-    async def _do_join(self, step: Step) -> list[Host]:
+    async def _do_join(self, step: Step, number: int) -> list[Host]:
         joined = []
         for name in step.names():
             host = self._pool.hosts.get(name)
             if host is None:
                 self._record.began(name, self._observer.now)
+                self._active.look([name])
                 joined.append(await self._pool.start(name))
             elif not host.running:
                 await self._restart(host, step)
                 joined.append(host)
-            elif peers := self._chosen_running(step.to or "random:1"):
+            elif peers := self._chosen(step, number, step.to or "random:1", running=True):
                 await host.agent.join([peer.agent.gossip for peer in peers])
                 joined.append(host)
         return joined
 
-    async def _do_leave(self, step: Step) -> list[Host]:
-        hosts = self._chosen_running(step.nodes)
+    async def _do_leave(self, step: Step, number: int) -> list[Host]:
+        hosts = self._chosen(step, number, running=True)
         for host in hosts:
             self._record.ended(host.name, self._observer.now, "leave")
         await asyncio.gather(*(self._pool.leave(host) for host in hosts))
         return hosts
 
-    async def _do_force_leave(self, step: Step) -> list[Host]:
-        targets = self._chosen(step.to)
-        for host in self._chosen_running(step.nodes):
+    async def _do_force_leave(self, step: Step, number: int) -> list[Host]:
+        targets = self._chosen(step, number, step.to, running=False)
+        for host in self._chosen(step, number, running=True):
             for target in targets:
                 name = quote(target.name, safe="")
                 prune = "?prune=1" if step.prune else ""
                 await host.agent.call("PUT", f"/v1/agent/force-leave/{name}{prune}")
         return targets
 
-    async def _do_kill(self, step: Step) -> list[Host]:
-        hosts = self._chosen_running(step.nodes)
+    async def _do_kill(self, step: Step, number: int) -> list[Host]:
+        hosts = self._chosen(step, number, running=True)
         if step.machine:
             self._network.bury(host.name for host in hosts)
         for host in hosts:
@@ -198,9 +229,8 @@ class RealFaults:
         await asyncio.gather(*(self._pool.kill(host) for host in hosts))
         return hosts
 
-    async def _do_restart(self, step: Step) -> list[Host]:
-        hosts = self._chosen(step.nodes)
-        self._network.revive(host.name for host in hosts)
+    async def _do_restart(self, step: Step, number: int) -> list[Host]:
+        hosts = self._chosen(step, number, running=False)
         await asyncio.gather(*(self._restart(host, step) for host in hosts))
         return hosts
 
@@ -208,10 +238,18 @@ class RealFaults:
         if host.running:
             self._record.ended(host.name, self._observer.now, "restart")
         self._record.began(host.name, self._observer.now)
-        await self._pool.restart(host, with_memory=step.with_memory, new_address=step.new_address)
+        self._active.look([host.name])
+        await self._pool.restart(
+            host,
+            with_memory=step.with_memory,
+            new_address=step.new_address,
+            connect=self._network.revive,
+        )
+        if self._active.disk_is_full(host.name):  # a restart without memory has emptied it
+            host.set_disk_full(full=True)
 
-    async def _do_pause(self, step: Step) -> list[Host]:
-        hosts = self._chosen_running(step.nodes)
+    async def _do_pause(self, step: Step, number: int) -> list[Host]:
+        hosts = self._chosen(step, number, running=True)
         now = self._observer.now
         for host in hosts:
             self._record.paused(host.name, now, now + step.seconds)
@@ -223,10 +261,13 @@ class RealFaults:
         self._later(step.seconds, host.resume)
         await host.pause(step.seconds, step.program)
 
-    async def _on_program(self, step: Step) -> list[Host]:
+    async def _on_program(self, step: Step, number: int) -> list[Host]:
         """Kill, pause or restart one program on the selected nodes that run."""
         name = step.program
-        hosts = [host for host in self._pool.select(step.nodes, self._rng, name) if host.running]
+        hosts = self._chosen(step, number, running=True)
+        live = {run.node for run in self._pool.runs if run.program == name and run.ended is None}
+        if step.do != "restart" and (idle := [h.name for h in hosts if h.name not in live]):
+            self._record.step_failed(number, step, f"{name} is not running on {', '.join(idle)}")
         if step.do == "kill":
             await asyncio.gather(*(host.programs[name].kill() for host in hosts))
         elif step.do == "pause":
@@ -235,23 +276,11 @@ class RealFaults:
             await asyncio.gather(*(self._pool.start_program(host, name) for host in hosts))
         return hosts
 
-    async def _do_disk_full(self, step: Step) -> list[Host]:
-        hosts = self._chosen(step.nodes)
-        for host in hosts:
-            with contextlib.suppress(OSError), (host.data / "filler").open("wb") as filler:
-                while True:
-                    filler.write(bytes(4096))
-                    filler.flush()
-        self._later(step.seconds, lambda: self._empty_disks(hosts))
-        return hosts
+    async def _do_disk_full(self, step: Step, number: int) -> Sequence[Host]:
+        return await self._begin(step, number, self._chosen(step, number, running=False))
 
-    @staticmethod
-    async def _empty_disks(hosts: Iterable[Host]) -> None:
-        for host in hosts:
-            (host.data / "filler").unlink(missing_ok=True)
-
-    async def _do_disk_damage(self, step: Step) -> list[Host]:
-        hosts = self._chosen(step.nodes)
+    async def _do_disk_damage(self, step: Step, number: int) -> list[Host]:
+        hosts = self._chosen(step, number, running=False)
         for host in hosts:
             path = host.data / "serf" / "local.snapshot"
             if path.exists():
@@ -260,15 +289,15 @@ class RealFaults:
 
     # Application actions
 
-    async def _do_ask(self, step: Step) -> list[Host]:
-        hosts = self._chosen_running(step.nodes)
+    async def _do_ask(self, step: Step, number: int) -> list[Host]:
+        hosts = self._chosen(step, number, running=True)
         path = f"/v1/agent/query/{quote(step.name)}?ack=1"
         body = step.payload.encode()
         await asyncio.gather(*(host.agent.call("PUT", path, body, within=60) for host in hosts))
         return hosts
 
-    async def _do_fire(self, step: Step) -> list[Host]:
-        hosts = self._chosen_running(step.nodes)
+    async def _do_fire(self, step: Step, number: int) -> list[Host]:
+        hosts = self._chosen(step, number, running=True)
         await asyncio.gather(*(self._fire(host, step) for host in hosts))
         return hosts
 
@@ -278,87 +307,33 @@ class RealFaults:
             key = await host.agent.fire(step.name, step.payload.encode())
             self._record.fired(key, step.name, host.name, at)
 
-    async def _do_tags(self, step: Step) -> list[Host]:
-        hosts = self._chosen_running(step.nodes)
+    async def _do_tags(self, step: Step, number: int) -> list[Host]:
+        hosts = self._chosen(step, number, running=True)
         for host in hosts:
             await self._pool.set_tags(host, step.tags)
         return hosts
 
     # The network
 
-    async def _do_loss(self, step: Step) -> list[Host]:
-        if not step.nodes:
-            self._put_rules({"loss": [Rule(rate=step.rate)]}, step.seconds)
-            return []
-        hosts = self._chosen_running(step.nodes)
-        rules = {
-            f"loss {host.name}": [Rule(target=among([host.name]), rate=step.rate)] for host in hosts
-        }
-        self._put_rules(rules, step.seconds)
-        return hosts
+    async def _do_loss(self, step: Step, number: int) -> Sequence[Host]:
+        hosts = self._chosen(step, number, running=True) if step.nodes else []
+        return await self._begin(step, number, hosts)
 
-    async def _do_cut(self, step: Step) -> list[Host]:
-        sources = self._chosen(step.nodes)
-        targets = among(host.name for host in self._chosen(step.to))
-        source = among(host.name for host in sources)
-        rule = Rule(source=source, target=targets, udp_only=step.udp_only)
-        self._put_rules({self._next_cut(): [rule]}, step.seconds)
-        return sources
+    async def _do_cut(self, step: Step, number: int) -> Sequence[Host]:
+        hosts = self._chosen(step, number, running=False)
+        others = self._chosen(step, number, step.to, running=False) if step.to else []
+        return await self._begin(step, number, hosts, others)
 
-    async def _do_partition(self, step: Step) -> list[Host]:
-        hosts = self._chosen(step.nodes)
-        groups = [{host.name for host in hosts}]
-        if step.to:
-            groups.append({host.name for host in self._chosen(step.to)} - groups[0])
-        rules = []
-        for group in groups:
-            inside, outside = among(group), among(group, all_but=True)
-            rules += [Rule(source=inside, target=outside), Rule(source=outside, target=inside)]
-        self._put_rules({self._next_cut(): rules}, step.seconds)
-        return hosts
+    _do_partition = _do_cut
+    _do_duplicate = _do_reorder = _do_delay = _do_loss
 
-    async def _do_heal(self, _step: Step) -> list[Host]:
+    async def _do_heal(self, _step: Step, _number: int) -> list[Host]:
         await self.heal()
-        return []
-
-    async def heal(self) -> None:
-        """End all network and machine faults. Killed nodes are not restarted."""
-        self._heals += 1
-        await self._network.heal()
-        await self._empty_disks(self._pool.hosts.values())
-        await asyncio.gather(*(host.resume(early=True) for host in self._pool.running()))
-
-    def _put_rules(self, faults: dict[str, list[Rule]], seconds: float) -> None:
-        for name, rules in faults.items():
-            self._network.put(name, *rules)
-
-        async def end() -> None:
-            self._network.remove(*faults)
-
-        self._later(seconds, end)
-
-    def _next_cut(self) -> str:
-        self._cuts += 1
-        return f"cut {self._cuts}"
-
-    async def _do_duplicate(self, step: Step) -> list[Host]:
-        return await self._change_weather(step.seconds, duplicate=step.rate)
-
-    async def _do_reorder(self, step: Step) -> list[Host]:
-        delay = step.delay or _REORDER_DELAY
-        return await self._change_weather(step.seconds, reorder=step.rate, reorder_delay=delay)
-
-    async def _do_delay(self, step: Step) -> list[Host]:
-        return await self._change_weather(step.seconds, latency=step.delay, jitter=step.jitter)
-
-    async def _change_weather(self, seconds: float, **fields: float) -> list[Host]:
-        await self._network.change_weather(**fields)
-        self._later(seconds, lambda: self._network.calm(*fields))
         return []
 
     # Keys and attacks
 
-    async def _do_rotate_key(self, _step: Step) -> list[Host]:
+    async def _do_rotate_key(self, _step: Step, _number: int) -> list[Host]:
         """Install a key everywhere, use it, remove the old one; each is confirmed by every node."""
         self._keys += 1
         old, self._pool.key = self._pool.key, b"key %012d" % self._keys
@@ -372,9 +347,9 @@ class RealFaults:
         for host in self._pool.running()[:1]:  # there may be no running node
             await host.agent.call(method, "/v1/operator/keyring", body, within=60)
 
-    async def _do_plaintext(self, step: Step) -> list[Host]:
+    async def _do_plaintext(self, step: Step, number: int) -> list[Host]:
         """Send unencrypted pings and dead messages from a non-member."""
-        hosts = self._chosen_running(step.nodes)
+        hosts = self._chosen(step, number, running=True)
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
             for host in hosts:
                 others = [other for other in self._pool.running() if other is not host] or [host]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from simulations.cluster.cases import summary
-from simulations.cluster.report import compared, figure_table, step_table, verdict
+from simulations.cluster.report import compared, figure_table, step_table, untouched, verdict
 from simulations.reports.tables import text_table
 from simulations.reports.text import printable
 
@@ -61,6 +61,7 @@ def record_lines(
         if rows:
             yield from ("", *text_table(head, rows))
     yield ""
+    yield from (f"NO EFFECT: {printable(line)}" for line in untouched(record, plan))
     for problem in record.problems:
         yield from map(printable, f"PROBLEM: {problem}".splitlines())
     if record.stopped:

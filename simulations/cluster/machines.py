@@ -39,7 +39,7 @@ _libc = ctypes.CDLL(None, use_errno=True) if sys.platform == "linux" else None
 
 
 def private_mounts() -> None:
-    """Enter a private mount namespace. Raise OSError unless root in the user namespace."""
+    """Enter a private mount namespace. Raise OSError without the right to do so."""
     _call("unshare", _NEW_MOUNTS)
     _call("mount", b"none", b"/", None, _PRIVATE_AND_BELOW, None)
 
@@ -60,7 +60,7 @@ class Router:
     def open() -> Router | None:
         """Become the router, or return None if not permitted. Call before starting threads."""
         try:
-            if not isolate():
+            if not isolate(keep_user=True):
                 return None
         except OSError:  # the namespace was created, but cannot be configured
             return None

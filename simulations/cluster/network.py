@@ -6,46 +6,61 @@ fault or an address changes.
 
 from __future__ import annotations
 
+import asyncio
 import json
-from typing import TYPE_CHECKING, Any
+from collections import Counter
+from dataclasses import asdict, replace
+from typing import TYPE_CHECKING
 
+from simulations.campaign.active import CUTS, ActiveFaults
 from simulations.cluster.machines import RELAY_DEVICE
-from simulations.cluster.nftables import Among, Rule, replace_rules
+from simulations.cluster.nftables import Among, Rule, packet_counts, replace_rules
 from simulations.local.process import Process
 from simulations.local.python import python_module
+from simulations.local.wait import eventually
+from simulations.world.network import Weather
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
     from pathlib import Path
 
+    from simulations.campaign.active import Fault
     from simulations.cluster.machines import Router
 
-__all__ = ["Network", "among"]
+__all__ = ["BY_RULES", "BY_THE_RELAY", "Network"]
 
-_DEAD = "dead "
-
-
-def among(names: Iterable[str], *, all_but: bool = False) -> Among:
-    """Select nodes by name for a rule."""
-    return Among(frozenset(names), all_but=all_but)
+BY_RULES = ("loss", *CUTS)
+BY_THE_RELAY = ("duplicate", "reorder", "delay")
+ANSWER_WITHIN = 30.0
+"""Seconds for the relay to confirm a change."""
 
 
 class Network:
-    """The active network faults.
+    """Puts the network faults among `faults` into effect, and counts what they do.
 
     Without a `router`, the network is shared and faults have no effect. `addresses` returns each
     node's address. The relay logs to `folder`.
+
+    Attributes:
+        packets: the packets that each fault has touched, up to the last change.
     """
 
     def __init__(
         self, router: Router | None, addresses: Callable[[], Mapping[str, str]], folder: Path
     ) -> None:
+        self.faults = ActiveFaults()
+        self.packets: Counter[Fault] = Counter()
         self._router = router
         self._addresses = addresses
         self._folder = folder
-        self._rules: dict[str, list[Rule]] = {}
-        self._weather: dict[str, float] = {}
+        self._dead: set[str] = set()
+        self._owners: list[Fault | None] = []
+        """The fault for which each kernel rule counts."""
         self._relay: Process | None = None
+        self._relayed: list[Fault] = []
+        self._relay_counts: Counter[str] = Counter()
+        self._changes = 0
+        self._turn = asyncio.Lock()
 
     async def start_relay(self) -> None:
         """Start the process that delays, reorders and duplicates packets."""
@@ -60,78 +75,93 @@ class Network:
         if self._relay is not None:
             await self._relay.close()
 
+    async def apply(self) -> None:
+        """Follow a change of `faults`. Raise OSError if the kernel refuses or the relay is gone."""
+        self.write_rules()
+        async with self._turn:
+            await self._tell_relay()
+
     # Loss and cuts
 
-    def put(self, fault: str, *rules: Rule) -> None:
-        """Add or replace the named fault. Its rules refer to node names.
-
-        Raises:
-            OSError: the kernel refuses.
-        """
-        self._rules[fault] = list(rules)
-        self.apply()
-
-    def remove(self, *faults: str) -> None:
-        """End these faults, ignoring any that are not active."""
-        for fault in faults:
-            self._rules.pop(fault, None)
-        self.apply()
-
     def bury(self, names: Iterable[str]) -> None:
-        """Drop all traffic to and from these nodes until `revive`."""
-        for name in names:
-            self._rules[_DEAD + name] = [Rule(source=among([name])), Rule(target=among([name]))]
-        self.apply()
+        """Drop all traffic to and from these nodes until `revive`. A heal does not end this."""
+        self._dead.update(names)
+        self.write_rules()
 
-    def revive(self, names: Iterable[str]) -> None:
-        """Reconnect nodes that `bury` disconnected."""
-        self.remove(*(_DEAD + name for name in names))
+    def revive(self, name: str) -> None:
+        """Connect a node that is about to start, under the faults that name it."""
+        self._dead.discard(name)
+        self.write_rules()
 
-    def apply(self) -> None:
+    def write_rules(self) -> None:
         """Rebuild the kernel rules from the current faults and addresses."""
-        if self._router is not None:
-            addresses = self._addresses()
-            rules = [_resolved(rule, addresses) for rules in self._rules.values() for rule in rules]
-            replace_rules(rules, passing=RELAY_DEVICE if self._relay else "")
-
-    async def heal(self) -> None:
-        """End all faults; dead machines stay dead."""
-        self._rules = {name: rules for name, rules in self._rules.items() if name.startswith(_DEAD)}
-        self.apply()
-        await self._set_weather({})
+        if self._router is None:
+            return
+        addresses = self._addresses()
+        rules = [(f, rule) for f in self.faults.of(*BY_RULES) for rule in _rules(f, addresses)]
+        certain = [(fault, rule) for fault, rule in rules if rule.rate == 1]
+        dead = _among(self._dead, addresses)
+        # Rules that drop every packet count first and drop last, so that no fault hides another.
+        owned: list[tuple[Fault | None, Rule]] = [
+            *((fault, replace(rule, only_counts=True)) for fault, rule in certain),
+            *((fault, rule) for fault, rule in rules if rule.rate < 1),
+            *((None, rule) for _, rule in certain),
+            *((None, rule) for rule in (Rule(source=dead), Rule(target=dead)) if self._dead),
+        ]
+        counts = packet_counts() if self._owners else []
+        replace_rules([rule for _, rule in owned], passing=RELAY_DEVICE if self._relay else "")
+        for fault, count in zip(self._owners, counts, strict=True):
+            if fault is not None:
+                self.packets[fault] += count
+        self._owners = [fault for fault, _ in owned]
 
     # Delay, reordering and duplication
 
-    async def change_weather(self, **fields: float) -> None:
-        """Set fields of the relay's `simulations.world.network.Weather`."""
-        await self._set_weather(self._weather | fields)
-
-    async def calm(self, *fields: str) -> None:
-        """Reset these weather fields."""
-        await self._set_weather({k: v for k, v in self._weather.items() if k not in fields})
-
-    def relay_counts(self) -> dict[str, Any]:
+    def relay_counts(self) -> dict[str, int]:
         """Return the relay's counters as of the last weather change."""
-        if self._relay is None:
-            return {}
-        lines = self._relay.log.read_text().splitlines()
-        counts: dict[str, Any] = json.loads(lines[-1]) if lines else {}
-        return counts
+        return dict(self._relay_counts)
 
-    async def _set_weather(self, weather: dict[str, float]) -> None:
-        self._weather = weather
-        if self._relay is not None and self._router is not None:
-            self._relay.send(json.dumps(weather))
-            await self._router.relay(on=bool(weather))
+    async def _tell_relay(self) -> None:
+        relay, faults = self._relay, self.faults.of(*BY_THE_RELAY)
+        if relay is None or self._router is None or faults == self._relayed:
+            return
+        weather = replace(self.faults.weather(Weather(latency=0.0)), loss=0.0)  # rules do that
+        relay.send(json.dumps(asdict(weather)))
+        self._changes += 1
+        before, self._relayed = self._relayed, faults
+        await self._router.relay(on=bool(faults))
+
+        def answers() -> list[str]:
+            return [line for line in relay.log.read_text().splitlines() if line.endswith("}")]
+
+        await eventually(
+            lambda: len(answers()) >= self._changes,
+            within=ANSWER_WITHIN,
+            what=lambda: f"the relay confirms a change{relay.tail()}",
+            every=0.01,
+        )
+        counts = Counter[str](json.loads(answers()[-1]))
+        new, self._relay_counts = counts - self._relay_counts, counts
+        touched = {
+            "delay": new["packets_relayed"] - new["packets_duplicated"],
+            "duplicate": new["packets_duplicated"],
+            "reorder": new["packets_reordered"],
+        }
+        for fault in before:
+            self.packets[fault] += touched[fault.step.do]
 
 
-def _resolved(rule: Rule, addresses: Mapping[str, str]) -> Rule:
-    """The rule with addresses in place of names."""
+def _among(names: Iterable[str], addresses: Mapping[str, str]) -> Among:
+    return Among(frozenset(addresses[name] for name in names))
 
-    def side(names: Among | None) -> Among | None:
-        if names is None:
-            return None
-        found = frozenset(addresses[name] for name in names.addresses if name in addresses)
-        return Among(found, all_but=names.all_but)
 
-    return Rule(side(rule.source), side(rule.target), udp_only=rule.udp_only, rate=rule.rate)
+def _rules(fault: Fault, addresses: Mapping[str, str]) -> list[Rule]:
+    """Return the rules of a fault. No packet matches two of them."""
+    step, nodes = fault.step, _among(fault.nodes, addresses)
+    if step.do == "loss":
+        return [Rule(target=nodes if step.nodes else None, rate=step.rate)]
+    if step.do == "cut":
+        return [Rule(nodes, _among(fault.to, addresses), udp_only=step.udp_only)]
+    rest = replace(_among(fault.nodes | fault.to, addresses), all_but=True)
+    sides = (nodes, _among(fault.to - fault.nodes, addresses), rest)
+    return [Rule(side, replace(side, all_but=not side.all_but)) for side in sides]

@@ -22,6 +22,9 @@ from simulations.local.nftables import (
     Transaction,
     attribute,
     expression,
+    field,
+    fields,
+    list_rules,
     nest,
     number,
 )
@@ -29,7 +32,7 @@ from simulations.local.nftables import (
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-__all__ = ["Among", "Rule", "replace_rules"]
+__all__ = ["Among", "Rule", "packet_counts", "replace_rules"]
 
 _DROP, _ACCEPT = 0, 1
 _INPUT, _FORWARD = 1, 2
@@ -61,6 +64,8 @@ class Rule:
     rate: float = 1.0
     port: int | None = None
     """Limits the rule to this destination port."""
+    only_counts: bool = False
+    """The packets are counted, and go on to the next rule."""
 
 
 def replace_rules(rules: Sequence[Rule], *, passing: str = "", local: bool = False) -> None:
@@ -128,6 +133,16 @@ def replace_rules(rules: Sequence[Rule], *, passing: str = "", local: bool = Fal
     changes.commit()
 
 
+def packet_counts() -> list[int]:
+    """Return the packets that each rule has matched since `replace_rules`. Raises OSError."""
+    return [
+        int.from_bytes(field(field(step, 2), 2))
+        for rule in list_rules(socket.AF_INET, _TABLE)
+        for step in fields(field(rule, 4), 1)
+        if field(step, 1) == b"counter\0"
+    ]
+
+
 # Rules are lists of expressions, which read into a register, compare it and give a verdict.
 
 
@@ -172,7 +187,9 @@ def _judged(rule: Rule, sets: dict[frozenset[str], int]) -> Iterator[bytes]:
             number(5, 4),
         )
         yield expression(b"cmp", number(1, _REGISTER), number(2, 2), nest(3, attribute(1, below)))
-    yield _verdict(_DROP)
+    yield expression(b"counter")
+    if not rule.only_counts:
+        yield _verdict(_DROP)
 
 
 def _equals(value: bytes) -> bytes:

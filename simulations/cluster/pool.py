@@ -24,7 +24,7 @@ from simulations.local.program import Program
 from simulations.local.usage import cpu_seconds
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
     from pathlib import Path
     from random import Random
 
@@ -101,15 +101,24 @@ class Host:
         """The descriptor of the node's network namespace, if it has one."""
         return None if self.machine is None else self.machine.namespace
 
+    def set_disk_full(self, *, full: bool) -> None:
+        """Take all free space of the node's small disk, or give it back."""
+        if not full:
+            (self.data / "filler").unlink(missing_ok=True)
+            return
+        with contextlib.suppress(OSError), (self.data / "filler").open("ab", buffering=0) as filler:
+            while True:
+                filler.write(bytes(4096))
+
     async def pause(self, seconds: float, program: str = "") -> None:
         """Stop the whole node, or only one program. Call `resume` after `seconds`."""
         paused = self.programs[program] if program else self
         paused.paused_until = max(paused.paused_until, time.monotonic() + seconds)
-        if program:
-            await self.programs[program].pause(seconds)
-        else:
+        if not program:
             self.agent.process.pause()
-            await asyncio.gather(*(one.pause(seconds) for one in self.programs.values()))
+        # In tasks, as in `resume`, so that the end of an earlier pause cannot overtake this one.
+        programs = [self.programs[program]] if program else self.programs.values()
+        await asyncio.gather(*(one.pause(seconds) for one in programs))
 
     async def resume(self, *, early: bool = False) -> None:
         """Resume the processes whose pauses are over, or with `early` all of them."""
@@ -234,8 +243,13 @@ class Pool:
             if (rest := host.paused_until - time.monotonic()) > 0:
                 await program.pause(rest)
 
-    async def restart(self, host: Host, *, with_memory: bool, new_address: bool) -> None:
-        """Start a node's process again, killing it if it runs."""
+    async def restart(
+        self, host: Host, *, with_memory: bool, new_address: bool, connect: Callable[[str], None]
+    ) -> None:
+        """Start a node's process again, killing it if it runs.
+
+        `connect` gets the node's name once its address is known, before it sends a packet.
+        """
         await self.kill(host)
         if new_address:
             assert self._router is not None  # noqa: S101 - checked with the plan
@@ -243,6 +257,7 @@ class Pool:
             await self._place(host, await self._router.new_machine())
             if old is not None:
                 old.close()
+        connect(host.name)
         if not with_memory and host.data.exists():
             for entry in host.data.iterdir():
                 if not entry.name.startswith("catalog.db"):  # it survives, as etcd's data does

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
     from pathlib import Path
 
+    from simulations.campaign.plan import Step
     from simulations.cluster.outcomes import ProgramRun, Verdict
 
 __all__ = ["Deed", "Fired", "Record", "figures"]
@@ -39,6 +40,8 @@ class Deed:
     """The action."""
     whom: tuple[str, ...]
     """The nodes that were chosen."""
+    step: int | None = None
+    """The step's index in the plan."""
 
     @property
     def on_pool(self) -> bool:
@@ -90,6 +93,10 @@ class Record:
         """Additional measurements, such as CPU time."""
         self.problems: list[str] = []
         """Steps that did not work, and why."""
+        self.failed_steps: dict[int, str] = {}
+        """The first problem of each step that has one, by the step's index."""
+        self.packets: dict[int, int] = {}
+        """The packets that each ended network fault touched, by the step's index. Only on processes."""
         self.verdicts: list[Verdict] = []
         self.runs: list[ProgramRun] = []
         self.guests: set[str] = set()
@@ -112,9 +119,18 @@ class Record:
         """Record the initial nodes, which all see each other alive."""
         self.lives = {name: [_Life(0.0)] for name in nodes}
 
-    def did(self, at: float, until: float, what: str, whom: Iterable[str]) -> None:
+    def did(
+        self, at: float, until: float, what: str, whom: Iterable[str], step: int | None = None
+    ) -> None:
         """Record a completed step."""
-        self.deeds.append(Deed(at, until, what, tuple(whom)))
+        self.deeds.append(Deed(at, until, what, tuple(whom), step))
+
+    def step_failed(self, number: int, step: Step, why: str) -> None:
+        """Record that the step with this index did less than it says."""
+        if number not in self.failed_steps:
+            problem = f"{step.display_name(number)} ({step.do} at {step.at:g} s): {why}"
+            self.failed_steps[number] = problem
+            self.problems.append(problem)
 
     def began(self, name: str, at: float) -> None:
         """Record a later process start. The new process has an empty view."""
@@ -157,6 +173,10 @@ class Record:
                 self.deeds[index] = replace(deed, until=heal)
 
     # Figures
+
+    def packets_of(self, deed: Deed) -> int | None:
+        """Return how many packets a network fault touched, or None if they were not counted."""
+        return None if deed.step is None else self.packets.get(deed.step)
 
     def running(self, name: str, at: float) -> bool:
         """Return whether the node was running at time `at`."""
@@ -343,6 +363,8 @@ class Record:
                     "what": deed.what,
                     "whom": list(deed.whom),
                     "right_after": seconds,
+                    "step": deed.step,
+                    "packets": self.packets_of(deed),
                 }
                 for deed, seconds in self.recoveries()
             ],

@@ -28,7 +28,8 @@ if TYPE_CHECKING:
     from simulations.reports.scenario import Plot
 
 __all__ = [
-    "MEANINGS", "compared", "comparison_document", "figure_table", "record_document", "step_table", "verdict",
+    "MEANINGS", "compared", "comparison_document", "figure_table", "record_document", "step_table",
+    "untouched", "verdict",
 ]  # fmt: skip
 
 _FIGURES: Final = {
@@ -52,6 +53,8 @@ _FIGURES: Final = {
 """The label and the unit of each figure, in the order of the table."""
 MEANINGS: Final = {name: label for name, (label, _) in _FIGURES.items()}
 """The report label of each figure."""
+_DONE_TO_PACKETS: Final = {"delay": "delayed", "duplicate": "duplicated", "reorder": "held back"}
+"""The other network faults drop packets."""
 NAMED = 4
 """A step that affects more nodes than this shows a count instead of names."""
 Table: TypeAlias = tuple[Sequence[str], list[Sequence[str]]]
@@ -85,7 +88,8 @@ def step_table(record: Record, plan: Plan | None) -> Table:
     for deed, took in record.recoveries():
         when = f"{deed.at:.1f}" + (f" to {deed.until:.1f}" if deed.until > deed.at else "")
         whom = _names(deed.whom) or ("the whole network" if deed.what in _ON_ALL else "none")
-        rows.append((deed.at, (when, printable(deed.what), whom, _after(record, deed, took))))
+        followed = "; ".join(filter(None, (_effect(record, deed), _after(record, deed, took))))
+        rows.append((deed.at, (when, _labelled(plan, deed.step, deed.what), whom, followed)))
     for index, step in enumerate(plan.steps if plan else ()):
         if not (verdicts := [v for v in record.verdicts if v.step == index]):
             continue
@@ -97,9 +101,28 @@ def step_table(record: Record, plan: Plan | None) -> Table:
             result = "not decided"
         else:
             result = f"met after {max(ends) - at:.2f} s"
-        rows.append((at, (f"{at:.1f}", f"expect {shortened(expected(step), 50)}", whom, result)))
+        what = _labelled(plan, index, f"{step.do} {shortened(expected(step), 50)}")
+        rows.append((at, (f"{at:.1f}", what, whom, result)))
     rows.sort(key=lambda row: row[0])
     return ("second", "step", "nodes", "what followed"), [row for _, row in rows]
+
+
+def untouched(record: Record, plan: Plan | None) -> Iterator[str]:
+    """Yield a sentence for each network fault that touched no packet."""
+    for index, step in enumerate(plan.steps if plan else ()):
+        if record.packets.get(index) == 0:
+            yield f"{step.display_name(index)} ({step.do} at {step.at:g} s) touched no packet"
+
+
+def _labelled(plan: Plan | None, index: int | None, what: str) -> str:
+    label = plan.steps[index].label if plan and index is not None else ""
+    return printable(f"{label}: {what}" if label else what)
+
+
+def _effect(record: Record, deed: Deed) -> str:
+    if (count := record.packets_of(deed)) is None:
+        return ""
+    return f"{_DONE_TO_PACKETS.get(deed.what, 'dropped')} {count} packet{'s' * (count != 1)}"
 
 
 def _names(names: Sequence[str]) -> str:
@@ -108,6 +131,8 @@ def _names(names: Sequence[str]) -> str:
 
 def _after(record: Record, deed: Deed, took: float | None) -> str:
     """Say how long the pool took to recover from a step."""
+    if deed.step in record.failed_steps:
+        return "DID NOT WORK"
     if not deed.affects_members:
         return ""
     if took is not None:
@@ -135,8 +160,9 @@ def record_document(
     """
     cases = cases_of(plan, record) if cases is None else cases
     failures = [case.message for case in cases if case.failed]
+    result = {"passed": not failures, "failures": failures, "no_effect": [*untouched(record, plan)]}
     return _document(
-        {"plan": plan.to_dict(), **record.to_dict(), "passed": not failures, "failures": failures},
+        {"plan": plan.to_dict(), **record.to_dict(), **result},
         [_story(plan, record), *record_plots(plan, record)],
         _record_lines(plan, record, again, cases, records),
     )
@@ -190,6 +216,8 @@ def _record_lines(
         yield from (f"**{summary(cases)}**", "")
     if failed:
         yield from (*(f"* {markdown(case.message)}" for case in failed), "")
+    for line in untouched(record, plan):
+        yield from (f"**No effect:** {markdown(line)}.", "")
     missing = record.undelivered()
     yield (
         "In the end every node showed exactly the running nodes alive"

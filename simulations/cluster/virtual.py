@@ -164,15 +164,9 @@ class _RecordedWorld(World):
         self.record.fired(key, name, host.name, self.second)
         try:
             return super().fire(host, name, wrapped.encode(), **options)
-        except LimitError as error:
+        except LimitError:
             del self.record.events[key]
-            self.record.problems.append(f"{self.second:.1f} s fire {host.name}: {error}")
             raise
-
-    def slow_cards(self) -> None:
-        """Restore the per-host delay, which `Faults.heal` resets."""
-        for host in self.hosts.values():
-            host.delay = self._card
 
     def _ended(self, host: Host, how: str) -> None:
         lives = self.record.lives.get(host.name)
@@ -213,24 +207,23 @@ class _RecordedFaults(Faults):
 
     world: _RecordedWorld
 
-    def do(self, step: Step) -> None:
+    def do(self, step: Step, number: int = 0) -> None:
         """See `Faults`."""
         self._whom: list[str] = []
         at = self.world.second
-        super().do(step)
+        super().do(step, number)
         whom = step.names() if step.do == "join" else self._whom  # omit the join targets
-        self.world.record.did(at, at + step.lasting, step.do, whom)
+        self.world.record.did(at, at + step.lasting, step.do, whom, number)
 
     def expect(self, number: int, step: Step) -> None:
         """See `Faults`."""
         self.world.claims.expect(number, step)
 
-    def heal(self) -> None:
+    def failed(self, number: int, why: str) -> None:
         """See `Faults`."""
-        super().heal()
-        self.world.slow_cards()
+        self.world.record.step_failed(number, self.plan.steps[number], why)
 
-    def _chosen(self, selector: str) -> list[Host]:
-        hosts = super()._chosen(selector)
+    def _chosen(self, selector: str, *, only_running: bool = False) -> list[Host]:
+        hosts = super()._chosen(selector, only_running=only_running)
         self._whom += [host.name for host in hosts]
         return hosts

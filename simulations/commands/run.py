@@ -98,6 +98,9 @@ def _run_seed(
     try:
         record = run_virtual(plan, seed, on_progress=on_progress, fail_fast=fail_fast)
         cases = cases_of(plan, record)
+        for number, problem in record.failed_steps.items():
+            name = f"{plan.steps[number].display_name(number)} works"
+            cases.append(Case(name, name, "failure", problem))
     except Exception as error:  # noqa: BLE001 - a bug in the core must not hide its violation's trace
         record = Record("simulator")
         record.problems.append(f"the plan's steps were not measured: {error!r}")

@@ -246,6 +246,8 @@ def main() -> None:
             tell(errno=ctypes.get_errno())
             return
         os.close(namespace)
+        if os.getuid():  # as `simulations.local.namespace.drop_capabilities` does
+            libc.capset((ctypes.c_uint32 * 2)(0x2008_0522, 0), bytes(24))
     keeper = Keeper(settings)
     try:
         serve(keeper)

@@ -13,17 +13,23 @@ import struct
 import sys
 from pathlib import Path
 
-__all__ = ["isolate"]
+__all__ = ["drop_capabilities", "isolate"]
 
 _CLONE_NEWUSER, _CLONE_NEWNET = 0x1000_0000, 0x4000_0000
 _SIOCSIFFLAGS, _IFF_UP, _IFF_RUNNING = 0x8914, 0x1, 0x40
+_PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE = 47, 2
+_THIS_THREAD = struct.pack("Ii", 0x2008_0522, 0)
+"""The header of ``capget`` and ``capset``: version 3, and no other process."""
 
 
-def isolate() -> bool:
+def isolate(*, keep_user: bool = False) -> bool:
     """Move this process into a new network namespace. Call this before starting threads.
 
     Without root, fall back to a user namespace. Return False if the system allows neither. The
     experiment's packets then cannot be distinguished from other loopback traffic.
+
+    In a user namespace this process becomes root. With `keep_user` it keeps its IDs instead, and
+    its children inherit the right to manage the namespace until they call `drop_capabilities`.
     """
     if sys.platform != "linux":
         return False
@@ -33,9 +39,28 @@ def isolate() -> bool:
         if libc.unshare(_CLONE_NEWUSER | _CLONE_NEWNET) != 0:
             return False
         Path("/proc/self/setgroups").write_text("deny")
-        Path("/proc/self/uid_map").write_text(f"0 {user} 1")
-        Path("/proc/self/gid_map").write_text(f"0 {group} 1")
+        Path("/proc/self/uid_map").write_text(f"{user if keep_user else 0} {user} 1")
+        Path("/proc/self/gid_map").write_text(f"{group if keep_user else 0} {group} 1")
+        if keep_user:
+            _pass_on_capabilities(libc)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as handle:
         request = struct.pack("16sh14x", b"lo", _IFF_UP | _IFF_RUNNING)
         fcntl.ioctl(handle, _SIOCSIFFLAGS, request)
     return True
+
+
+def drop_capabilities(libc: ctypes.CDLL) -> None:
+    """Leave a user other than root with only the ordinary rights."""
+    if os.getuid():
+        libc.capset(_THIS_THREAD, bytes(24))
+
+
+def _pass_on_capabilities(libc: ctypes.CDLL) -> None:
+    """Make all capabilities ambient. Otherwise only root keeps them across exec."""
+    sets = (ctypes.c_uint32 * 6)()  # effective, permitted and inheritable, in two halves
+    libc.capget(_THIS_THREAD, sets)
+    sets[2], sets[5] = sets[1], sets[4]
+    if libc.capset(_THIS_THREAD, sets):
+        raise OSError(ctypes.get_errno(), "cannot pass on capabilities")
+    for capability in range(64):  # those that the kernel lacks are refused
+        libc.prctl(_PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE, capability, 0, 0)

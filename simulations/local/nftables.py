@@ -8,10 +8,14 @@ from __future__ import annotations
 import os
 import socket
 import struct
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
 
 __all__ = [
     "APPEND", "CREATE", "DELETE_TABLE", "NEW_CHAIN", "NEW_ELEMENTS", "NEW_RULE", "NEW_SET", "NEW_TABLE",
-    "Transaction", "attribute", "expression", "nest", "number",
+    "Transaction", "attribute", "expression", "field", "fields", "list_rules", "nest", "number",
 ]  # fmt: skip
 
 NEW_TABLE, DELETE_TABLE, NEW_CHAIN, NEW_RULE, NEW_SET, NEW_ELEMENTS = 0, 2, 3, 6, 9, 12
@@ -21,8 +25,9 @@ ANSWER_WITHIN = 5.0
 _NETLINK_NETFILTER = 12
 _SUBSYSTEM = 10
 _BEGIN, _END = 0x10, 0x11
-_REQUEST, _ACK = 0x1, 0x4
-_ERROR = 2
+_GET_RULE = 7
+_REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
+_ERROR, _DONE = 2, 3
 _NESTED = 0x8000
 
 
@@ -49,12 +54,47 @@ class Transaction:
         """Apply the batch. If the kernel rejects it, raise OSError and change nothing."""
         last = len(self._messages) - 1
         end = _message(_END, len(self._messages), group=_SUBSYSTEM)
-        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as kernel:
-            kernel.settimeout(ANSWER_WITHIN)
-            kernel.bind((0, 0))
+        with _connect() as kernel:
             kernel.send(b"".join([*self._messages, end]))
             while not confirms(kernel.recv(1 << 16), last):
                 pass
+
+
+def list_rules(family: int, table: bytes) -> Iterator[bytes]:
+    """Yield the attributes of each rule of a table, in order. Raises OSError."""
+    with _connect() as kernel:
+        request = attribute(1, table)
+        kernel.send(_message(_SUBSYSTEM << 8 | _GET_RULE, 1, request, flags=_DUMP, family=family))
+        while True:
+            answer = kernel.recv(1 << 16)
+            while answer:
+                size, kind, _, _, _, error = struct.unpack_from("=IHHIIi", answer)
+                if kind in {_ERROR, _DONE}:
+                    if error:
+                        raise OSError(-error, f"nftables: {os.strerror(-error)}")
+                    return
+                yield answer[20:size]
+                answer = answer[size + 3 & ~3 :]
+
+
+def fields(data: bytes, wanted: int) -> Iterator[bytes]:
+    """Decode netlink attributes, and yield the content of those of one kind."""
+    while data:
+        size, kind = struct.unpack_from("=HH", data)
+        if kind & ~_NESTED == wanted:
+            yield data[4:size]
+        data = data[size + 3 & ~3 :]
+
+
+def field(data: bytes, wanted: int) -> bytes:
+    """Return the content of the first attribute of a kind, or nothing."""
+    return next(fields(data, wanted), b"")
+
+
+def _connect() -> socket.socket:
+    kernel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER)
+    kernel.settimeout(ANSWER_WITHIN)
+    return kernel
 
 
 def confirms(answer: bytes, last: int) -> bool:

@@ -133,8 +133,12 @@ class RealFaults:
         hosts = self._pool.select(selector, self._rng, step.program)
         stopped = [host.name for host in hosts if running and not host.running]
         if why := shortfall(selector, [host.name for host in hosts], stopped):
-            self._record.step_failed(number, step, why)
+            self._no_effect(number, step, why)
         return [host for host in hosts if host.name not in stopped]
+
+    def _no_effect(self, number: int, step: Step, why: str) -> None:
+        if not self._pool.plan.allow_no_effect:
+            self._record.step_failed(number, step, why)
 
     def _later(self, seconds: float, action: Callable[[], Awaitable[None]]) -> None:
         """Schedule the end of a fault. It must do no harm after a `heal`."""
@@ -171,7 +175,7 @@ class RealFaults:
         await self._apply(ended)
         for fault in ended:
             if fault.problem:
-                self._record.step_failed(fault.number, fault.step, fault.problem)
+                self._no_effect(fault.number, fault.step, fault.problem)
             if fault.step.do in _ON_THE_NETWORK:
                 self._record.packets[fault.number] = self._network.packets[fault]
 
@@ -267,7 +271,7 @@ class RealFaults:
         hosts = self._chosen(step, number, running=True)
         live = {run.node for run in self._pool.runs if run.program == name and run.ended is None}
         if step.do != "restart" and (idle := [h.name for h in hosts if h.name not in live]):
-            self._record.step_failed(number, step, f"{name} is not running on {', '.join(idle)}")
+            self._no_effect(number, step, f"{name} is not running on {', '.join(idle)}")
         if step.do == "kill":
             await asyncio.gather(*(host.programs[name].kill() for host in hosts))
         elif step.do == "pause":

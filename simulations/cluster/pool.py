@@ -154,7 +154,7 @@ class Pool:
         """The gossip key of nodes that start, if the plan is encrypted."""
         self.runs: list[ProgramRun] = []
         self.logs = Logs(logs or folder / "+logs")
-        self._plan = plan
+        self.plan = plan
         self._servers = Servers(plan, ports)
         self._places = {program.name: plan.nodes_of(program) for program in plan.programs}
         self._folder = folder
@@ -190,7 +190,7 @@ class Pool:
             "GOSSIP_SEEDS": ",".join(join_host_port(*seed.agent.gossip) for seed in seeds),
             "GOSSIP_SHARED": str(self._folder / "+shared"),
         }
-        if self._plan.encrypted:
+        if self.plan.encrypted:
             variables["GOSSIP_KEY"] = base64.b64encode(self.key).decode()
         if own := host.programs.get(program or next(iter(host.programs), "")):
             peers = [
@@ -203,7 +203,7 @@ class Pool:
                 "GOSSIP_FOLDER": str(own.folder),
                 "GOSSIP_PEERS": ",".join(peers),
             }
-        for planned in self._plan.programs:
+        for planned in self.plan.programs:
             if planned.name == program:
                 variables |= planned.env
         return variables
@@ -215,7 +215,7 @@ class Pool:
             RuntimeError, TimeoutError: one of them did not start.
             OSError: the system refuses a machine or a port.
         """
-        hosts = [await self._add(name) for name in self._plan.names]
+        hosts = [await self._add(name) for name in self.plan.names]
         places = [(host.address, host.namespace) for host in hosts]
         await self._servers.start_store(self._folder / "+etcd", places, self.logs)
         seeds = hosts[:SEEDS]
@@ -321,17 +321,17 @@ class Pool:
 
     async def _add(self, name: str) -> Host:
         machine = await self._router.new_machine() if self._router is not None else None
-        tags = dict(self._plan.settings.get("tags", {}))
+        tags = dict(self.plan.settings.get("tags", {}))
         host = Host(self._agent(name, machine), machine, tags)
         self.hosts[name] = host
         if self._small_disks:
             host.data.mkdir(parents=True, exist_ok=True)
             mount_memory(host.data, DISK)
-        for planned in self._plan.programs:
+        for planned in self.plan.programs:
             if name in self._places[planned.name]:
                 log = self.logs.of(name, planned.name)
                 process = Program(
-                    planned.name, planned.command, folder=self._plan.folder, log=log, environment={}
+                    planned.name, planned.command, folder=self.plan.folder, log=log, environment={}
                 )
                 folder = host.agent.folder / "programs" / planned.name
                 host.programs[planned.name] = NodeProgram(
@@ -355,7 +355,7 @@ class Pool:
                 "host": machine.address,
                 "namespace": machine.namespace,
             }
-        if self._plan.has_commands:
+        if self.plan.has_commands:
             place["http_port"] = self._ports.take() if machine is None else HTTP_PORT
         agent = LocalAgent(
             name,
@@ -382,14 +382,14 @@ class Pool:
         await host.agent.ready(START_WITHIN)
 
     def _write_configuration(self, host: Host, seeds: Iterable[Host]) -> None:
-        settings = self._plan.settings
+        settings = self.plan.settings
         addresses = [join_host_port(*seed.agent.gossip) for seed in seeds if seed is not host]
         path = host.agent.folder / "agent.json"
         path.parent.mkdir(parents=True, exist_ok=True)
         if not addresses and path.exists():
             addresses = json.loads(path.read_text())["retry_join"]
         values: dict[str, Any] = {
-            "addresses": {"http": host.agent.url + f" {HOST}" * self._plan.has_commands},
+            "addresses": {"http": host.agent.url + f" {HOST}" * self.plan.has_commands},
             "retry_join": addresses,
             "retry_interval": "1s",
             "tags": host.tags,
@@ -402,6 +402,6 @@ class Pool:
         if "reconnect_timeout" in settings:
             values["reconnect_timeout"] = f"{settings['reconnect_timeout']}s"
         values |= self._servers.configuration(host.name)
-        if self._plan.encrypted:
+        if self.plan.encrypted:
             values["encrypt"] = base64.b64encode(self.key).decode()
         path.write_text(json.dumps(values))

@@ -221,7 +221,8 @@ class _RecordedFaults(Faults):
 
     def failed(self, number: int, why: str) -> None:
         """See `Faults`."""
-        self.world.record.step_failed(number, self.plan.steps[number], why)
+        if not self.plan.allow_no_effect:
+            self.world.record.step_failed(number, self.plan.steps[number], why)
 
     def _chosen(self, selector: str, *, only_running: bool = False) -> list[Host]:
         hosts = super()._chosen(selector, only_running=only_running)

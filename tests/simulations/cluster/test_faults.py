@@ -1,0 +1,154 @@
+"""Faults on processes, seen from the nodes: they last, follow their nodes and are counted."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from tests import ROOT
+from tests.support.prerequisites import require_machines, require_namespaces, require_tun
+
+pytestmark = [pytest.mark.system, pytest.mark.slow]
+
+A, B = "node-000", "node-001"
+PYTHON = [sys.executable, "-S", "-c"]
+CONNECT = """
+import os, socket, sys
+host, port = os.environ["GOSSIP_SEEDS"].split(",")[1].split(":")
+try:
+    socket.create_connection((host, int(port)), 0.5)
+    reached = True
+except TimeoutError:
+    reached = False
+sys.exit(str(reached) != sys.argv[1])
+"""
+
+
+def cluster(folder, seconds, *steps, prefix=(), **fields):
+    """Run a plan on two nodes. Return the finished command and its JSON report."""
+    require_machines()
+    plan = {"nodes": 2, "seconds": seconds, "steps": steps, **fields}
+    (folder / "plan.json").write_text(json.dumps(plan))
+    command = [*prefix, sys.executable, "-m", "simulations", "cluster"]
+    command += ["--plan", folder / "plan.json", "--out", folder / "out"]
+    done = subprocess.run(
+        command, cwd=ROOT, capture_output=True, text=True, timeout=240, check=False
+    )
+    assert (folder / "out/report.json").exists(), done.stderr
+    return done, json.loads((folder / "out/report.json").read_text())
+
+
+def reaches(at, wanted, **times):
+    """Return a step which expects that the second node can, or cannot, connect to the first."""
+    command = [*PYTHON, CONNECT, str(wanted)]
+    return {"at": at, "do": "expect", "nodes": B, "command": command, **times}
+
+
+def packets(report):
+    return {deed["step"]: deed["packets"] for deed in report["deeds"]}
+
+
+def test_the_end_of_a_fault_leaves_the_next_one_in_force(tmp_path):
+    agent_data = '"$GOSSIP_SHARED/../$GOSSIP_NODE/data"'
+    no_space = ["sh", "-c", f"test $(stat -f -c %a {agent_data}) -lt 100"]
+    done, report = cluster(
+        tmp_path, 3,
+        {"at": 0, "do": "loss", "rate": 0.1, "seconds": 1},
+        {"at": 1, "do": "loss", "rate": 1.0},
+        {"at": 0, "do": "disk_full", "nodes": B, "seconds": 1},
+        {"at": 0.5, "do": "disk_full", "nodes": B},
+        reaches(2, False),
+        {"at": 2, "do": "expect", "nodes": B, "command": no_space},
+    )  # fmt: skip
+
+    assert done.returncode == 0, done.stdout
+    assert packets(report)[1] > 0
+
+
+def test_a_partition_follows_a_node_to_its_new_address(tmp_path):
+    done, _ = cluster(
+        tmp_path, 6,
+        {"at": 0, "do": "partition", "nodes": B},
+        {"at": 0.5, "do": "restart", "nodes": B, "new_address": True, "with_memory": True},
+        reaches(5, False, within=20),
+    )  # fmt: skip
+
+    assert done.returncode == 0, done.stdout
+
+
+def test_join_revives_a_dead_machine(tmp_path):
+    done, _ = cluster(
+        tmp_path, 2,
+        {"at": 0, "do": "kill", "nodes": B, "machine": True},
+        {"at": 1, "do": "join", "nodes": B},
+        reaches(2, True, within=20),
+    )  # fmt: skip
+
+    assert done.returncode == 0, done.stdout
+
+
+def test_steps_that_do_less_than_they_say_fail_by_name(tmp_path):
+    done, _ = cluster(
+        tmp_path, 1,
+        {"at": 0, "do": "leave", "nodes": "last:1"},
+        {"at": 0.5, "do": "fire", "nodes": B, "label": "deploy"},
+        {"at": 0.5, "do": "tags", "nodes": "first:2", "tags": {"a": "b"}},
+        {"at": 0.5, "do": "partition", "nodes": "first:1"},
+    )  # fmt: skip
+
+    assert done.returncode == 1
+    assert "deploy (fire at 0.5 s): 'node-001' selects node-001, not running" in done.stdout
+    assert "steps[2] (tags at 0.5 s): 'first:2' selects only 1" in done.stdout
+    assert "steps[3] (partition at 0.5 s): no node is on the other side" in done.stdout
+
+
+def test_the_report_counts_the_packets_of_each_fault(tmp_path):
+    require_tun()
+    done, report = cluster(
+        tmp_path, 3,
+        {"at": 0, "do": "duplicate", "rate": 1.0, "seconds": 0.5},
+        {"at": 0.2, "do": "duplicate", "rate": 1.0},
+        {"at": 0, "do": "delay", "delay": 0.01},
+        {"at": 0, "do": "reorder", "rate": 1.0},
+        {"at": 0, "do": "cut", "nodes": B, "to": A},
+        {"at": 0, "do": "partition", "nodes": B},
+        {"at": 0, "do": "loss", "rate": 1e-9, "label": "drizzle"},
+        {"at": 1, "do": "fire", "nodes": B},
+        reaches(1, False),
+    )  # fmt: skip
+
+    assert done.returncode == 0, done.stdout
+    counts = packets(report)
+    assert all(counts[step] > 0 for step in range(1, 6)), counts
+    assert counts[5] >= counts[4], "the earlier cut does not hide the partition"
+    assert counts[6] == 0
+    for text in (done.stdout, *((tmp_path / f"out/report.{e}").read_text() for e in ("md", "html"))):
+        assert f"duplicated {counts[1]} packet" in text
+        assert f"dropped {counts[5]} packet" in text
+        assert "drizzle (loss at 0 s) touched no packet" in text
+
+
+def test_a_user_without_root_keeps_the_ids_and_gains_no_rights(tmp_path):
+    user = ["unshare", "--map-user=1234", "--map-group=4321"]
+    require_namespaces(*user, "true")
+    each_process_of_the_node = """
+        for process in /proc/[0-9]*; do
+            if [ "$(readlink $process/ns/net)" = "$(readlink /proc/self/ns/net)" ]; then
+                echo $(grep -E '^(Uid|Gid|CapEff)' $process/status)
+            fi
+        done > found
+    """
+    done, _ = cluster(
+        tmp_path, 1,
+        {"at": 0, "do": "partition", "nodes": B, "seconds": 0.5},
+        {"at": 0, "do": "run", "nodes": B, "command": ["sh", "-c", each_process_of_the_node]},
+        prefix=user,
+    )  # fmt: skip
+
+    assert done.returncode == 0, done.stdout
+    ordinary = f"Uid:{' 1234' * 4} Gid:{' 4321' * 4} CapEff: {'0' * 16}"
+    found = (tmp_path / "found").read_text().splitlines()
+    assert found == [ordinary] * 3, "the agent, the keeper and the command"

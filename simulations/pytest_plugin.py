@@ -5,25 +5,29 @@ virtual-time event loop, and the same seed gives the same run. With ``kind="proc
 are agents on loopback, and time is real.
 
 ``docs/fixture.md`` has an example, the marker's arguments, the actions and the limits.
+
+Every pytest run loads this module, whatever its version. It therefore uses no hook wrappers and no
+stash, and imports the rest of the package only for a test that needs the fixture.
 """
 
 from __future__ import annotations
 
 import contextlib
 import inspect
+import traceback
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterator
+    from collections.abc import Callable, Iterator
 
     from simulations.fixture.base import GossipCluster, Options
 
 __all__ = ["gossip_cluster", "options_of"]
 
 MARKER = "gossip_cluster"
-_running = pytest.StashKey["tuple[GossipCluster, Callable[..., Any]]"]()
+_running: dict[pytest.Item, tuple[GossipCluster, Callable[..., Any]]] = {}
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -55,10 +59,11 @@ def gossip_cluster(request: pytest.FixtureRequest) -> Iterator[GossipCluster]:
         loop = runner.get_loop()
         cluster = _make(options, loop)
         # Another plugin may replace the function by one that runs it on a loop of its own.
-        request.node.stash[_running] = (cluster, request.node.obj)
+        _running[request.node] = (cluster, request.node.obj)
         try:
             loop.run_until_complete(cluster.start())
             yield cluster
+            _raise_crashes(cluster)  # during the teardown of other fixtures
         finally:
             loop.run_until_complete(cluster.close())
 
@@ -74,6 +79,11 @@ def options_of(item: pytest.Item, seed: int | None) -> Options:
         settings = {**marker.kwargs, **settings}
     if seed is not None:
         settings["seed"] = seed
+    if "servers" in settings:
+        raise pytest.UsageError(
+            f'{item.nodeid}: gossip_cluster has no argument servers. Use kind="processes", and'
+            ' `await gossip_cluster.add("srv", server=True, bootstrap=True)`'
+        )
     try:
         return Options(**settings)
     except (TypeError, ValueError) as error:
@@ -103,7 +113,7 @@ def _make(options: Options, loop: Any) -> GossipCluster:
 @pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
     """Run a coroutine test on the loop of its cluster."""
-    held = pyfuncitem.stash.get(_running, None)
+    held = _running.get(pyfuncitem)
     if held is None or not inspect.iscoroutinefunction(held[1]):
         return None
     cluster, test = held
@@ -112,15 +122,27 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
     return True
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(
-    item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_call(item: pytest.Item) -> None:
+    """Fail a test that has passed so far, if a service that it spawned has crashed."""
+    __tracebackhide__ = True
+    if held := _running.get(item):
+        _raise_crashes(held[0])
+
+
+def _raise_crashes(cluster: GossipCluster) -> None:
+    __tracebackhide__ = True
+    if (crash := cluster.services.take_crashes()) is not None:
+        raise crash
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
     """Show what happened in the cluster of a test that failed."""
-    report = yield
-    held = item.stash.get(_running, None)
-    if held is not None and call.when != "teardown" and report.failed:
-        report.sections.append(("gossip cluster", held[0].report()))
-    if call.when == "teardown" and held is not None:
-        del item.stash[_running]
-    return report
+    if call.when == "teardown":
+        _running.pop(item, None)
+    elif call.excinfo is not None and (held := _running.get(item)):
+        if (crash := held[0].services.take_crashes()) is not None:
+            text = "".join(traceback.format_exception(crash))
+            item.add_report_section(call.when, "crash of a service", text)
+        item.add_report_section(call.when, "gossip cluster", held[0].report())

@@ -191,8 +191,7 @@ class VirtualLoop(SocketMethods):
         task = super().create_task(coro, **options)
         context = options.get("context")
         if machine := _machine.get() if context is None else context.get(_machine):
-            machine.tasks[task] = None
-            task.add_done_callback(machine.tasks.pop, context=_NOBODY)
+            machine.adopt_task(task)
         return task
 
     def tasks_of(self, machine: VirtualMachine) -> list[asyncio.Task[Any]]:

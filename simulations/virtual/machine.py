@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import math
 import socket
 from contextlib import suppress
+from contextvars import Context
 from typing import TYPE_CHECKING, Any, cast
 from weakref import WeakMethod
 
@@ -137,6 +139,7 @@ class VirtualMachine(Machine):
         self.visitors: list[asyncio.Task[Any] | None] = []
         self._closers: list[WeakMethod[Callable[[], Awaitable[None]]]] = []
         self._killing = asyncio.Lock()
+        self._paused_until = 0.0
 
     def __repr__(self) -> str:
         return f"<VirtualMachine {self.name} {self.ip}>"
@@ -219,14 +222,25 @@ class VirtualMachine(Machine):
 
     # Faults
 
-    def pause(self, seconds: float | None = None) -> None:
-        """Defer the machine's callbacks for `seconds`, or until `resume` or a kill."""
-        self.paused = True
-        if seconds is not None:
-            self._loop.call_unbound(seconds, self._end_pause, self.life)
+    def adopt_task(self, task: asyncio.Task[Any]) -> None:
+        """End this task in the next kill."""
+        self.tasks[task] = None
+        task.add_done_callback(self.tasks.pop, context=Context())
 
-    def _end_pause(self, life: int) -> None:
-        if life == self.life:
+    def pause(self, seconds: float | None = None) -> None:
+        """Defer the machine's callbacks for `seconds`, or until `resume` or a kill.
+
+        If pauses overlap, the machine goes on when the last one ends.
+        """
+        seconds = math.inf if seconds is None else seconds
+        end = self._loop.time() + seconds
+        self._paused_until = max(end, self._paused_until) if self.paused else end
+        self.paused = True
+        if seconds < math.inf:
+            self._loop.call_unbound(seconds, self._end_pause, end)
+
+    def _end_pause(self, end: float) -> None:
+        if end == self._paused_until:
             self.resume()
 
     def resume(self) -> None:

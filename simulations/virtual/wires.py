@@ -73,11 +73,13 @@ class Wires:
         if source.down:
             return
         there = target.sock.machine if target is not None else None
-        name = there.name if there is not None else join_host_port(*address)
-        loop.trace.add(loop.time(), "packet", source.name, name, data)
         if there is None:
+            loop.trace.add(loop.time(), "packet", source.name, join_host_port(*address), data)
             return
-        for delay in loop.network.arrivals(source.as_host, there.as_host):
+        delays = loop.network.arrivals(source.as_host, there.as_host)
+        kind = "packet" if delays else "dropped"
+        loop.trace.add(loop.time(), kind, source.name, there.name, data)
+        for delay in delays:
             loop.call_unbound(delay, self._arrive, address, data, sock.address)
 
     def _arrive(self, address: Address, data: bytes, source: Address) -> None:

@@ -61,7 +61,7 @@ class Trace:
 def _line(entry: tuple[float, str, str, str, bytes], keys: tuple[bytes, ...]) -> str:
     at, kind, source, target, data = entry
     where = f"{source} > {target}" if target else source
-    if kind == "packet":
+    if kind in {"packet", "dropped"}:
         text = _packet(data, keys)
     elif kind == "stream":
         text = f"{len(data)} bytes"
@@ -83,6 +83,8 @@ def _packet(data: bytes, keys: tuple[bytes, ...]) -> str:
 def _message(message: dict[str, Any]) -> str:
     shown = [str(message.get("name"))]
     fields = message.get("body") or message.get("serf") or {}
+    if shown == ["nackResp"] and fields.get("Node"):  # it only names the packet's recipient
+        return f"for {fields['Node']}"
     keys = ("Node", "Incarnation", "From", "SeqNo", "Name", "LTime")
     shown += [f"{key}={fields[key]}" for key in keys if key in fields]
     return " ".join(shown)

@@ -19,6 +19,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from types import ModuleType
@@ -28,11 +30,8 @@ __all__ = ["plugin"]
 PACKAGES = ("agent", "gossip", "simulations")
 PREFIX = "gossip_agent_"
 """The alias prefix for a shadowed package."""
-ROOT = next(
-    folder
-    for folder in Path(__file__).resolve().parents
-    if (folder / "simulations" / "pytest_plugin.py").is_file()
-)
+_FOLDER = Path(__file__).resolve().parents[1]
+ROOT = _FOLDER.parents[1] if _FOLDER.parts[-2:] == ("simulations", "toplevel") else _FOLDER
 """The folder with our packages: ``site-packages``, or the source of an editable install."""
 
 
@@ -95,6 +94,28 @@ class _Finder:
         return found
 
 
+class _Unavailable:
+    """Replaces a plugin that cannot be loaded, so that only tests with the fixture fail."""
+
+    def __init__(self, error: Exception) -> None:
+        self._error = error
+
+    def pytest_configure(self, config: pytest.Config) -> None:
+        config.addinivalue_line("markers", "gossip_cluster: configure the gossip_cluster fixture")
+
+    @pytest.fixture
+    def gossip_cluster(self) -> None:
+        """Fail with the reason why the plugin could not be loaded."""
+        raise ImportError(f"cannot load gossip_cluster: {self._error!r}") from self._error
+
+
+def _load() -> object:
+    try:
+        return import_module(f"{PREFIX}simulations.pytest_plugin")
+    except Exception as error:  # noqa: BLE001 - another distribution may have replaced our files
+        return _Unavailable(error)
+
+
 sys.meta_path.insert(0, _Finder)
-plugin = import_module(f"{PREFIX}simulations.pytest_plugin")
+plugin = _load()
 """What pytest registers."""

@@ -144,12 +144,10 @@ CASES = {
     ]),
     "kill, restart, restart": Case([
         Phase(fault("kill", "a"), down="a"),
-        *(Phase(fault("restart", "a"), new="a") for _ in range(2)),
-    ]),
-    "heal leaves a killed node down": Case([
-        Phase(fault("kill", "a"), HEAL, down="a"),
+        Phase(fault("restart", "a"), new="a"),
         Phase(fault("restart", "a"), new="a"),
     ]),
+    "heal leaves a killed node down": Case([Phase(fault("kill", "a"), HEAL, down="a")]),
     "leave": Case([Phase(), Phase(fault("leave", "a"), unknown="a"), Phase(left="a")]),
     "kill of a machine, join": Case([
         Phase(fault("kill", "a", machine=True), down="a"),

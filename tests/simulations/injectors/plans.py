@@ -36,9 +36,25 @@ def is_local(case):
     return all(fault["nodes"] for fault in case.faults)
 
 
+def share_out(cases):
+    """Return the cases and the seconds of a phase for pools that run at once.
+
+    Faults of the whole network take turns in small pools. A case with a kill is the last there.
+    """
+    local = {name: case for name, case in cases.items() if is_local(case)}
+    small = [{}, {}, {}]
+
+    def order(name):
+        return any(f["do"] == "kill" for f in cases[name].faults), -len(cases[name].phases), name
+
+    for name in sorted(cases.keys() - local.keys(), key=order):
+        min(small, key=lambda pool: sum(len(c.phases) for c in pool.values()))[name] = cases[name]
+    return [(local, 10), *((pool, 6) for pool in small)]
+
+
 def schedule(cases, phase):
     """Return a plan and its runs. Local cases run at once on their own nodes, others in turn."""
-    runs, steps, at, count = {}, [], phase / 2, 1
+    runs, steps, at, count = {}, [], phase, 1  # the probes get a phase to start
     together = all(map(is_local, cases.values()))
     for name, case in cases.items():
         first = count if together else 1
@@ -106,6 +122,7 @@ def in_virtual_time(case):
 def on_processes(cases, phase, folder):
     """Run the cases in one pool. The runner is a child, because it enters namespaces."""
     plan, runs = schedule(cases, phase)
+    plan["settings"] = {"probe_interval": 10, "gossip_interval": 0.5}  # this saves CPU
     plan["programs"] = [{"name": "probe", "command": [*PROBE, str(folder)]}]
     # The runner reports each step, so these show when it was on time and when it was late.
     tick = {"do": "expect", "nodes": "node-000", "alive": "node-000"}

@@ -51,7 +51,8 @@ async def observe(folder, name, host, port, member):
     loop = asyncio.get_running_loop()
 
     def address(peer, of):
-        return tuple(json.loads((folder / f"{peer}.address").read_text())[of])
+        with open(f"{folder}/{peer}.address", "rb", 0) as file:  # noqa: PTH123 - this is faster
+            return tuple(json.loads(file.read())[of])
 
     async def accept(reader, writer):
         with contextlib.closing(writer), contextlib.suppress(OSError):

@@ -79,12 +79,7 @@ def test_fixture_in_virtual_time_refuses(gossip_cluster):
 def test_plans_on_processes(tmp_path_factory):
     require_machines()
     require_tun()
-    pools = [({name: case for name, case in IN_PLANS.items() if plans.is_local(case)}, 10)]
-    pools += [({}, 6) for _ in range(3)]  # faults of the whole network take turns in small pools
-    others = sorted(IN_PLANS.keys() - pools[0][0].keys(), key=lambda n: (-len(CASES[n].phases), n))
-    for name in others:
-        cases, _ = min(pools[1:], key=lambda pool: sum(len(one.phases) for one in pool[0].values()))
-        cases[name] = CASES[name]
+    pools = plans.share_out(IN_PLANS)
     with ThreadPoolExecutor() as threads:
         jobs = [
             threads.submit(plans.on_processes, *p, tmp_path_factory.mktemp("pool")) for p in pools

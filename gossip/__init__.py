@@ -13,6 +13,8 @@ failures.
 
 Names are imported on first use, so that the state machines load without asyncio and the coordinate
 math without the wire codec.
+
+PYTEST_DONT_REWRITE: without this word, pytest warns if the package was imported before it started.
 """
 
 from typing import TYPE_CHECKING, Any

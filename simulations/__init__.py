@@ -1,6 +1,8 @@
 """Clusters for experiments, on local processes and in virtual time.
 
 It knows the agent only as a program, and must not know the tests.
+
+PYTEST_DONT_REWRITE: without this word, pytest warns if the package was imported before it started.
 """
 
 from pkgutil import extend_path

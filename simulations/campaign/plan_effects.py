@@ -67,11 +67,11 @@ class _Nodes:
         """Say why a step is certain to have no effect. Empty if it may have one."""
         for key, selector, found in self._selections(step):
             if not found.possible:
-                reason = "no node is stopped" if selector.startswith("dead") else "none is running"
+                reason = "no node is stopped" if _is_dead(selector) else "none is running"
                 reason = "it has not joined yet" if names_in(selector) else reason
                 return f"{key} = {selector!r} selects no node, because {reason}"
             needs_running = key == "nodes" and (step.do not in _ALSO_STOPPED or _on_program(step))
-            if needs_running and not self._may_run(found.possible):
+            if needs_running and (_is_dead(selector) or not self._may_run(found.possible)):
                 return f"{key} = {selector!r} selects no running node"
         if step.do == "partition" and self._is_one_sided(step):
             return f"nodes = {step.nodes!r} leaves all running nodes on one side"
@@ -133,6 +133,10 @@ class _Nodes:
         if running <= inside.certain or (step.nodes == "all" and not restarts):
             return True
         return not step.to and not running & inside.possible
+
+
+def _is_dead(selector: str) -> bool:
+    return selector.partition(":")[0] == "dead"
 
 
 def _on_program(step: Step) -> bool:

@@ -261,6 +261,8 @@ def parse_step(data: object, where: str) -> Step:
     for key in _ALWAYS:
         if key not in table:
             raise PlanError(f"{where} has no {key}")
+    if len(label := table.get("label", "")) > MAX_LABEL or not label.isprintable():
+        raise PlanError(f"{where}.label must be at most {MAX_LABEL} printable characters")
     for tag, value in table.get("tags", {}).items():
         check_type(value, str, f"{where}.tags.{tag}")
     return Step(**given)
@@ -303,8 +305,6 @@ def check_step(step: Step, where: str, seconds: float) -> None:
     if step.do not in ACTIONS:
         hint = suggestion(step.do, ACTIONS, "--help lists the actions")
         raise PlanError(f"{where}.do {step.do!r} is unknown{hint}")
-    if len(step.label) > MAX_LABEL or not step.label.isprintable():
-        raise PlanError(f"{where}.label must be at most {MAX_LABEL} printable characters")
     needed, allowed = ACTIONS[step.do]
     for f in fields(Step):
         given = getattr(step, f.name) != _default(f.name) if f.name not in _ALWAYS else True

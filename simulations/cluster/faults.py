@@ -127,7 +127,7 @@ class RealFaults:
             self._record.problems.append(f"{at:.1f} s {step.do} {step.nodes}: {error}")
             return
         what = f"{step.do} {step.program}".strip()
-        self._record.did(at, at + step.lasting, what, [host.name for host in whom])
+        self._record.did(at, at + step.lasting, what, [host.name for host in whom], step.label)
 
     # Selection and timing
 

@@ -85,19 +85,23 @@ def step_table(record: Record, plan: Plan | None) -> Table:
     for deed, took in record.recoveries():
         when = f"{deed.at:.1f}" + (f" to {deed.until:.1f}" if deed.until > deed.at else "")
         whom = _names(deed.whom) or ("the whole network" if deed.what in _ON_ALL else "none")
-        rows.append((deed.at, (when, printable(deed.what), whom, _after(record, deed, took))))
+        rows.append(
+            (deed.at, (when, printable(deed.label or deed.what), whom, _after(record, deed, took)))
+        )
     for index, step in enumerate(plan.steps if plan else ()):
         if not (verdicts := [v for v in record.verdicts if v.step == index]):
             continue
         at, ends = verdicts[0].at, [v.until for v in verdicts if v.until is not None]
         whom = _names([v.node for v in verdicts]) or "none"
         if unmet := [v.node for v in verdicts if v.until is not None and not v.met]:
-            result = "UNMET" + (f" on {_names(unmet)}" if len(unmet) < len(verdicts) else "")
+            result = "FAILED" if step.do == "run" else "UNMET"
+            result += f" on {_names(unmet)}" if len(unmet) < len(verdicts) else ""
         elif len(ends) < len(verdicts):
             result = "not decided"
         else:
-            result = f"met after {max(ends) - at:.2f} s"
-        rows.append((at, (f"{at:.1f}", f"expect {shortened(expected(step), 50)}", whom, result)))
+            result = f"{'done' if step.do == 'run' else 'met'} after {max(ends) - at:.2f} s"
+        what = step.label or f"{step.do} {shortened(expected(step), 50)}"
+        rows.append((at, (f"{at:.1f}", what, whom, result)))
     rows.sort(key=lambda row: row[0])
     return ("second", "step", "nodes", "what followed"), [row for _, row in rows]
 
@@ -146,7 +150,8 @@ def _story(plan: Plan, record: Record) -> Plot:
     where = f"{shortened(plan.name, 80)}, {plan.nodes} {record.kind}"
     parts = {"each member as the others saw it": True, "programs": record.runs}
     parts["expectations"] = record.verdicts
-    return lanes(record, f"{where}: {', '.join(part for part, shown in parts.items() if shown)}")
+    title = f"{where}: {', '.join(part for part, shown in parts.items() if shown)}"
+    return lanes(record, title, plan.steps)
 
 
 def comparison_document(comparison: Comparison, again: str) -> Document:
@@ -192,10 +197,15 @@ def _record_lines(
         yield from (*(f"* {markdown(case.message)}" for case in failed), "")
     missing = record.undelivered()
     yield (
-        "In the end every node showed exactly the running nodes alive"
-        if record.settled()
-        else "In the end some node did not show exactly the running nodes alive"
-    ) + (f", and {missing} deliveries of events were missing." if missing else ".")
+        f"The run stopped at its first failure, after {record.length:.1f} s."
+        if record.stopped
+        else (
+            "In the end every node showed exactly the running nodes alive"
+            if record.settled()
+            else "In the end some node did not show exactly the running nodes alive"
+        )
+        + (f", and {missing} deliveries of events were missing." if missing else ".")
+    )
     yield ""
     for problem in record.problems:
         yield f"* did not work: {markdown(problem)}"

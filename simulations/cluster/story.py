@@ -13,6 +13,7 @@ from simulations.reports.text import shortened
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
+    from simulations.campaign.plan import Step
     from simulations.cluster.outcomes import ProgramRun, Verdict
     from simulations.cluster.record import Deed, Record
 
@@ -35,7 +36,7 @@ STATES: Final = {
     "running": "the program runs",
     "finished": "the program ended with status 0",
     "crashed": "the program ended with an error",
-    "checking": "an expectation is checked",
+    "checking": "an expectation is checked, or a command runs",
     "met": "met",
     "unmet": "UNMET",
 }
@@ -50,6 +51,8 @@ def steps(record: Record) -> list[Timed]:
 
 
 def _action(deed: Deed) -> str:
+    if deed.label:
+        return shortened(deed.label, LABEL)
     return deed.what.replace("_", " ") if deed.on_pool else shortened(deed.what, LABEL)
 
 
@@ -57,8 +60,11 @@ def _names(names: Sequence[str], most: int = NAMED) -> str:
     return ", ".join(names) if len(names) <= most else f"{len(names)} nodes"
 
 
-def lanes(record: Record, title: str) -> Lanes:
-    """Plot each member's status in the other running nodes' views, programs and expectations."""
+def lanes(record: Record, title: str, planned: Sequence[Step] = ()) -> Lanes:
+    """Plot each member's status in the other running nodes' views, programs and expectations.
+
+    The `planned` steps give their labels to the lanes of expectations.
+    """
     found = [
         Lane(name, list(_opinions(record, name)), _stopped(record, name)) for name in record.lives
     ]
@@ -77,7 +83,7 @@ def lanes(record: Record, title: str) -> Lanes:
         here = [key for key in programs if beside and key[1] == member.name]
         shown += [programs.pop(key) for key in here]
     for kind, some in (
-        ("guests", _guests(record)), ("programs", _merged(programs)), ("expectations", _expectations(record))
+        ("guests", _guests(record)), ("programs", _merged(programs)), ("expectations", _expectations(record, planned))
     ):  # fmt: skip
         kept = {id(lane) for lane in sorted(some, key=_interest, reverse=True)[:MOST_LANES]}
         shown += [lane for lane in some if id(lane) in kept]
@@ -145,7 +151,7 @@ def _merged(programs: dict[tuple[str, str], Lane]) -> list[Lane]:
     ]
 
 
-def _expectations(record: Record) -> list[Lane]:
+def _expectations(record: Record, planned: Sequence[Step]) -> list[Lane]:
     """Return a lane per step and result, with a mark for each node's decision."""
     groups: dict[tuple[int, str], list[Verdict]] = {}
     for verdict in sorted(record.verdicts, key=lambda verdict: (verdict.at, verdict.node)):
@@ -157,7 +163,10 @@ def _expectations(record: Record) -> list[Lane]:
         nodes = _names([verdict.node or "no node" for verdict in some], 2)
         marks = [(end, result) for end in ends if result]
         states = [(some[0].at, max(ends), "checking")]
-        found.append(Lane(f"expect steps[{step}] on {nodes}", states, (), marks, thin=True))
+        name = f"{planned[step].do if planned else 'expect'} steps[{step}]"
+        if planned and planned[step].label:
+            name = shortened(planned[step].label, max(LABEL - len(f" on {nodes}"), LABEL // 2))
+        found.append(Lane(f"{name} on {nodes}", states, (), marks, thin=True))
     return found
 
 

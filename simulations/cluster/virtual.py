@@ -219,7 +219,7 @@ class _RecordedFaults(Faults):
         at = self.world.second
         super().do(step)
         whom = step.names() if step.do == "join" else self._whom  # omit the join targets
-        self.world.record.did(at, at + step.lasting, step.do, whom)
+        self.world.record.did(at, at + step.lasting, step.do, whom, step.label)
 
     def expect(self, number: int, step: Step) -> None:
         """See `Faults`."""

@@ -86,11 +86,11 @@ def test_plans_survive_being_written_and_read(seed: int) -> None:
         ({"seconds": 0}, "seconds 0 is not between"),
         ({"steps": [3]}, "steps[0] is int, not a table"),
         ({"steps": [{"do": "kill"}]}, "steps[0] has no at"),
-        ({"steps": [step(do="bomb")]}, "steps[0].do 'bomb' is not one of join, leave"),
+        ({"steps": [step(do="bomb")]}, "steps[0].do 'bomb' is unknown; --help lists the actions"),
         ({"steps": [step(nodes="")]}, "steps[0]: kill needs nodes"),
         ({"steps": [step(rate=0.5)]}, "steps[0].rate does not apply to kill"),
         ({"steps": [step(when=3)]}, "steps[0].when is unknown"),
-        ({"steps": [step(at=99)]}, "steps[0].at 99 is not between 0 and 60"),
+        ({"steps": [step(at=99)]}, "steps[0].at 99 is after the plan's end at 60 s"),
         ({"steps": [step(at=-1)]}, "steps[0].at -1 is not between 0 and 60"),
         ({"steps": [step(at=float("nan"))]}, "steps[0].at nan is not between"),
         ({"steps": [step(nodes=["node-000", 3])]}, "steps[0].nodes[1] 3 is int, not str"),
@@ -121,7 +121,7 @@ def test_plans_survive_being_written_and_read(seed: int) -> None:
         ({"steps": [{"at": 1, "do": "rotate_key"}]}, "rotate_key needs encrypted = true"),
         ({"settings": {"bogus": 1}}, "settings.bogus is unknown"),
         ({"settings": {"name": "x"}}, "settings.name is unknown"),
-        ({"settings": {"probe_interval": "x"}}, "settings.probe_interval 'x' is str, not number"),
+        ({"settings": {"probe_interval": "x"}}, "settings.probe_interval 'x' is neither a number"),
         ({"settings": {"eager": 3}}, "settings.eager 3 is int, not bool"),
         ({"settings": {"probe_interval": -1}}, "settings: probe_interval -1 is not between"),
         ({"settings": {"label": 3}}, "settings: "),
@@ -209,4 +209,4 @@ def test_selectors(selector: str, names: list[str]) -> None:
 def test_simulator_implements_every_action() -> None:
     faults = {name.removeprefix("_do_") for name in dir(Faults) if name.startswith("_do_")}
 
-    assert faults | {"expect"} == set(ACTIONS)  # an expectation changes nothing
+    assert faults | {"expect", "run"} == set(ACTIONS)  # these two inject no fault

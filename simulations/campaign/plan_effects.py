@@ -25,26 +25,20 @@ _ALSO_STOPPED: Final = frozenset(
 """Actions that also affect a stopped node in ``nodes``."""
 
 
-def check_effects(plan: Plan) -> list[str]:
-    """Return a warning for each step that asks for more nodes than there can be.
-
-    Raises:
-        NoEffectError: with one line for each step that is certain to have no effect.
-    """
+def check_effects(plan: Plan) -> None:
+    """Raise NoEffectError, with a line for each step that is certain to miss its nodes."""
     if plan.allow_no_effect:
-        return []
+        return
     nodes = _Nodes(plan)
-    errors, warnings = [], []
+    errors = []
     for number, step in sorted(enumerate(plan.steps), key=lambda item: item[1].at):
         name = f"{step.display_name(number)} ({step.do} at {step.at:g} s)"
         if why := nodes.objection(step):
-            errors.append(f"{name} would have no effect: {why}")
+            errors.append(f"{name} cannot work: {why}")
         else:
-            warnings += [f"{name}: {shortage}" for shortage in nodes.shortages(step)]
             nodes.apply(step)
     if errors:
         raise NoEffectError("\n".join(errors))
-    return warnings
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +58,7 @@ class _Nodes:
         """By name, in the order of the first start. None if it may be running or stopped."""
 
     def objection(self, step: Step) -> str:
-        """Say why a step is certain to have no effect. Empty if it may have one."""
+        """Say why a step is certain to miss its nodes. Empty if it may work."""
         for key, selector, found in self._selections(step):
             if not found.possible:
                 reason = "no node is stopped" if _is_dead(selector) else "none is running"
@@ -73,15 +67,11 @@ class _Nodes:
             needs_running = key == "nodes" and (step.do not in _ALSO_STOPPED or _on_program(step))
             if needs_running and (_is_dead(selector) or not self._may_run(found.possible)):
                 return f"{key} = {selector!r} selects no running node"
+            if int(selector.partition(":")[2] or 0) > len(found.possible):
+                return f"{key} = {selector!r} can select at most {len(found.possible)}"
         if step.do == "partition" and self._is_one_sided(step):
             return f"nodes = {step.nodes!r} leaves all running nodes on one side"
         return ""
-
-    def shortages(self, step: Step) -> Iterator[str]:
-        """Describe the selectors whose count cannot be reached."""
-        for key, selector, found in self._selections(step):
-            if int(selector.partition(":")[2] or 0) > len(found.possible):
-                yield f"{key} = {selector!r} selects at most {len(found.possible)}"
 
     def apply(self, step: Step) -> None:
         """Note which nodes a step starts or stops."""

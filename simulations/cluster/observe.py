@@ -48,6 +48,8 @@ class Observer:
         self.events: dict[str, set[str]] = {}
         self._awaited = set(awaited)
         self._nodes: set[str] = set()
+        self._cursors: dict[str, str] = {}
+        """They outlast a restart, so that the new process is not credited with old events."""
         self._changes: dict[str, asyncio.Event] = {}
         self.record: Record | None = None
         self.begun = time.monotonic()
@@ -137,10 +139,9 @@ class Observer:
                 await asyncio.sleep(RETRY)
 
     async def _follow_feed(self, agent: LocalAgent) -> None:
-        """Read the event log. The list holds only 256 events, which a node can get all at once."""
-        cursor = ""
+        """Read the event log. The list holds only 256 events, and a node can get more at once."""
         while True:
-            query = urlencode({"after": cursor, "wait": f"{WAIT:g}s"})
+            query = urlencode({"after": self._cursors.get(agent.name, ""), "wait": f"{WAIT:g}s"})
             try:
                 answer = await agent.call("GET", f"/v1/event/feed?{query}", within=2 * WAIT)
                 at, page = self.now, json.loads(answer.body)
@@ -149,7 +150,7 @@ class Observer:
                     await self._follow(agent, "/v1/event/list", self._events)
                 await asyncio.sleep(RETRY)
                 continue
-            cursor = page["Cursor"]
+            self._cursors[agent.name] = page["Cursor"]
             self._events(agent.name, [one for one in page["Entries"] if one["Kind"] == "event"], at)
             self._notify(agent.name)
 

@@ -155,7 +155,7 @@ def guarded(options: argparse.Namespace, run: Callable[[argparse.Namespace, Plan
         plan = Plan.find(options.plan)
         if options.nodes:
             plan = plan.with_nodes(options.nodes)
-        sys.stderr.writelines(f"warning: {printable(line)}\n" for line in check_effects(plan))
+        check_effects(plan)
         return run(options, plan) if options.out is None or writable(options.out) else 2
     except (PlanError, OSError, RuntimeError, NotReachedError) as error:
         refused = isinstance(error, PlanError)

@@ -25,7 +25,8 @@ def plan(*steps):
     ("steps", "why"),
     [
         ([do("partition", "all")], "all running nodes on one side"),
-        ([do("partition", "last:9")], "all running nodes on one side"),
+        ([do("partition", "last:3")], "all running nodes on one side"),
+        ([do("kill", "last:9")], "can select at most 3"),
         ([do("kill", "last:1"), do("partition", "first:2")], "all running nodes on one side"),
         ([do("kill", "random:1"), do("partition", "all")], "all running nodes on one side"),
         ([do("kill", "last:1"), do("partition", "dead:1")], "all running nodes on one side"),
@@ -68,13 +69,7 @@ def test_a_step_without_effect_is_refused_with_status_1(command, steps, why, tmp
     ],
 )
 def test_a_step_that_may_have_an_effect_is_accepted(steps):
-    assert check_effects(plan(*steps)) == []
-
-
-def test_a_count_beyond_the_pool_is_a_warning():
-    assert check_effects(plan(do("fire", "last:9"))) == [
-        "steps[0] (fire at 1 s): nodes = 'last:9' selects at most 3"
-    ]
+    check_effects(plan(*steps))
 
 
 def test_no_plan_is_refused_whose_steps_all_changed_something_in_one_run():
@@ -86,7 +81,8 @@ def test_no_plan_is_refused_whose_steps_all_changed_something_in_one_run():
             action, selector = rng.choice(["kill", "restart"]), rng.choice(selectors)
             groups = ([name for name in runs if runs[name] is up] for up in (True, False))
             chosen = select(selector, *groups, rng)
-            if any(runs[name] or action == "restart" for name in chosen):
+            enough = len(chosen) >= int(selector.partition(":")[2] or 1)
+            if enough and any(runs[name] or action == "restart" for name in chosen):
                 runs |= dict.fromkeys(chosen, action == "restart")
                 steps.append(do(action, selector))
         check_effects(plan(*steps))
@@ -96,7 +92,8 @@ def test_included_plans_and_examples_are_accepted():
     paths = [*ROOT.glob("simulations/plans/*.toml"), *ROOT.glob("docs/examples/*/plan.toml")]
 
     assert len(paths) >= 7
-    assert [check_effects(Plan.load(path)) for path in paths] == [[]] * len(paths)
+    for path in paths:
+        check_effects(Plan.load(path))
 
 
 def test_the_file_of_a_random_plan_may_have_steps_without_effect():

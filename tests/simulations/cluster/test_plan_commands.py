@@ -154,6 +154,25 @@ def test_a_node_that_catches_up_on_600_events_has_them_all(monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("with_memory", [True, False])
+def test_a_restarted_node_has_only_the_events_since_its_start(with_memory):
+    steps = [
+        FIRE | {"at": 0, "nodes": "node-001", "name": "old"},
+        {"at": 3, "do": "restart", "nodes": "node-001", "with_memory": with_memory},
+        FIRE | {"at": 6, "name": "new"},
+        expect(at=6, nodes="node-001", event="new", within=60),
+        *[expect(at=6, nodes="node-001", event="old", within=1)] * with_memory,
+    ]
+
+    record = run_processes(Plan.parse(plan_data(*steps, nodes=2, seconds=6)), lambda _: None)
+
+    assert [verdict.why for verdict in record.verdicts] == [
+        "",
+        *["lacks the event old"] * with_memory,
+    ]
+
+
+@pytest.mark.slow
 def test_an_agent_without_a_feed_is_observed_through_its_list(monkeypatch):
     call = LocalAgent.call
 

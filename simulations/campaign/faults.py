@@ -94,7 +94,7 @@ class Faults:
             if step.do == "expect":
                 self.world.at(self.world.now + step.at, self.expect, number, step)
             else:
-                self.world.at(self.world.now + step.at, self.do, step)
+                self.world.at(self.world.now + step.at, self.do, step, number)
 
     def expect(self, number: int, step: Step) -> None:
         """Let subclasses check the expectation with this index. It never changes the history."""
@@ -103,8 +103,9 @@ class Faults:
         """Have a node join through the pool's seed name, and stay joined while it runs."""
         self.seed_name.retry_join(host)
 
-    def do(self, step: Step) -> None:
-        """Carry out one step now."""
+    def do(self, step: Step, number: int = 0) -> None:
+        """Carry out one step now. `number` is its index in the plan."""
+        self._number = number
         self.world.covered[f"did_{step.do}"] += 1
         self.world.note("plan", step.nodes, step.to, text=step.do)
         self._steps[step.do](step)

@@ -258,7 +258,7 @@ class _Experiment:
         if step.has_verdicts:
             await self._expectations.decide(number, step)
         else:
-            await self._faults.do(step)
+            await self._faults.do(step, number)
 
     def _note_cost(self, before: Mapping[int, float]) -> None:
         """How much processor time was used, in percent of one core."""

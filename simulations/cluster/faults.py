@@ -118,7 +118,7 @@ class RealFaults:
             task.cancel()
         await asyncio.gather(*self._ends, return_exceptions=True)
 
-    async def do(self, step: Step) -> None:
+    async def do(self, step: Step, number: int = 0) -> None:
         """Run one step now. Record a failure, since later steps may depend on this one."""
         at = self._observer.now
         try:
@@ -127,7 +127,7 @@ class RealFaults:
             self._record.problems.append(f"{at:.1f} s {step.do} {step.nodes}: {error}")
             return
         what = f"{step.do} {step.program}".strip()
-        self._record.did(at, at + step.lasting, what, [host.name for host in whom], step.label)
+        self._record.did(at, at + step.lasting, what, [host.name for host in whom], number)
 
     # Selection and timing
 

@@ -39,8 +39,8 @@ class Deed:
     """The action."""
     whom: tuple[str, ...]
     """The nodes that were chosen."""
-    label: str = ""
-    """The step's label, if it has one."""
+    step: int | None = None
+    """The step's index in the plan."""
 
     @property
     def on_pool(self) -> bool:
@@ -114,9 +114,11 @@ class Record:
         """Record the initial nodes, which all see each other alive."""
         self.lives = {name: [_Life(0.0)] for name in nodes}
 
-    def did(self, at: float, until: float, what: str, whom: Iterable[str], label: str = "") -> None:
+    def did(
+        self, at: float, until: float, what: str, whom: Iterable[str], step: int | None = None
+    ) -> None:
         """Record a completed step."""
-        self.deeds.append(Deed(at, until, what, tuple(whom), label))
+        self.deeds.append(Deed(at, until, what, tuple(whom), step))
 
     def began(self, name: str, at: float) -> None:
         """Record a later process start. The new process has an empty view."""
@@ -343,7 +345,6 @@ class Record:
                     "at": deed.at,
                     "until": deed.until,
                     "what": deed.what,
-                    "label": deed.label,
                     "whom": list(deed.whom),
                     "right_after": seconds,
                 }

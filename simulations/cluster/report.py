@@ -86,7 +86,10 @@ def step_table(record: Record, plan: Plan | None) -> Table:
         when = f"{deed.at:.1f}" + (f" to {deed.until:.1f}" if deed.until > deed.at else "")
         whom = _names(deed.whom) or ("the whole network" if deed.what in _ON_ALL else "none")
         rows.append(
-            (deed.at, (when, printable(deed.label or deed.what), whom, _after(record, deed, took)))
+            (
+                deed.at,
+                (when, _labelled(plan, deed.step, deed.what), whom, _after(record, deed, took)),
+            )
         )
     for index, step in enumerate(plan.steps if plan else ()):
         if not (verdicts := [v for v in record.verdicts if v.step == index]):
@@ -100,10 +103,15 @@ def step_table(record: Record, plan: Plan | None) -> Table:
             result = "not decided"
         else:
             result = f"{'done' if step.do == 'run' else 'met'} after {max(ends) - at:.2f} s"
-        what = step.label or f"{step.do} {shortened(expected(step), 50)}"
+        what = _labelled(plan, index, f"{step.do} {shortened(expected(step), 50)}")
         rows.append((at, (f"{at:.1f}", what, whom, result)))
     rows.sort(key=lambda row: row[0])
     return ("second", "step", "nodes", "what followed"), [row for _, row in rows]
+
+
+def _labelled(plan: Plan | None, index: int | None, what: str) -> str:
+    label = plan.steps[index].label if plan and index is not None else ""
+    return printable(f"{label}: {what}" if label else what)
 
 
 def _names(names: Sequence[str]) -> str:

@@ -42,17 +42,17 @@ STATES: Final = {
 }
 
 
-def steps(record: Record) -> list[Timed]:
-    """Return the steps as plot annotations."""
+def steps(record: Record, planned: Sequence[Step] = ()) -> list[Timed]:
+    """Return the steps as plot annotations, under the labels of the `planned` steps."""
     return [
-        Timed(deed.at, deed.until, _action(deed), _names(deed.whom))
+        Timed(deed.at, deed.until, _action(deed, planned), _names(deed.whom))
         for deed in sorted(record.deeds, key=lambda deed: deed.at)
     ]
 
 
-def _action(deed: Deed) -> str:
-    if deed.label:
-        return shortened(deed.label, LABEL)
+def _action(deed: Deed, planned: Sequence[Step]) -> str:
+    if planned and deed.step is not None and (label := planned[deed.step].label):
+        return shortened(label, LABEL)
     return deed.what.replace("_", " ") if deed.on_pool else shortened(deed.what, LABEL)
 
 
@@ -63,7 +63,7 @@ def _names(names: Sequence[str], most: int = NAMED) -> str:
 def lanes(record: Record, title: str, planned: Sequence[Step] = ()) -> Lanes:
     """Plot each member's status in the other running nodes' views, programs and expectations.
 
-    The `planned` steps give their labels to the lanes of expectations.
+    The `planned` steps give their labels to the steps and lanes.
     """
     found = [
         Lane(name, list(_opinions(record, name)), _stopped(record, name)) for name in record.lives
@@ -92,7 +92,7 @@ def lanes(record: Record, title: str, planned: Sequence[Step] = ()) -> Lanes:
     return Lanes(
         "views", title, "seconds since the start of the plan",
         [replace(lane, name=shortened(lane.name, LABEL)) for lane in shown], STATES,
-        "its process did not run, or was paused", note, steps(record),
+        "its process did not run, or was paused", note, steps(record, planned),
     )  # fmt: skip
 
 

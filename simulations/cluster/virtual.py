@@ -213,13 +213,13 @@ class _RecordedFaults(Faults):
 
     world: _RecordedWorld
 
-    def do(self, step: Step) -> None:
+    def do(self, step: Step, number: int = 0) -> None:
         """See `Faults`."""
         self._whom: list[str] = []
         at = self.world.second
-        super().do(step)
+        super().do(step, number)
         whom = step.names() if step.do == "join" else self._whom  # omit the join targets
-        self.world.record.did(at, at + step.lasting, step.do, whom, step.label)
+        self.world.record.did(at, at + step.lasting, step.do, whom, number)
 
     def expect(self, number: int, step: Step) -> None:
         """See `Faults`."""

@@ -96,11 +96,12 @@ def step_table(record: Record, plan: Plan | None) -> Table:
         at, ends = verdicts[0].at, [v.until for v in verdicts if v.until is not None]
         whom = _names([v.node for v in verdicts]) or "none"
         if unmet := [v.node for v in verdicts if v.until is not None and not v.met]:
-            result = "UNMET" + (f" on {_names(unmet)}" if len(unmet) < len(verdicts) else "")
+            result = "FAILED" if step.do == "run" else "UNMET"
+            result += f" on {_names(unmet)}" if len(unmet) < len(verdicts) else ""
         elif len(ends) < len(verdicts):
             result = "not decided"
         else:
-            result = f"met after {max(ends) - at:.2f} s"
+            result = f"{'done' if step.do == 'run' else 'met'} after {max(ends) - at:.2f} s"
         what = _labelled(plan, index, f"{step.do} {shortened(expected(step), 50)}")
         rows.append((at, (f"{at:.1f}", what, whom, result)))
     rows.sort(key=lambda row: row[0])
@@ -172,7 +173,8 @@ def _story(plan: Plan, record: Record) -> Plot:
     where = f"{shortened(plan.name, 80)}, {plan.nodes} {record.kind}"
     parts = {"each member as the others saw it": True, "programs": record.runs}
     parts["expectations"] = record.verdicts
-    return lanes(record, f"{where}: {', '.join(part for part, shown in parts.items() if shown)}")
+    title = f"{where}: {', '.join(part for part, shown in parts.items() if shown)}"
+    return lanes(record, title, plan.steps)
 
 
 def comparison_document(comparison: Comparison, again: str) -> Document:
@@ -220,10 +222,15 @@ def _record_lines(
         yield from (f"**No effect:** {markdown(line)}.", "")
     missing = record.undelivered()
     yield (
-        "In the end every node showed exactly the running nodes alive"
-        if record.settled()
-        else "In the end some node did not show exactly the running nodes alive"
-    ) + (f", and {missing} deliveries of events were missing." if missing else ".")
+        f"The run stopped at its first failure, after {record.length:.1f} s."
+        if record.stopped
+        else (
+            "In the end every node showed exactly the running nodes alive"
+            if record.settled()
+            else "In the end some node did not show exactly the running nodes alive"
+        )
+        + (f", and {missing} deliveries of events were missing." if missing else ".")
+    )
     yield ""
     for problem in record.problems:
         yield f"* did not work: {markdown(problem)}"

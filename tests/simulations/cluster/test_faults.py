@@ -125,7 +125,8 @@ def test_the_report_counts_the_packets_of_each_fault(tmp_path):
     assert all(counts[step] > 0 for step in range(1, 6)), counts
     assert counts[5] >= counts[4], "the earlier cut does not hide the partition"
     assert counts[6] == 0
-    for text in (done.stdout, *((tmp_path / f"out/report.{e}").read_text() for e in ("md", "html"))):
+    reports = [(tmp_path / f"out/report.{kind}").read_text() for kind in ("md", "html")]
+    for text in (done.stdout, *reports):
         assert f"duplicated {counts[1]} packet" in text
         assert f"dropped {counts[5]} packet" in text
         assert "drizzle (loss at 0 s) touched no packet" in text

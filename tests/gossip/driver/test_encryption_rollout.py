@@ -47,7 +47,7 @@ class Wiretap(Trace):
 
     def add(self, at: float, kind: str, source: str, target: str, data: bytes) -> None:
         self.heard.setdefault(target, bytearray()).extend(data)
-        if kind == "packet":
+        if kind in {"packet", "dropped"}:
             self.packets[data] = None
         super().add(at, kind, source, target, data)
 

@@ -24,7 +24,7 @@ from simulations.local.program import Program
 from simulations.local.usage import cpu_seconds
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
     from pathlib import Path
     from random import Random
 
@@ -101,15 +101,24 @@ class Host:
         """The descriptor of the node's network namespace, if it has one."""
         return None if self.machine is None else self.machine.namespace
 
+    def set_disk_full(self, *, full: bool) -> None:
+        """Take all free space of the node's small disk, or give it back."""
+        if not full:
+            (self.data / "filler").unlink(missing_ok=True)
+            return
+        with contextlib.suppress(OSError), (self.data / "filler").open("ab", buffering=0) as filler:
+            while True:
+                filler.write(bytes(4096))
+
     async def pause(self, seconds: float, program: str = "") -> None:
         """Stop the whole node, or only one program. Call `resume` after `seconds`."""
         paused = self.programs[program] if program else self
         paused.paused_until = max(paused.paused_until, time.monotonic() + seconds)
-        if program:
-            await self.programs[program].pause(seconds)
-        else:
+        if not program:
             self.agent.process.pause()
-            await asyncio.gather(*(one.pause(seconds) for one in self.programs.values()))
+        # In tasks, as in `resume`, so that the end of an earlier pause cannot overtake this one.
+        programs = [self.programs[program]] if program else self.programs.values()
+        await asyncio.gather(*(one.pause(seconds) for one in programs))
 
     async def resume(self, *, early: bool = False) -> None:
         """Resume the processes whose pauses are over, or with `early` all of them."""
@@ -145,7 +154,7 @@ class Pool:
         """The gossip key of nodes that start, if the plan is encrypted."""
         self.runs: list[ProgramRun] = []
         self.logs = Logs(logs or folder / "+logs")
-        self._plan = plan
+        self.plan = plan
         self._servers = Servers(plan, ports)
         self._places = {program.name: plan.nodes_of(program) for program in plan.programs}
         self._folder = folder
@@ -181,7 +190,7 @@ class Pool:
             "GOSSIP_SEEDS": ",".join(join_host_port(*seed.agent.gossip) for seed in seeds),
             "GOSSIP_SHARED": str(self._folder / "+shared"),
         }
-        if self._plan.encrypted:
+        if self.plan.encrypted:
             variables["GOSSIP_KEY"] = base64.b64encode(self.key).decode()
         if own := host.programs.get(program or next(iter(host.programs), "")):
             peers = [
@@ -194,6 +203,9 @@ class Pool:
                 "GOSSIP_FOLDER": str(own.folder),
                 "GOSSIP_PEERS": ",".join(peers),
             }
+        for planned in self.plan.programs:
+            if planned.name == program:
+                variables |= planned.env
         return variables
 
     async def begin(self) -> None:
@@ -203,7 +215,7 @@ class Pool:
             RuntimeError, TimeoutError: one of them did not start.
             OSError: the system refuses a machine or a port.
         """
-        hosts = [await self._add(name) for name in self._plan.names]
+        hosts = [await self._add(name) for name in self.plan.names]
         places = [(host.address, host.namespace) for host in hosts]
         await self._servers.start_store(self._folder / "+etcd", places, self.logs)
         seeds = hosts[:SEEDS]
@@ -231,8 +243,13 @@ class Pool:
             if (rest := host.paused_until - time.monotonic()) > 0:
                 await program.pause(rest)
 
-    async def restart(self, host: Host, *, with_memory: bool, new_address: bool) -> None:
-        """Start a node's process again, killing it if it runs."""
+    async def restart(
+        self, host: Host, *, with_memory: bool, new_address: bool, connect: Callable[[str], None]
+    ) -> None:
+        """Start a node's process again, killing it if it runs.
+
+        `connect` gets the node's name once its address is known, before it sends a packet.
+        """
         await self.kill(host)
         if new_address:
             assert self._router is not None  # noqa: S101 - checked with the plan
@@ -240,6 +257,7 @@ class Pool:
             await self._place(host, await self._router.new_machine())
             if old is not None:
                 old.close()
+        connect(host.name)
         if not with_memory and host.data.exists():
             for entry in host.data.iterdir():
                 if not entry.name.startswith("catalog.db"):  # it survives, as etcd's data does
@@ -303,17 +321,17 @@ class Pool:
 
     async def _add(self, name: str) -> Host:
         machine = await self._router.new_machine() if self._router is not None else None
-        tags = dict(self._plan.settings.get("tags", {}))
+        tags = dict(self.plan.settings.get("tags", {}))
         host = Host(self._agent(name, machine), machine, tags)
         self.hosts[name] = host
         if self._small_disks:
             host.data.mkdir(parents=True, exist_ok=True)
             mount_memory(host.data, DISK)
-        for planned in self._plan.programs:
+        for planned in self.plan.programs:
             if name in self._places[planned.name]:
                 log = self.logs.of(name, planned.name)
                 process = Program(
-                    planned.name, planned.command, folder=self._plan.folder, log=log, environment={}
+                    planned.name, planned.command, folder=self.plan.folder, log=log, environment={}
                 )
                 folder = host.agent.folder / "programs" / planned.name
                 host.programs[planned.name] = NodeProgram(
@@ -337,7 +355,7 @@ class Pool:
                 "host": machine.address,
                 "namespace": machine.namespace,
             }
-        if self._plan.has_commands:
+        if self.plan.has_commands:
             place["http_port"] = self._ports.take() if machine is None else HTTP_PORT
         agent = LocalAgent(
             name,
@@ -364,14 +382,14 @@ class Pool:
         await host.agent.ready(START_WITHIN)
 
     def _write_configuration(self, host: Host, seeds: Iterable[Host]) -> None:
-        settings = self._plan.settings
+        settings = self.plan.settings
         addresses = [join_host_port(*seed.agent.gossip) for seed in seeds if seed is not host]
         path = host.agent.folder / "agent.json"
         path.parent.mkdir(parents=True, exist_ok=True)
         if not addresses and path.exists():
             addresses = json.loads(path.read_text())["retry_join"]
         values: dict[str, Any] = {
-            "addresses": {"http": host.agent.url + f" {HOST}" * self._plan.has_commands},
+            "addresses": {"http": host.agent.url + f" {HOST}" * self.plan.has_commands},
             "retry_join": addresses,
             "retry_interval": "1s",
             "tags": host.tags,
@@ -384,6 +402,6 @@ class Pool:
         if "reconnect_timeout" in settings:
             values["reconnect_timeout"] = f"{settings['reconnect_timeout']}s"
         values |= self._servers.configuration(host.name)
-        if self._plan.encrypted:
+        if self.plan.encrypted:
             values["encrypt"] = base64.b64encode(self.key).decode()
         path.write_text(json.dumps(values))

@@ -28,7 +28,8 @@ if TYPE_CHECKING:
     from simulations.reports.scenario import Plot
 
 __all__ = [
-    "MEANINGS", "compared", "comparison_document", "figure_table", "record_document", "step_table", "verdict",
+    "MEANINGS", "compared", "comparison_document", "figure_table", "record_document", "step_table",
+    "untouched", "verdict",
 ]  # fmt: skip
 
 _FIGURES: Final = {
@@ -52,6 +53,8 @@ _FIGURES: Final = {
 """The label and the unit of each figure, in the order of the table."""
 MEANINGS: Final = {name: label for name, (label, _) in _FIGURES.items()}
 """The report label of each figure."""
+_DONE_TO_PACKETS: Final = {"delay": "delayed", "duplicate": "duplicated", "reorder": "held back"}
+"""The other network faults drop packets."""
 NAMED = 4
 """A step that affects more nodes than this shows a count instead of names."""
 Table: TypeAlias = tuple[Sequence[str], list[Sequence[str]]]
@@ -85,21 +88,42 @@ def step_table(record: Record, plan: Plan | None) -> Table:
     for deed, took in record.recoveries():
         when = f"{deed.at:.1f}" + (f" to {deed.until:.1f}" if deed.until > deed.at else "")
         whom = _names(deed.whom) or ("the whole network" if deed.what in _ON_ALL else "none")
-        rows.append((deed.at, (when, printable(deed.what), whom, _after(record, deed, took))))
+        followed = "; ".join(filter(None, (_effect(record, deed), _after(record, deed, took))))
+        rows.append((deed.at, (when, _labelled(plan, deed.step, deed.what), whom, followed)))
     for index, step in enumerate(plan.steps if plan else ()):
         if not (verdicts := [v for v in record.verdicts if v.step == index]):
             continue
         at, ends = verdicts[0].at, [v.until for v in verdicts if v.until is not None]
         whom = _names([v.node for v in verdicts]) or "none"
         if unmet := [v.node for v in verdicts if v.until is not None and not v.met]:
-            result = "UNMET" + (f" on {_names(unmet)}" if len(unmet) < len(verdicts) else "")
+            result = "FAILED" if step.do == "run" else "UNMET"
+            result += f" on {_names(unmet)}" if len(unmet) < len(verdicts) else ""
         elif len(ends) < len(verdicts):
             result = "not decided"
         else:
-            result = f"met after {max(ends) - at:.2f} s"
-        rows.append((at, (f"{at:.1f}", f"expect {shortened(expected(step), 50)}", whom, result)))
+            result = f"{'done' if step.do == 'run' else 'met'} after {max(ends) - at:.2f} s"
+        what = _labelled(plan, index, f"{step.do} {shortened(expected(step), 50)}")
+        rows.append((at, (f"{at:.1f}", what, whom, result)))
     rows.sort(key=lambda row: row[0])
     return ("second", "step", "nodes", "what followed"), [row for _, row in rows]
+
+
+def untouched(record: Record, plan: Plan | None) -> Iterator[str]:
+    """Yield a sentence for each network fault that touched no packet."""
+    for index, step in enumerate(plan.steps if plan else ()):
+        if record.packets.get(index) == 0:
+            yield f"{step.display_name(index)} ({step.do} at {step.at:g} s) touched no packet"
+
+
+def _labelled(plan: Plan | None, index: int | None, what: str) -> str:
+    label = plan.steps[index].label if plan and index is not None else ""
+    return printable(f"{label}: {what}" if label else what)
+
+
+def _effect(record: Record, deed: Deed) -> str:
+    if (count := record.packets_of(deed)) is None:
+        return ""
+    return f"{_DONE_TO_PACKETS.get(deed.what, 'dropped')} {count} packet{'s' * (count != 1)}"
 
 
 def _names(names: Sequence[str]) -> str:
@@ -108,6 +132,8 @@ def _names(names: Sequence[str]) -> str:
 
 def _after(record: Record, deed: Deed, took: float | None) -> str:
     """Say how long the pool took to recover from a step."""
+    if deed.step in record.failed_steps:
+        return "DID NOT WORK"
     if not deed.affects_members:
         return ""
     if took is not None:
@@ -135,8 +161,9 @@ def record_document(
     """
     cases = cases_of(plan, record) if cases is None else cases
     failures = [case.message for case in cases if case.failed]
+    result = {"passed": not failures, "failures": failures, "no_effect": [*untouched(record, plan)]}
     return _document(
-        {"plan": plan.to_dict(), **record.to_dict(), "passed": not failures, "failures": failures},
+        {"plan": plan.to_dict(), **record.to_dict(), **result},
         [_story(plan, record), *record_plots(plan, record)],
         _record_lines(plan, record, again, cases, records),
     )
@@ -146,7 +173,8 @@ def _story(plan: Plan, record: Record) -> Plot:
     where = f"{shortened(plan.name, 80)}, {plan.nodes} {record.kind}"
     parts = {"each member as the others saw it": True, "programs": record.runs}
     parts["expectations"] = record.verdicts
-    return lanes(record, f"{where}: {', '.join(part for part, shown in parts.items() if shown)}")
+    title = f"{where}: {', '.join(part for part, shown in parts.items() if shown)}"
+    return lanes(record, title, plan.steps)
 
 
 def comparison_document(comparison: Comparison, again: str) -> Document:
@@ -190,12 +218,19 @@ def _record_lines(
         yield from (f"**{summary(cases)}**", "")
     if failed:
         yield from (*(f"* {markdown(case.message)}" for case in failed), "")
+    for line in untouched(record, plan):
+        yield from (f"**No effect:** {markdown(line)}.", "")
     missing = record.undelivered()
     yield (
-        "In the end every node showed exactly the running nodes alive"
-        if record.settled()
-        else "In the end some node did not show exactly the running nodes alive"
-    ) + (f", and {missing} deliveries of events were missing." if missing else ".")
+        f"The run stopped at its first failure, after {record.length:.1f} s."
+        if record.stopped
+        else (
+            "In the end every node showed exactly the running nodes alive"
+            if record.settled()
+            else "In the end some node did not show exactly the running nodes alive"
+        )
+        + (f", and {missing} deliveries of events were missing." if missing else ".")
+    )
     yield ""
     for problem in record.problems:
         yield f"* did not work: {markdown(problem)}"

@@ -98,8 +98,9 @@ def test_heal_ends_poison():
     ],
 )
 def test_run_fails_and_names_a_step_that_did_less_than_it_says(step, why, tmp_path, capsys):
-    # How long a leave takes is not known beforehand, so the plan is not refused.
-    steps = [{"at": 1, "do": "leave", "nodes": NODE}, {"at": 20, **step}]
+    # Who is stopped after a leave is not known beforehand, so the plan is not refused.
+    leaving = "random:1" if step["do"] == "restart" else NODE
+    steps = [{"at": 1, "do": "leave", "nodes": leaving}, {"at": 20, **step}]
     path = tmp_path / "plan.json"
     plan = {"nodes": 3, "seconds": 22, "steps": steps}
     path.write_text(json.dumps(plan))

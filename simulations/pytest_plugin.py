@@ -124,10 +124,11 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_call(item: pytest.Item) -> None:
-    """Fail a test that has passed so far, if a service that it spawned has crashed."""
+    """Fail a test that has passed so far, if a service has crashed or a partition cut nothing."""
     __tracebackhide__ = True
     if held := _running.get(item):
         _raise_crashes(held[0])
+        held[0].check_partition()
 
 
 def _raise_crashes(cluster: GossipCluster) -> None:

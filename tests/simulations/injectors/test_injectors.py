@@ -39,6 +39,7 @@ async def wrongly_accepted(cluster, injector):
         try:
             for fault in faults:
                 await fixtures.inject(cluster, fault, {"a": "node1", "b": "node2", "w": "node3"})
+            await cluster.heal()
         except error:
             del tries[name]
         await cluster.heal()

@@ -45,6 +45,7 @@ Key: TypeAlias = tuple[int, str, bytes]
 class _Fired:
     key: Key
     at: float
+    origin: str
     sender: _Account
     is_everywhere: bool = True
     """No member has skipped or missed it."""
@@ -164,7 +165,7 @@ class Deliveries(Checker):
         fired, key = self._runs[run], _key(event)
         number = event.seq or 0
         if number > len(fired) and event.origin == host.name:
-            fired.append(_Fired(key, self.world.now, self._accounts[host]))
+            fired.append(_Fired(key, self.world.now, host.name, self._accounts[host]))
             self._pools[run] = host.pool
             self._times_fired[key] += 1
             self._stamps[key] = run, number
@@ -253,7 +254,10 @@ class Deliveries(Checker):
     # E7: every event is delivered or reported
 
     def _end_move(self) -> None:
-        """Judge a head that moved without an entry. Only a newcomer may skip events."""
+        """Judge a head that moved without an entry. Only a newcomer may skip events.
+
+        A member that has lost its log may pass its own earlier events: it got them as it fired them.
+        """
         if self._moved is None:
             return
         (host, run, head), self._moved = self._moved, None
@@ -271,7 +275,10 @@ class Deliveries(Checker):
         is_due = head > expired and any(
             fired.is_everywhere and fired.key[0] >= (account.floor or 0) for fired in last
         )
-        if start or account.settled or is_due:
+        is_own = head == start + 1 and any(
+            fired.origin == host.name and fired.at < account.joined_at < inf for fired in last
+        )
+        if (start or account.settled or is_due) and not is_own:
             self.watch.violated("E7", f"{host.name} skips number {head} in silence", host.name)
         self._account_for(host, run, start + 1, head, "skipped")
 

@@ -198,7 +198,7 @@ COMMAND = Command(
             "Also wait for the handlers, and fail if no member has one (default -wait=10s).",
         ),
         Flag(
-            "id", "The event's ID. Repeating the command with it never fires twice.", value="uuid"
+            "id", "The event's ID. With it, a retry does not deliver the event again.", value="uuid"
         ),
         Flag("large", "Permit a payload of up to 1 MiB, which Serf and Consul agents do not get."),
         Flag(

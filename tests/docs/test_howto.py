@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import sys
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -43,6 +44,7 @@ class HowTo:
     follows: bool = False
 
 
+(CONSUMER,) = blocks("python", section("events", "Read every event"))
 ONE = "gossip agent -node=one -bind=10.0.0.1 -data-dir=/var/lib/gossip\n"
 
 ENCRYPTED = """gossip keygen >key
@@ -109,6 +111,27 @@ HOW_TOS = [
         after='test -n "$index"\n',
     ),
     HowTo("events", "Handlers", shows={"cat deployed": "deploy v2"}),
+    HowTo(
+        "events",
+        "Read every event",
+        before=ONE + "gossip event deploy v2\n",
+        shows={"gossip events": "deploy +v2", "curl": '"Payload": "djI="'},
+    ),
+    HowTo(
+        "events",
+        "Read every event",
+        1,
+        before=f"{ONE}gossip event deploy v1\nprintf %s {shlex.quote(CONSUMER)} >consume.py\n",
+        follows=True,
+        after="gossip event deploy v2\nbefore_long 30 grep -q v2 followed-0\n"
+        "before_long 30 test -s cursor\ncat followed-0\n",
+        shows={"cat followed-0": r"deploy b'v1'\ndeploy b'v2'"},
+    ),
+    HowTo(
+        "receipts",
+        "Set it up",
+        shows={"gossip event": "1 handled", "cat installed-version": "v2"},
+    ),
     HowTo(
         "monitoring",
         "Members",

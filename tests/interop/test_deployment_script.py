@@ -1,4 +1,4 @@
-"""Runs the deployment script of docs/events.md against real agents and a genuine Serf agent."""
+"""Runs the deployment script of docs/receipts.md against real agents and a genuine Serf agent."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.support.pages import blocks, section
 pytestmark = pytest.mark.interop
 
 WITHIN = 45
-SECTION = section("events", "A deployment script")
+SECTION = section("receipts", "A deployment script")
 UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f-]{27}")
 
 

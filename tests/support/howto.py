@@ -57,6 +57,8 @@ gossip() {
 curl() { here curl -sS --fail-with-body "$@"; }
 serf() { here serf "$@"; }
 consul() { here consul "$@"; }
+# For a program in the background. After exec, the script's exit ends the program itself.
+python() { exec nsenter -t ${namespace[$host]} -n -m --wd="$PWD" -- "$PYTHON" "$@"; }
 # before_long SECONDS COMMAND: retry the command until it succeeds
 before_long() {
   local deadline=$((SECONDS + $1)); shift

@@ -72,7 +72,8 @@ async def test_a_script_that_is_being_written_is_not_started(tmp_path):
         await run("./half")
 
 
-async def test_a_missing_program_of_a_watch_is_not_started():
+async def test_a_missing_program_of_a_watch_is_not_started(monkeypatch, tmp_path):
+    monkeypatch.setenv("PATH", str(tmp_path))  # an unreadable folder there gives another error
     plan = watch_definition(Body({"type": "nodes", "args": ["not-on-the-path"]}))
     with pytest.raises(NotStartedError, match="No such file"):
         await run_handler(plan.handler, News(1, [], b"[]"))

@@ -141,7 +141,7 @@ class Router:
 
         Raises:
             HttpError: 404, 501 for a feature that only Consul has, or 301 to a prefix route named
-                without its slash.
+                without its slash. 400 if an unknown path has unprintable characters, as in Consul.
         """
         path = target.path
         if path.startswith(self._awaited):
@@ -152,6 +152,8 @@ class Router:
             raise target.redirect(route.path)
         if self._prefixes and (found := self._prefix.match(path)):
             return self._prefixes[found[0]], path[found.end() :]
+        if escaped(path) != path:  # only a name after a route's prefix may be unprintable
+            raise HttpError(400)
         if feature := feature_at(path):
             raise feature.refusal()
         if "/v1/" in path:

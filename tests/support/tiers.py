@@ -65,7 +65,13 @@ def pytest_configure(config):
 
 
 @pytest.hookimpl(trylast=True)  # after -k, so that the count is of the tests that were asked for
+def _is_long(item):
+    timeout = item.get_closest_marker("timeout")
+    return bool(timeout and timeout.args and timeout.args[0] >= 900)
+
+
 def pytest_collection_modifyitems(config, items):
+    items.sort(key=_is_long, reverse=True)  # otherwise one worker ends with them, alone
     if tier := config.getoption("tier"):
         left = [item for item in items if _tier(item) != tier]
         items[:] = [item for item in items if _tier(item) == tier]

@@ -179,7 +179,8 @@ async def test_r35_the_address_to_join_is_understood_in_every_spelling(spelling:
 @pytest.mark.parametrize("spelling", ["::1", "[::1]", "::ffff:127.0.0.1", "127.0.0.1"])
 async def test_r35_a_join_address_defaults_to_the_port_of_the_pool(spelling: str) -> None:
     bind = "127.0.0.1" if "127" in spelling else V6
-    async with running("one", bind_addr=bind) as one:  # reaching oneself is a join too
+    ports = Ports(http=0, serf_lan=7000)  # free, because this network is the test's own
+    async with running("one", bind_addr=bind, ports=ports) as one:  # reaching oneself is a join too
         assert (await one.put(f"/v1/agent/join/{spelling}")).status == 200
 
 

@@ -29,6 +29,7 @@ from typing import IO, TYPE_CHECKING
 from agent.logs.lines import Value
 from agent.process.inherited import forget, start_known
 from agent.process.pipes import MAX_DRAINED, Input, Output
+from agent.process.watchdog import signal_group
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -77,7 +78,7 @@ class Leftovers:
             return False
         self._kept = {key: kept for key, kept in self._kept.items() if _is_running(kept)}
         if holds_output or tuple(args) in self._kept:
-            return _signal_group(group, signal.SIGKILL)
+            return signal_group(group, signal.SIGKILL)
         self._kept[tuple(args)] = group
         return False
 
@@ -231,21 +232,12 @@ class _Program:
         await asyncio.wait([self.ended], timeout=KILL_WAIT)
 
     def _signal(self, number: int) -> bool:
-        return self.group is not None and _signal_group(self.group, number)
-
-
-def _signal_group(group: int, number: int) -> bool:
-    """Send a signal. Return whether a process was there to get it."""
-    try:
-        os.killpg(group, number)
-    except (ProcessLookupError, PermissionError):
-        return False
-    return True
+        return self.group is not None and signal_group(self.group, number)
 
 
 def _is_running(group: int) -> bool:
     """Whether a group has a process other than zombies, which a container's init may never reap."""
-    if not _signal_group(group, 0):
+    if not signal_group(group, 0):
         return False
     states = set()
     with contextlib.suppress(OSError):  # without Linux's /proc, zombies count as running

@@ -201,7 +201,7 @@ SHOWS_THE_TIME = {
     # The validity of a certificate is a range of dates.
     "agent.tls.certificates": {"now"},
     "agent.clock": {"clock_gettime"},  # CLOCK_BOOTTIME, which is monotonic
-    "agent.commands.lock.watchdog": {"clock_gettime"},  # CLOCK_BOOTTIME, which is monotonic
+    "agent.process.watchdog": {"clock_gettime"},  # CLOCK_BOOTTIME, which is monotonic
     "agent.commands.tls": {"now"},
     "agent.tls.contexts": {"now"},
     "agent.commands.members": {"strftime"},  # timestamps of -watch

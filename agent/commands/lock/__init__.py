@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING
 from agent.commands.lock.child import POLL_INTERVAL, Child
 from agent.commands.lock.lease import REQUEST_TIMEOUT, Lease
 from agent.commands.lock.recipes import Lock, Mutex, Semaphore
-from agent.commands.lock.watchdog import now
 from agent.commands.support.arguments import command_line
 from agent.commands.support.base import Command, CommandError, write_error
 from agent.commands.support.client import ApiError
@@ -29,6 +28,7 @@ from agent.commands.support.reading import DATACENTER_FLAGS, read_query
 from agent.commands.support.requests import heading
 from agent.durations import parse_duration
 from agent.flags import Flag, UsageError
+from agent.process.watchdog import now
 from agent.secrets.in_flags import STDIN
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ import time
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from agent.commands.lock import watchdog
-from agent.commands.lock.watchdog import now, signal_group
+from agent.process import watchdog
+from agent.process.watchdog import now, signal_group
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

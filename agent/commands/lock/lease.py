@@ -6,9 +6,9 @@ import json
 import threading
 from typing import TYPE_CHECKING, Any
 
-from agent.commands.lock.watchdog import now
 from agent.commands.support.client import ApiError, segment
 from agent.durations import format_duration
+from agent.process.watchdog import now
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -11,10 +11,10 @@ from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
-from agent.commands.lock.watchdog import now
 from agent.commands.support.client import ApiError
 from agent.commands.support.kv_client import value_of
 from agent.commands.support.requests import is_transient, with_next_step
+from agent.process.watchdog import now
 
 if TYPE_CHECKING:
     from agent.commands.support.kv_client import KvClient

@@ -299,6 +299,31 @@ def test_a_newcomer_that_joined_through_a_plain_member_is_told_of_later_misses()
     assert (missed(back), numbers(back, sender)) == ([(sender.name, 1, 22)], list(range(22, 30)))
 
 
+def test_a_member_without_its_log_does_not_get_its_own_last_event_again():
+    pool = EventPool()
+    sender, behind, ahead = pool.members(3)
+    pool.burst(sender, 1)
+    pool.wait_for(1, behind, ahead)
+    pool.isolate(behind)
+    pool.burst(sender, 1, first=1)
+    pool.burst(behind, 5)  # its clock passes the event that it lacks
+    pool.wait_for(2, ahead)
+    pool.kill(sender)
+    pool.heal()
+    pool.isolate(ahead)
+    back = pool.restart(sender, with_memory=False)
+    pool.join(back, behind)
+    pool.run(1)
+
+    pool.heal()
+    pool.run_until(lambda: numbers(behind, sender) == [0, 1], 60)
+    pool.run(10)
+
+    run = sender.told(UserEvent)[0].run
+    assert back.node.event_log.runs.head(run) == 2
+    assert (numbers(back, sender), missed(back)) == ([], [])
+
+
 @pytest.mark.parametrize("plain", [0, 2])
 def test_a_restart_does_not_bring_the_events_from_before_the_first_join(plain: int) -> None:
     pool = EventPool()

@@ -26,11 +26,12 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 MINUTES = 5.0
-RARE = {
-    *("name_conflicts", "disk_writes_failed", "segments_cut", "streams_timed_out"),
-    *("forced_during_absence", "left_and_returned_after_failure", "failures_ended_elsewhere"),
-}
+RARE = {"name_conflicts", "disk_writes_failed", "segments_cut", "streams_timed_out"}
 """Faults that twenty seeds may miss. A full campaign must cover them."""
+ABSENT = {
+    80: {"forced_during_absence", "left_and_returned_after_failure", "failures_ended_elsewhere"}
+}
+"""Faults that one batch of seeds lacks, by its first seed. The other batches must have them."""
 
 
 @pytest.mark.slow
@@ -43,7 +44,7 @@ def test_g01_twenty_pools_keep_every_invariant_and_recover_from_faults(
 
     failures = ["\n".join([r.replay, *r.violations[:3], *r.trace]) for r in results if r.violations]
     assert not failures, "\n\n".join(failures)
-    assert set(uncovered(results)) <= RARE, "a fault never happened"
+    assert set(uncovered(results)) <= RARE | ABSENT.get(first, set()), "a fault never happened"
     assert any({"E2", "L1", "L3", "L4", "L5", "L7", "L8", "L9"} <= r.times.keys() for r in results)
 
 

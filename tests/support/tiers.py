@@ -64,14 +64,14 @@ def pytest_configure(config):
     sys.addaudithook(_audit)
 
 
-@pytest.hookimpl(trylast=True)  # after -k, so that the count is of the tests that were asked for
 def _is_long(item):
     timeout = item.get_closest_marker("timeout")
     return bool(timeout and timeout.args and timeout.args[0] >= 900)
 
 
+@pytest.hookimpl(trylast=True)  # after -k, so that the count is of the tests that were asked for
 def pytest_collection_modifyitems(config, items):
-    items.sort(key=_is_long, reverse=True)  # otherwise one worker ends with them, alone
+    items.sort(key=_is_long, reverse=True)  # long tests first, so that all workers end together
     if tier := config.getoption("tier"):
         left = [item for item in items if _tier(item) != tier]
         items[:] = [item for item in items if _tier(item) == tier]

@@ -12,7 +12,6 @@ import pytest
 import pytest_asyncio
 
 from agent.watches.watcher import Watches
-from gossip.swim.evidence import State
 from gossip.wire.receipt import ReceiptState
 from simulations.local.ports import Ports
 from tests.support.agents import WAN, eventually, running
@@ -413,9 +412,8 @@ async def test_the_map_keeps_the_ratio_of_distances(page):
 async def test_a_refutation_is_no_return_and_keeps_since(page):
     async with invented("web") as (agent, others):
         journal, now = others.node.journal, time.monotonic()
-        for name in ("one", "web"):
-            journal.record(name, State.LEAVING, now - 7300)
-            journal.record(name, State.ALIVE, now - 7300)
+        others.backdate("one", 7300)
+        others.backdate("web", 7300)
         await page.goto(url_of(agent))
         await counts(page, "#rows tr", 2)
         journal.defended("web", now)

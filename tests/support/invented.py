@@ -1,10 +1,11 @@
 """An agent whose other members exist only in its member list, so that tests decide their fate."""
 
 import time
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
+from unittest.mock import patch
 
-from gossip.swim.evidence import Probe
+from gossip.swim.evidence import Probe, State
 from gossip.swim.journal import Case
 from gossip.swim.members import Record
 from tests.support.agents import running
@@ -32,6 +33,18 @@ class Invented:
         for _ in range(times):
             self.fail(name)
             self.join(name)
+
+    @contextmanager
+    def backdating(self):
+        """Yield the journal, which then takes past times. A stall would move them to its end."""
+        with patch.object(self.node.membership, "driver_time", float):
+            yield self.node.journal
+
+    def backdate(self, name, seconds):
+        """Record that a member became alive so many seconds ago."""
+        with self.backdating() as journal:
+            journal.record(name, State.LEAVING, time.monotonic() - seconds)
+            journal.record(name, State.ALIVE, time.monotonic() - seconds)
 
     def _record(self, name):
         now = self.node.enter(time.monotonic())

@@ -125,13 +125,6 @@ def refute(agent, name, *accusers):
             journal.cleared(name, time.monotonic())
 
 
-def backdate(agent, name, seconds):
-    """Record that a member became alive so many seconds ago."""
-    journal = agent.agent.cluster.node.journal
-    journal.record(name, State.LEAVING, time.monotonic() - seconds)
-    journal.record(name, State.ALIVE, time.monotonic() - seconds)
-
-
 async def output(agent, *words, zone="UTC"):
     command, *rest = words
     argv = (sys.executable, "-m", "agent", command, f"-http-addr=127.0.0.1:{agent.port}", *rest)
@@ -142,9 +135,9 @@ async def output(agent, *words, zone="UTC"):
 
 @pytest.mark.slow
 async def test_explain_and_top_show_local_times_and_a_since_that_refutations_leave_alone():
-    async with invented("web") as (agent, _):
+    async with invented("web") as (agent, others):
         for name in ("one", "web"):
-            backdate(agent, name, 2.5 * 86400)
+            others.backdate(name, 2.5 * 86400)
             refute(agent, name, "db")
         found = (await agent.get("/v1/agent/members/web/explain")).json
         began, *_, refuted = (change["Time"] for change in found["Changes"][2:])
@@ -197,13 +190,14 @@ async def test_a_member_that_keeps_refuting_is_called_repeatedly_suspected(name)
 
 async def test_old_suspicions_and_those_of_a_troubled_accuser_are_not_held_against_a_member():
     async with invented("web", "db", "cache") as (agent, others):
-        journal, now = others.node.journal, time.monotonic()
-        journal.accusers = Accusers(spacing=0.5)  # as with the default probe interval
-        for seconds in (900, 800, 700):
-            journal.defended("db", now - seconds)
-        for seconds, name in ((50, "cache"), (40, "web"), (30, "web"), (20, "web")):
-            journal.suspected(name, "db", now - seconds)
-            journal.cleared(name, now - seconds)
+        now = time.monotonic()
+        with others.backdating() as journal:
+            journal.accusers = Accusers(spacing=0.5)  # as with the default probe interval
+            for seconds in (900, 800, 700):
+                journal.defended("db", now - seconds)
+            for seconds, name in ((50, "cache"), (40, "web"), (30, "web"), (20, "web")):
+                journal.suspected(name, "db", now - seconds)
+                journal.cleared(name, now - seconds)
         assert (await agent.get("/v1/agent/members/one/explain")).json["Notes"] == []
         found = (await agent.get("/v1/agent/members/web/explain")).json
     assert (found["Notes"], found["Next"][:6]) == ([], "On db,")

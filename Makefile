@@ -22,7 +22,7 @@ HTTP_PORT ?= 8500
 BENCH  ?= -n 10
 
 .DEFAULT_GOAL = help
-.PHONY: help run lint check test test-system lowest newest bench simulate clean
+.PHONY: help run lint check test test-system lowest newest bench simulate pictures clean
 
 help:  ## This list
 	@echo "usage: make TARGET"
@@ -72,6 +72,9 @@ bench: $(READY)  ## Measure our agents beside genuine Serf (BENCH= gives the arg
 
 simulate: $(READY)  ## A large pool, slow members and real processes under faults: reports/simulate/report.md
 	@$(PY) -m simulations simulate $(SIMULATE)
+
+pictures: $(BROWSER)  ## Take the manual's pictures again; needs Chromium
+	@$(PY) -m tests.docs.pictures
 
 clean:  ## Remove the environment, caches and reports
 	rm -rf $(VENV) .venv-lowest .venv-newest .run reports tests/clients/node_modules .mypy_cache .pytest_cache .ruff_cache .hypothesis *.egg-info

@@ -72,11 +72,11 @@ echo
 """
 
 HOW_TOS = [
-    HowTo("README", "Install and run", 1, before=ONE, shows={"curl http": '"Payload":"djI="'}),
+    HowTo("README", "Try it", before=ONE, shows={"curl http": '"Payload":"djI="'}),
     HowTo(
         "README",
-        "Install and run",
-        2,
+        "Try it",
+        1,
         before=PAIR,
         shows={"gossip top": "2 alive", "gossip explain": "node2 is ALIVE"},
     ),

@@ -227,14 +227,15 @@ async def test_the_agents_of_the_readme_find_each_other(tmp_path: Path) -> None:
         ports = [leased.take() for _ in range(4)]
         # The same commands, with leased ports and a temporary folder.
         moved = {
-            "-data-dir": f"-data-dir={tmp_path}",
+            "-data-dir": f"-data-dir={tmp_path}/two.d",
+            "-dns-port": "-dns-port=0",
             "-serf-lan-port": f"-serf-lan-port={ports[3]}",
             "-http-port": f"-http-port={ports[2]}",
             "-join": f"-join=127.0.0.1:{ports[1]}",
         }
         start_two = [moved.get(argument.partition("=")[0], argument) for argument in two[1:]]
         start_one = [
-            *one[1:],
+            *(argument.replace("$HOME/one", f"{tmp_path}/one.d") for argument in one[1:]),
             f"-http-port={ports[0]}",
             f"-serf-lan-port={ports[1]}",
             "-server-port=0",

@@ -2,7 +2,7 @@
 
 Durations are seconds. The defaults are memberlist's ``DefaultLANConfig`` and Serf's
 ``DefaultConfig``; `Config.lan`, `Config.wan` and `Config.local` are the profiles of the same names.
-Flags and files are parsed elsewhere (``agent/config/schema.py``).
+Flags and files are parsed elsewhere (``agent/config/parse.py``).
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""The agent's configuration: declared in `schema`, read by `parse`, validated by `rules`.
+"""The agent's configuration: declared in `settings`, read by `parse`, validated by `rules`.
 
-It does not know the running parts that the settings are for.
+The result is a `schema.AgentConfig`. This package does not know the running parts that the settings
+are for.
 """

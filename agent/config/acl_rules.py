@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from agent.config.schema import AgentConfig
+    from agent.config.derived import UncheckedConfig
 
 __all__ = ["ROOT_IDS", "acl_problems", "acl_warnings"]
 
@@ -20,7 +20,7 @@ _CHOICES = {
 }
 
 
-def acl_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def acl_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     """Yield the key and the reason for each setting that cannot be used."""
     if not config.acl_datacenter:
         return
@@ -37,7 +37,7 @@ def acl_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
         yield "rpc_addr", "Serf's RPC has no tokens and would bypass the ACLs: leave it out"
 
 
-def acl_warnings(config: AgentConfig) -> Iterator[str]:
+def acl_warnings(config: UncheckedConfig) -> Iterator[str]:
     """Yield a warning for each setting that protects or permits less than it seems to."""
     if not config.acl_datacenter:
         if config.acl_default_policy == "deny" or config.acl_master_token:

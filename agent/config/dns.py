@@ -12,16 +12,13 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from agent.config.addresses import UNIX, bind_problem
 from agent.config.declaration import setting
 from agent.durations import parse_duration
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Mapping
 
-    from agent.config.schema import AgentConfig
-
-__all__ = ["DnsConfig", "dns_warnings", "is_dns_key", "is_domain"]
+__all__ = ["DnsConfig", "is_dns_key", "is_domain", "parse_ttl"]
 
 
 def _soa(name: str, default: int, text: str) -> Any:
@@ -76,7 +73,7 @@ class DnsConfig:
 
     @cached_property
     def _ttls(self) -> dict[str, float]:
-        read = {key.lower(): _duration(text) for key, text in self.service_ttl.items()}
+        read = {key.lower(): parse_ttl(text) for key, text in self.service_ttl.items()}
         return {key: ttl for key, ttl in read.items() if ttl is not None}
 
 
@@ -96,24 +93,8 @@ def is_domain(text: str) -> bool:
     )
 
 
-def dns_warnings(config: AgentConfig) -> Iterator[str]:
-    """Yield a warning for each setting of the DNS interface that is ignored."""
-    if config.ports.dns < 0:
-        return
-    for key, text in config.dns_config.service_ttl.items():
-        if _duration(text) is None:
-            yield f'dns_config.service_ttl: {key!r} is ignored: {text!r} is not a duration such as "5s"'
-    for key, domain in (("domain", config.domain), ("alt_domain", config.alt_domain)):
-        if (domain or key == "domain") and not is_domain(domain):
-            yield f"no DNS is served under {key}: {domain!r} is not a domain such as consul."
-    for place in config.addresses.dns.split():
-        if problem := bind_problem(place, "ports.dns"):
-            yield f"no DNS is served at one of addresses.dns: {problem}"
-    if not config.addresses.dns and all(p.startswith(UNIX) for p in config.client_addr.split()):
-        yield "no DNS is served, because client_addr has no IP address: set addresses.dns"
-
-
-def _duration(text: str) -> float | None:
+def parse_ttl(text: str) -> float | None:
+    """Return a TTL in seconds, or None if the text is not a duration."""
     try:
         return parse_duration(text)
     except ValueError:

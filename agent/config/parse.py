@@ -14,7 +14,8 @@ from agent.config.consul_keys import CONSUL_FLAGS, explain
 from agent.config.files import FORMATS, config_files
 from agent.config.layers import Layers
 from agent.config.rules import MISSING_DATA_DIR
-from agent.config.schema import DECLARED, AgentConfig, AgentConfigError
+from agent.config.schema import AgentConfig, AgentConfigError
+from agent.config.settings import DECLARED
 from agent.config.spellings import SETTINGS, unify_keys
 from agent.flags import FORMAT, Flag, parse_flags
 from agent.secrets.in_flags import SecretFlags, file_flag

@@ -13,13 +13,14 @@ from gossip.config import Config
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from agent.config.schema import AgentConfig, GossipTuning
+    from agent.config.blocks import GossipTuning
+    from agent.config.derived import UncheckedConfig
 
 __all__ = ["lan_config", "member_tags", "wan_config"]
 
 
 def member_tags(
-    config: AgentConfig, node_id: str, wan_port: int, server_port: int | None
+    config: UncheckedConfig, node_id: str, wan_port: int, server_port: int | None
 ) -> dict[str, str]:
     """Return the configured tags plus those by which Consul 1.8 recognises an agent."""
     tags = dict(config.tags) | {
@@ -52,7 +53,7 @@ def member_tags(
 
 
 def lan_config(
-    config: AgentConfig, node_id: str, keys: Sequence[bytes] | None, settings: dict[str, Any]
+    config: UncheckedConfig, node_id: str, keys: Sequence[bytes] | None, settings: dict[str, Any]
 ) -> Config:
     """Build the LAN pool's `Config`; see `AgentConfig.gossip_config`."""
     values = _shared_values(config, config.gossip_lan, keys) | {
@@ -60,16 +61,14 @@ def lan_config(
         "port": config.ports.serf_lan,
         "advertise": config.advertise_addr or None,
         "advertise_port": config.advertise_port or None,
-        "tags": config.member_tags(
-            node_id, wan_port=config.ports.serf_wan if config.runs_wan else 0
-        ),
+        "tags": member_tags(config, node_id, config.ports.serf_wan if config.runs_wan else 0, None),
         "reconnect_timeout": config.reconnect_timeout,
     }
     return Config.lan(config.node_name, **(values | settings))
 
 
 def wan_config(
-    config: AgentConfig, node_id: str, keys: Sequence[bytes] | None, settings: dict[str, Any]
+    config: UncheckedConfig, node_id: str, keys: Sequence[bytes] | None, settings: dict[str, Any]
 ) -> Config:
     """Build the WAN pool's `Config`; see `AgentConfig.wan_gossip_config`."""
     values = _shared_values(config, config.gossip_wan, keys) | {
@@ -77,14 +76,14 @@ def wan_config(
         "port": config.ports.serf_wan,
         "advertise": config.advertise_addr_wan or config.advertise_addr or None,
         "advertise_port": config.advertise_port_wan or None,
-        "tags": config.member_tags(node_id),
+        "tags": member_tags(config, node_id, 0, None),
         "reconnect_timeout": config.reconnect_timeout_wan,
     }
     return Config.wan(f"{config.node_name}.{config.datacenter}", **(values | settings))
 
 
 def _shared_values(
-    config: AgentConfig, tuning: GossipTuning, keys: Sequence[bytes] | None
+    config: UncheckedConfig, tuning: GossipTuning, keys: Sequence[bytes] | None
 ) -> dict[str, Any]:
     values: dict[str, Any] = {
         "max_streams": min(Config.max_streams, gossip_share()),

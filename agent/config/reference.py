@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.config.schema import DECLARED
+from agent.config.settings import DECLARED
 from agent.manual import Generated, table
 
 if TYPE_CHECKING:

@@ -16,7 +16,8 @@ from typing import TYPE_CHECKING
 from agent.config.acl_rules import acl_problems, acl_warnings
 from agent.config.addresses import UNIX, bind_problem, decode_rpc_addr, ip_problem
 from agent.config.blocks import MAX_BODY
-from agent.config.dns import dns_warnings
+from agent.config.dns_rules import dns_warnings
+from agent.config.pools import lan_config, member_tags, wan_config
 from agent.config.store_rules import store_problems
 from agent.config.tls_rules import tls_problems, token_warnings
 from agent.durations import format_duration
@@ -35,7 +36,7 @@ from gossip.wire.keyring import KeyringError, decode_key
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from agent.config.schema import AgentConfig
+    from agent.config.derived import UncheckedConfig
 
 __all__ = ["find_problems", "find_warnings", "reserved_tags", "role_problem"]
 
@@ -96,7 +97,7 @@ _SERVER_TAGS = frozenset(
 _NO_NODE_ID = "00000000-0000-0000-0000-000000000000"
 
 
-def reserved_tags(config: AgentConfig) -> frozenset[str]:
+def reserved_tags(config: UncheckedConfig) -> frozenset[str]:
     """Return the tags that users may not set. A custom role or a file of Serf frees some."""
     is_custom = config.role not in {"", "node"} or config.data_dir_optional
     return RESERVED_TAGS - _SERVER_TAGS if is_custom and not config.server else RESERVED_TAGS
@@ -109,7 +110,7 @@ def role_problem(role: str) -> str:
     return ""
 
 
-def find_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def find_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     """Yield the dotted key and a reason for each invalid or conflicting value."""
     found = False
     for rules in _RULES:
@@ -120,7 +121,7 @@ def find_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
         yield from _pool_problems(config)
 
 
-def _own_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def _own_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     if config.encrypt:
         try:
             decode_key(config.encrypt.strip())
@@ -144,7 +145,7 @@ def _own_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
             yield key, f"{format_duration(timeout)} is below the minimum of 8h0m0s"
 
 
-def _log_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def _log_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     if config.log_rotate_bytes < 0:
         yield "log_rotate_bytes", f"{config.log_rotate_bytes} is below 0"
     if config.log_rotate_duration <= 0:
@@ -156,7 +157,7 @@ def _log_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
         yield "log_level", f'"{config.log_level}" is not one of {", ".join(LOG_LEVELS)}'
 
 
-def _identity_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def _identity_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     if not re.fullmatch(r"[a-z0-9_-]+", config.datacenter):
         yield (
             "datacenter",
@@ -180,7 +181,7 @@ def _identity_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
         yield "data_dir", f'"{config.data_dir}" is not a directory'
 
 
-def _tag_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def _tag_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     if config.role and config.server:
         yield "role", "a server has a role of its own: leave it out"
     elif problem := role_problem(config.role):
@@ -191,7 +192,7 @@ def _tag_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
         elif not name or not name.isprintable() or not value.isprintable():
             yield "tags", f"{name!r} or its value is empty or has control characters"
     # Assume the longest port numbers, because some ports are chosen at start.
-    tags = config.member_tags(_NO_NODE_ID, wan_port=65535, server_port=65535)
+    tags = member_tags(config, _NO_NODE_ID, wan_port=65535, server_port=65535)
     tags |= {LEAD_TAG: LONGEST_TAG} if config.leads else {}
     try:
         encode_own_tags(tags)
@@ -199,13 +200,13 @@ def _tag_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
         yield "tags", str(error)
 
 
-def _meta_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def _meta_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     """Apply Consul's rules, so that its catalogs accept our nodes too."""
     if problem := meta_problem(config.node_meta):
         yield "node_meta", problem
 
 
-def _address_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def _address_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     for key, port_key in (
         ("bind_addr", "ports.serf_lan"),
         ("serf_lan", "ports.serf_lan"),
@@ -239,7 +240,7 @@ def _network_problems(key: str, networks: Iterable[str]) -> Iterator[tuple[str, 
             yield key, f'"{network}" is not a network such as 10.0.0.0/8'
 
 
-def _http_address_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def _http_address_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     if not config.client_addr.split():
         yield "client_addr", "is empty"
     for key, text in (
@@ -253,7 +254,7 @@ def _http_address_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
                 yield key, problem
 
 
-def _port_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def _port_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     for f in fields(config.ports):
         port = getattr(config.ports, f.name)
         low = 0 if f.name == "serf_lan" else -1
@@ -280,7 +281,7 @@ def _port_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
         yield "ports.server", f"{ports.server} is the HTTP port (ports.http) already"
 
 
-def _role_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def _role_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     if config.bootstrap and not config.server:
         yield "bootstrap", "needs server"
     if config.bootstrap_expect < 0:
@@ -298,7 +299,7 @@ def _role_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
         yield "protocol", f"{config.protocol} is not between {PROTOCOL_MIN} and {PROTOCOL_MAX}"
 
 
-def _join_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def _join_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     for pool in ("", "_wan"):
         for key in (f"start_join{pool}", f"retry_join{pool}"):
             yield from ((key, problem) for problem in _seed_problems(getattr(config, key)))
@@ -328,7 +329,7 @@ def _seed_problems(seeds: Iterable[str]) -> Iterator[str]:
             yield str(error)
 
 
-def _http_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def _http_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     yield from _network_problems(
         "http_config.allow_write_http_from", config.http_config.allow_write_http_from
     )
@@ -349,7 +350,7 @@ def _http_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
             yield f"limits.{limit.name}", f"{value} is below 0"
 
 
-def _definition_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def _definition_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     if config.check_update_interval < 0:
         interval = format_duration(config.check_update_interval)
         yield "check_update_interval", f"{interval} is below 0s"
@@ -383,7 +384,7 @@ def _definition_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
             )
 
 
-def _rpc_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def _rpc_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     if not config.rpc_addr:
         return
     try:
@@ -395,20 +396,20 @@ def _rpc_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
         yield "rpc_addr", f'"{config.rpc_addr}" is not on loopback and needs rpc_auth'
 
 
-def _pool_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def _pool_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     """Yield the gossip layer's first validation error, under the agent's key."""
-    pools = {"gossip_lan": config.gossip_config}
+    pools = {"gossip_lan": lan_config}
     if config.runs_wan:
-        pools["gossip_wan"] = config.wan_gossip_config
+        pools["gossip_wan"] = wan_config
     for block, make in pools.items():
         try:
-            make(config.node_id or _NO_NODE_ID)
+            make(config, config.node_id or _NO_NODE_ID, None, {})
         except ConfigError as error:
             yield _pool_problem(config, block, str(error))
             return
 
 
-def _pool_problem(config: AgentConfig, block: str, text: str) -> tuple[str, str]:
+def _pool_problem(config: UncheckedConfig, block: str, text: str) -> tuple[str, str]:
     """Map an error of the gossip layer to the key that caused it."""
     name = text.partition(" ")[0]
     if name in {f.name for f in fields(config.gossip_lan)}:
@@ -418,7 +419,7 @@ def _pool_problem(config: AgentConfig, block: str, text: str) -> tuple[str, str]
     return "node_name" if name == "name" else name, text
 
 
-def find_warnings(config: AgentConfig, encrypted: bool) -> Iterator[str]:  # noqa: FBT001 - a fact
+def find_warnings(config: UncheckedConfig, encrypted: bool) -> Iterator[str]:  # noqa: FBT001 - a fact
     """Yield a warning for each valid but questionable setting."""
     if not encrypted and not _stays_private(config.advertise_addr or config.lan_bind):
         yield (
@@ -458,7 +459,7 @@ def find_warnings(config: AgentConfig, encrypted: bool) -> Iterator[str]:  # noq
     yield from _definition_warnings(config)
 
 
-def _idle_warnings(config: AgentConfig) -> Iterator[str]:
+def _idle_warnings(config: UncheckedConfig) -> Iterator[str]:
     """Warn about settings that cannot have their effect without another one."""
     if config.bootstrap_expect > 1 and not config.store:
         yield (
@@ -476,13 +477,13 @@ def _idle_warnings(config: AgentConfig) -> Iterator[str]:
         yield "rpc_auth has no effect without rpc_addr"
 
 
-def _telemetry_warnings(config: AgentConfig) -> Iterator[str]:
+def _telemetry_warnings(config: UncheckedConfig) -> Iterator[str]:
     for rule in config.telemetry.prefix_filter:
         if not rule.startswith(("+", "-")):
             yield f"telemetry.prefix_filter: {rule!r} is ignored: begin it with + or -"
 
 
-def _definition_warnings(config: AgentConfig) -> Iterator[str]:
+def _definition_warnings(config: UncheckedConfig) -> Iterator[str]:
     for what, ids in (
         ("services", [one.service.id for one in config.services]),
         ("checks", [check.id for check in config.checks]),
@@ -491,7 +492,7 @@ def _definition_warnings(config: AgentConfig) -> Iterator[str]:
             yield f"{what} are defined twice, the last definition counts: {', '.join(twice)}"
 
 
-def _family_warnings(config: AgentConfig) -> Iterator[str]:
+def _family_warnings(config: UncheckedConfig) -> Iterator[str]:
     """Warn if the advertised and bound IP families differ, which works only through NAT."""
     for key, own_key in (("advertise_addr", "serf_lan"), ("advertise_addr_wan", "serf_wan")):
         bind_key = own_key if getattr(config, own_key) else "bind_addr"

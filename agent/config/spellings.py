@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from agent.config.declaration import Kind, Setting
-from agent.config.schema import DECLARED
+from agent.config.settings import DECLARED
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -10,14 +10,14 @@ from gossip.errors import ConfigError
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from agent.config.schema import AgentConfig
+    from agent.config.derived import UncheckedConfig
 
 __all__ = ["etcd_settings", "store_problems"]
 
 _FILES = ("store_ca_file", "store_cert_file", "store_key_file")
 
 
-def etcd_settings(config: AgentConfig) -> EtcdSettings:
+def etcd_settings(config: UncheckedConfig) -> EtcdSettings:
     """Return the settings for the etcd engine."""
     return EtcdSettings(
         config.store,
@@ -30,7 +30,7 @@ def etcd_settings(config: AgentConfig) -> EtcdSettings:
     )
 
 
-def store_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def store_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     """Yield the key and the reason for each setting that cannot be used."""
     if not config.store.lower().startswith("etcds://"):
         yield from (

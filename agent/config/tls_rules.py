@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from agent.config.schema import AgentConfig
+    from agent.config.derived import UncheckedConfig
 
 __all__ = ["tls_problems", "token_warnings"]
 
 
-def tls_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
+def tls_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     """Yield the key and a reason for each setting that lacks a prerequisite. Reads no files."""
     tls = config.tls
     if tls.cert_file and not tls.key_file:
@@ -26,7 +26,7 @@ def tls_problems(config: AgentConfig) -> Iterator[tuple[str, str]]:
         yield "tls.verify_incoming", "needs cert_file and key_file"
 
 
-def token_warnings(config: AgentConfig) -> Iterator[str]:
+def token_warnings(config: UncheckedConfig) -> Iterator[str]:
     """Warn if configured tokens will not be sent because servers are not verified."""
     tokens = [config.acl_token, config.acl_agent_token, config.acl_dns_token]
     tokens += [service.token for service in config.services]

@@ -16,7 +16,7 @@ import logging
 from dataclasses import fields, is_dataclass
 from typing import TYPE_CHECKING, Any
 
-from agent.config.schema import DECLARED
+from agent.config.settings import DECLARED
 from agent.pools.seeds import SeedSettings
 from gossip.errors import GossipError
 

@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 
 from agent.config.parse import AGENT_FLAGS, parse
-from agent.config.schema import DECLARED, AgentConfig, AgentConfigError, Ports
+from agent.config.schema import AgentConfig, AgentConfigError, Ports
+from agent.config.settings import DECLARED
 from agent.config.spellings import SETTINGS, unify_keys
 from agent.version import VERSION
 from gossip.errors import ConfigError

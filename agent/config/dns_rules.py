@@ -1,0 +1,32 @@
+"""Warnings about the DNS settings."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from agent.config.addresses import UNIX, bind_problem
+from agent.config.dns import is_domain, parse_ttl
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from agent.config.derived import UncheckedConfig
+
+__all__ = ["dns_warnings"]
+
+
+def dns_warnings(config: UncheckedConfig) -> Iterator[str]:
+    """Yield a warning for each setting of the DNS interface that is ignored."""
+    if config.ports.dns < 0:
+        return
+    for key, text in config.dns_config.service_ttl.items():
+        if parse_ttl(text) is None:
+            yield f'dns_config.service_ttl: {key!r} is ignored: {text!r} is not a duration such as "5s"'
+    for key, domain in (("domain", config.domain), ("alt_domain", config.alt_domain)):
+        if (domain or key == "domain") and not is_domain(domain):
+            yield f"no DNS is served under {key}: {domain!r} is not a domain such as consul."
+    for place in config.addresses.dns.split():
+        if problem := bind_problem(place, "ports.dns"):
+            yield f"no DNS is served at one of addresses.dns: {problem}"
+    if not config.addresses.dns and all(p.startswith(UNIX) for p in config.client_addr.split()):
+        yield "no DNS is served, because client_addr has no IP address: set addresses.dns"

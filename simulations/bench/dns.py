@@ -27,8 +27,7 @@ from simulations.bench.lab import to_stderr
 from simulations.bench.options import chosen
 from simulations.bench.report import Report
 from simulations.bench.served import SYSTEMS, Catalog, Served
-from simulations.cluster.cluster import DEFAULT_COMMAND
-from simulations.local.agent import LocalAgent
+from simulations.local.agent import LocalAgent, our_agent
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
@@ -136,16 +135,7 @@ def _agent(system: str, role: str, ports: Ports, folder: Path, *flags: str) -> L
         return ConsulAgent(
             role, ports=ports, folder=folder, server=is_server, log_level="info", arguments=flags
         )
-    own = ["-server", "-bootstrap", f"-server-port={ports.take()}"] if is_server else []
-    return LocalAgent(
-        role,
-        DEFAULT_COMMAND,
-        http_port=ports.take(),
-        gossip_port=ports.take(),
-        wan_port=ports.take() if is_server else None,
-        folder=folder,
-        arguments=[*own, *flags],
-    )
+    return our_agent(role, ports=ports, folder=folder, server=is_server, arguments=flags)
 
 
 @contextlib.asynccontextmanager

@@ -22,7 +22,7 @@ from simulations.bench.participant import (
     RpcParticipant,
     SerfParticipant,
 )
-from simulations.cluster.cluster import DEFAULT_COMMAND
+from simulations.local.agent import DEFAULT_COMMAND
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 

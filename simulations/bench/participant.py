@@ -10,8 +10,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 from simulations.bench.news import Kind, News, NewsFeed, json_news, log_news
-from simulations.cluster.cluster import DEFAULT_COMMAND
-from simulations.local.agent import HOST, LocalAgent
+from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent, our_agent
 from simulations.local.http_requests import HttpError
 from simulations.local.process import Process
 from simulations.local.python import python_module
@@ -167,12 +166,12 @@ class AgentParticipant(HttpParticipant):
         arguments: Sequence[str] = OBSERVED,
     ) -> None:
         news = NewsFeed(log_news)
-        agent = LocalAgent(
+        agent = our_agent(
             name,
-            command,
-            http_port=ports.take(),
-            gossip_port=ports.take(),
+            ports=ports,
             folder=folder / name,
+            server=False,
+            command=command,
             arguments=arguments,
             watch=news.watch,
         )

@@ -8,8 +8,7 @@ import os
 from typing import TYPE_CHECKING
 
 from simulations.bench.load import Client, LoadError, Timing, connected, encode, load
-from simulations.cluster.cluster import DEFAULT_COMMAND
-from simulations.local.agent import LocalAgent
+from simulations.local.agent import LocalAgent, our_agent
 from simulations.local.usage import cpu_seconds
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
@@ -149,21 +148,8 @@ def _consul(name: str, ports: Ports, folder: Path, settings: str) -> LocalAgent:
 
 
 def _agent(name: str, ports: Ports, folder: Path, settings: str) -> LocalAgent:
-    return LocalAgent(
-        name,
-        DEFAULT_COMMAND,
-        http_port=ports.take(),
-        gossip_port=ports.take(),
-        wan_port=ports.take(),
-        folder=folder,
-        arguments=[
-            "-server",
-            "-bootstrap",
-            f"-server-port={ports.take()}",
-            "-log-level=info",
-            f"-config-file={settings}",
-        ],
-    )
+    arguments = ["-log-level=info", f"-config-file={settings}"]
+    return our_agent(name, ports=ports, folder=folder, server=True, arguments=arguments)
 
 
 def _settings(folder: Path) -> str:

@@ -9,9 +9,8 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
-from simulations.local.agent import HOST, LocalAgent
+from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
 from simulations.local.ports import Ports
-from simulations.local.python import python_module
 from simulations.local.wait import eventually
 
 if TYPE_CHECKING:
@@ -22,7 +21,6 @@ if TYPE_CHECKING:
 
 __all__ = ["LocalCluster", "all_see", "leader_of"]
 
-DEFAULT_COMMAND = python_module("agent")
 MAX_ETCD_FOLDER = 80
 """Bytes. A Unix socket's path has at most 107, including the member's folder and the file name."""
 

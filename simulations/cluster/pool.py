@@ -14,12 +14,11 @@ from gossip.wire.address import join_host_port
 from simulations.campaign.faults import FIRST_KEY
 from simulations.campaign.plan import PlanError, select
 from simulations.campaign.seeds import SEEDS
-from simulations.cluster.cluster import DEFAULT_COMMAND
 from simulations.cluster.logs import Logs
 from simulations.cluster.machines import mount_memory
 from simulations.cluster.programs import NodeProgram, search_path
 from simulations.cluster.servers import Servers
-from simulations.local.agent import HOST, LocalAgent
+from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
 from simulations.local.program import Program
 from simulations.local.usage import cpu_seconds
 

@@ -9,14 +9,27 @@ from urllib.parse import quote, urlencode
 from gossip.wire.address import join_host_port
 from simulations.local.http_requests import Response, request
 from simulations.local.process import Process
+from simulations.local.python import python_module
 from simulations.local.wait import eventually
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from pathlib import Path
 
-__all__ = ["ALIVE", "FAILED", "LEAVING", "LEFT", "STATUS", "LocalAgent"]
+    from simulations.local.ports import Ports
 
+__all__ = [
+    "ALIVE",
+    "DEFAULT_COMMAND",
+    "FAILED",
+    "LEAVING",
+    "LEFT",
+    "STATUS",
+    "LocalAgent",
+    "our_agent",
+]
+
+DEFAULT_COMMAND = python_module("agent")
 HOST = "127.0.0.1"
 WAN = "?wan=1"
 ALIVE, LEAVING, LEFT, FAILED = 1, 2, 3, 4
@@ -190,3 +203,27 @@ class LocalAgent:
         query = f"?{urlencode({'after': after})}" if after else ""
         page = (await self.call("GET", f"/v1/event/feed{query}")).json()
         return page["Entries"], page["Cursor"]
+
+
+def our_agent(
+    name: str,
+    *,
+    ports: Ports,
+    folder: Path,
+    server: bool,
+    command: Sequence[str] = DEFAULT_COMMAND,
+    arguments: Sequence[str] = (),
+    watch: Callable[[float, bytes], None] | None = None,
+) -> LocalAgent:
+    """Describe a gossip-agent on free ports, without starting it. A server bootstraps itself."""
+    role = ["-server", "-bootstrap", f"-server-port={ports.take()}"] if server else []
+    return LocalAgent(
+        name,
+        command,
+        http_port=ports.take(),
+        gossip_port=ports.take(),
+        wan_port=ports.take() if server else None,
+        folder=folder,
+        arguments=[*role, *arguments],
+        watch=watch,
+    )

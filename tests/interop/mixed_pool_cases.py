@@ -12,9 +12,8 @@ import pytest
 
 from gossip.wire.address import join_host_port
 from simulations.bench.news import Kind, log_news
-from simulations.cluster.cluster import DEFAULT_COMMAND
 from simulations.cluster.nftables import Among, Rule, replace_rules
-from simulations.local.agent import HOST, LocalAgent
+from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
 from simulations.local.wait import eventually
 from simulations.restarts.feed import check_feed
 

@@ -13,8 +13,7 @@ from pathlib import Path
 import pytest
 
 from gossip.wire.address import join_host_port
-from simulations.cluster.cluster import DEFAULT_COMMAND
-from simulations.local.agent import HOST, LocalAgent
+from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
 from simulations.local.wait import eventually
 from tests.support.pages import blocks, section
 

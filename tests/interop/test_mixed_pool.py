@@ -13,8 +13,7 @@ import pytest
 
 from gossip.serf.snapshot import Snapshot
 from gossip.wire.address import join_host_port
-from simulations.cluster.cluster import DEFAULT_COMMAND
-from simulations.local.agent import LocalAgent
+from simulations.local.agent import DEFAULT_COMMAND, LocalAgent
 from simulations.local.wait import eventually
 from tests.support.own_network import run_in_own_network
 

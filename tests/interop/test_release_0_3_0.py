@@ -9,8 +9,7 @@ import contextlib
 import pytest
 
 from agent.version import BUILD
-from simulations.cluster.cluster import DEFAULT_COMMAND
-from simulations.local.agent import LocalAgent
+from simulations.local.agent import DEFAULT_COMMAND, LocalAgent
 from simulations.local.wait import eventually
 
 pytestmark = pytest.mark.interop

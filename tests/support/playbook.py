@@ -15,10 +15,10 @@ import json
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
-from simulations.cluster.cluster import DEFAULT_COMMAND, all_see
+from simulations.cluster.cluster import all_see
 from simulations.cluster.machines import Router
 from simulations.cluster.nftables import Among, Rule, replace_rules
-from simulations.local.agent import LocalAgent
+from simulations.local.agent import DEFAULT_COMMAND, LocalAgent
 from simulations.local.wait import eventually
 
 __all__ = ["Playbook", "stage"]

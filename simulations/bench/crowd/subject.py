@@ -16,8 +16,7 @@ from typing import TYPE_CHECKING
 from gossip.wire.messages import Ping
 from simulations.bench.crowd.members import AGENT, PROBE_TIMEOUT, SEED, Crowd, push_pull
 from simulations.bench.participant import RELEASE
-from simulations.cluster.cluster import DEFAULT_COMMAND
-from simulations.local.agent import LocalAgent
+from simulations.local.agent import DEFAULT_COMMAND, LocalAgent, our_agent
 from simulations.local.ports import Ports
 from simulations.local.usage import cpu_seconds
 from simulations.local.wait import eventually
@@ -90,15 +89,14 @@ class Stage:
             )
         if system == "consul":
             return ConsulAgent(AGENT, ports=ports, folder=folder, server=server, log_level="info")
-        role = ["-server", "-bootstrap", f"-server-port={ports.take()}"] if server else []
-        return LocalAgent(
+        command = self.release if system == RELEASE else DEFAULT_COMMAND
+        return our_agent(
             AGENT,
-            self.release if system == RELEASE else DEFAULT_COMMAND,
-            http_port=ports.take(),
-            gossip_port=ports.take(),
-            wan_port=ports.take() if server else None,
+            ports=ports,
             folder=folder,
-            arguments=[*role, *self.arguments],
+            server=server,
+            command=command,
+            arguments=self.arguments,
         )
 
 

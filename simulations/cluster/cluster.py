@@ -139,9 +139,10 @@ class LocalCluster:
             folder = link
         return EtcdCluster(folder, self._etcd_members, sockets=True)
 
-    def add(self, *arguments: str) -> LocalAgent:
-        """Add an agent with extra `arguments`, without starting it."""
+    def add(self, *arguments: str, name: str = "") -> LocalAgent:
+        """Add an agent with extra `arguments`, without starting it. By default it is numbered."""
         number = len(self.agents) + 1
+        name = name or f"{self._prefix}{number}"
         if self._http_port is not None and number == 1:
             http_port = self._ports.take_exactly(self._http_port)
         else:
@@ -160,12 +161,12 @@ class LocalCluster:
         elif self._command == DEFAULT_COMMAND:  # another program may not know the flag
             role.append("-dns-port=-1")
         agent = LocalAgent(
-            f"{self._prefix}{number}",
+            name,
             self._command,
             http_port=http_port,
             gossip_port=self._ports.take(),
             wan_port=self._ports.take() if server else None,
-            folder=self.folder / f"{self._prefix}{number}",
+            folder=self.folder / name,
             host=self._host,
             arguments=(f"-datacenter={self.datacenter}", *role, *self._arguments, *arguments),
             fork=self._fork,

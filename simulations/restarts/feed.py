@@ -11,14 +11,14 @@ from itertools import count
 from typing import TYPE_CHECKING, Any
 
 from gossip.wire.address import join_host_port
-from simulations.local.agent import LocalAgent
-from simulations.local.ports import Ports
-from simulations.local.python import python_module
+from simulations.cluster.cluster import LocalCluster
 from simulations.local.wait import eventually
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
     from pathlib import Path
+
+    from simulations.local.agent import LocalAgent
 
 __all__ = ["MEMBERS", "WITHIN", "FeedReport", "check_feed", "kill_agent", "start_pool"]
 
@@ -112,30 +112,15 @@ async def start_pool(
     folder: Path, stack: contextlib.AsyncExitStack, config: str | None = None
 ) -> list[LocalAgent]:
     """Start and join the `MEMBERS`. `config` names a file in the folder of each."""
-    ports = stack.enter_context(Ports())
-    agents: list[LocalAgent] = []
+    cluster = LocalCluster(0, folder=folder, start_within=WITHIN, fork=False)
+    await stack.enter_async_context(cluster)
     for name in MEMBERS:
-        arguments = [f"-retry-join={join_host_port(*first.gossip)}" for first in agents[:1]]
+        arguments = [f"-retry-join={join_host_port(*first.gossip)}" for first in cluster.agents[:1]]
         if config:
             arguments.append(f"-config-file={folder / name / config}")
-        agent = LocalAgent(
-            name,
-            python_module("agent"),
-            http_port=ports.take(),
-            gossip_port=ports.take(),
-            folder=folder / name,
-            arguments=arguments,
-        )
-        agents.append(agent)
-        stack.push_async_callback(agent.process.close)
-        await agent.start()
-        await agent.ready(WITHIN)
-
-    async def joined() -> bool:
-        return all([len(await agent.alive()) == len(agents) for agent in agents])
-
-    await eventually(joined, within=WITHIN, what="all see all")
-    return agents
+        await cluster.start([cluster.add(*arguments, name=name)])
+    await cluster.complete(within=WITHIN)
+    return cluster.agents
 
 
 async def _fire(agent: LocalAgent, accepted: list[str]) -> None:

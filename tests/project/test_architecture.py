@@ -27,10 +27,10 @@ FLOORS = {
         "aio sync",
     ],
     "simulations": [
-        "world local fuzz replay restarts",
+        "world local fuzz replay",
         "virtual reports peers campaign",
         "scenarios cluster model",
-        "fixture consistency",
+        "fixture consistency restarts",
         "bench commands pytest_plugin __main__ toplevel",
     ],
     "agent": [

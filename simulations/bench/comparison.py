@@ -1,4 +1,4 @@
-"""Run a comparison with Consul as a command."""
+"""Run a comparison with genuine peers as a command."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from argparse import Namespace
     from collections.abc import Callable, Coroutine
 
-__all__ = ["FORMATS", "run_comparison"]
+__all__ = ["FORMATS", "print_report", "run_comparison"]
 
 
 def _markdown(report: Report) -> str:
@@ -57,12 +57,21 @@ FORMATS: dict[str, Callable[[Report], str]] = {
 def run_comparison(
     compare: Callable[[Namespace], Coroutine[Any, Any, Report | int]], options: Namespace
 ) -> int:
-    """Print the report or the error, and return the exit status, which `compare` may give instead."""
-    try:
+    """Run a comparison with Consul, on uvloop if it is installed. See `print_report`."""
+
+    def measure() -> Report | int:
         if "consul" in options.systems:
             find_peer("consul")
         with asyncio.Runner(loop_factory=lambda: new_loop("auto")) as runner:
-            report = runner.run(compare(options))
+            return runner.run(compare(options))
+
+    return print_report(measure, options.format)
+
+
+def print_report(measure: Callable[[], Report | int], format_name: str) -> int:
+    """Print the report or the error, and return the exit status, which `measure` may give instead."""
+    try:
+        report = measure()
     except KeyboardInterrupt:
         print("\ninterrupted; all agents ended", file=sys.stderr)
         return 130
@@ -72,5 +81,5 @@ def run_comparison(
     if isinstance(report, int):
         return report
     print(file=sys.stderr)
-    print(FORMATS[options.format](report))
+    print(FORMATS[format_name](report))
     return 0

@@ -21,10 +21,10 @@ from typing import TYPE_CHECKING, NamedTuple
 import asyncio_dgram
 import dns.message
 
-from simulations.bench.comparison import FORMATS, run_comparison
+from simulations.bench.comparison import run_comparison
 from simulations.bench.figure import Goal, Group, Quantity, Samples
 from simulations.bench.lab import to_stderr
-from simulations.bench.options import chosen
+from simulations.bench.options import parse_comparison
 from simulations.bench.report import Report
 from simulations.bench.served import SYSTEMS, Catalog, Served
 from simulations.local.agent import LocalAgent, our_agent
@@ -195,18 +195,14 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
         description="Measure the DNS interface of our agent beside genuine Consul's.",
         epilog="Consul's binary is found through CONSUL_BIN or the search path.",
     )
-    add = parser.add_argument
-    add("-systems", "--systems", default=",".join(SYSTEMS), metavar="A,B", help="(default both)")
-    add("-cases", "--cases", default=",".join(CASES), metavar="A,B", help="(default %(default)s)")
-    add("-nodes", "--nodes", type=int, default=NODES, help="in the catalog (default %(default)s)")
-    add("-rounds", "--rounds", type=int, default=3, help="repetitions (default %(default)s)")
-    add("-seconds", "--seconds", type=float, default=1.0, help="per case (default %(default)s)")
-    add("-format", "--format", choices=FORMATS, default="text")
-    options = parser.parse_args(arguments)
-    options.systems = chosen(parser, "systems", options.systems, SYSTEMS)
-    options.cases = chosen(parser, "cases", options.cases, CASES)
-    if options.nodes < 2 or options.rounds < 1 or not 0 < options.seconds <= 3600:
-        parser.error("-nodes must be at least 2, -rounds at least 1, and -seconds from 0 to 3600")
+    numbers = {
+        "nodes": (NODES, "nodes in the catalog"),
+        "rounds": (3, "repetitions of the whole run"),
+        "seconds": (1.0, "duration of a case"),
+    }
+    options = parse_comparison(parser, arguments, {"systems": SYSTEMS, "cases": CASES}, numbers)
+    if options.nodes < 2 or options.seconds > 3600:
+        parser.error("-nodes must be at least 2, and -seconds at most 3600")
     return options
 
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
-import math
 import os
 import platform
 import resource
@@ -23,17 +22,17 @@ from itertools import cycle, islice, repeat
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from simulations.bench.comparison import FORMATS, run_comparison
+from simulations.bench.comparison import run_comparison
 from simulations.bench.figure import Goal, Group, Quantity, Samples
 from simulations.bench.lab import share, to_stderr
 from simulations.bench.load import Answer, Client, LoadError, checked, load
-from simulations.bench.options import chosen
+from simulations.bench.options import parse_comparison
 from simulations.bench.report import Report
 from simulations.bench.served import SYSTEMS, WRITERS, Catalog, Served, cores, served
 from simulations.local.ports import Ports
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Iterator, Sequence
 
 EVENTS = 300
 """Events fired before measuring, enough to fill the event list."""
@@ -356,43 +355,17 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    cases = {name: None for name in GROUPS if name != "fill"}
-
-    def add(name: str, default: float, text: str, kind: Callable[[str], float] = int) -> None:
-        parser.add_argument(
-            f"-{name}",
-            f"--{name}",
-            type=kind,
-            default=default,
-            help=f"{text} (default {default:g})",
-        )
-
-    parser.add_argument(
-        "-systems", "--systems", default=",".join(SYSTEMS), metavar="A,B", help="(default both)"
-    )
-    parser.add_argument(
-        "-cases",
-        "--cases",
-        default=",".join(cases),
-        metavar="A,B",
-        help=f"any of {', '.join(cases)} (default all)",
-    )
-    add("nodes", 1000, "nodes in the catalog")
-    add("services", 10, "services on each node")
-    add("keys", 10_000, "keys in the store")
-    add("rounds", 5, "repetitions of the whole run")
-    add("seconds", 1.0, "duration of a load test", float)
-    add("connections", 8, "connections per load test")
-    add("waiters", 1000, "clients that wait for one change")
-    parser.add_argument("-format", "--format", choices=FORMATS, default="text")
-    options = parser.parse_args(arguments)
-    options.systems = chosen(parser, "systems", options.systems, SYSTEMS)
-    options.cases = chosen(parser, "cases", options.cases, cases)
-    for name in ("nodes", "services", "keys", "rounds", "seconds", "connections", "waiters"):
-        value = getattr(options, name)
-        if not 0 < value < math.inf:
-            parser.error(f"-{name} {value:g} is not above 0")
-    return options
+    cases = [name for name in GROUPS if name != "fill"]
+    numbers = {
+        "nodes": (1000, "nodes in the catalog"),
+        "services": (10, "services on each node"),
+        "keys": (10_000, "keys in the store"),
+        "rounds": (5, "repetitions of the whole run"),
+        "seconds": (1.0, "duration of a load test"),
+        "connections": (8, "connections per load test"),
+        "waiters": (1000, "clients that wait for one change"),
+    }
+    return parse_comparison(parser, arguments, {"systems": SYSTEMS, "cases": cases}, numbers)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from simulations.bench.comparison import run_comparison
 from simulations.bench.figure import Goal, Group, Quantity, Samples
 from simulations.bench.lab import Lab, to_stderr
-from simulations.bench.options import chosen
+from simulations.bench.options import parse_comparison
 from simulations.bench.report import Report
 from simulations.campaign.plan import Plan
 from simulations.cluster.cluster import LocalCluster
@@ -127,14 +127,10 @@ async def compare(options: argparse.Namespace) -> Report:
 def main() -> int:
     """Run the command and return its exit status."""
     parser = argparse.ArgumentParser(prog="python -m simulations.bench.launch", description=__doc__)
-    parser.add_argument("-n", type=int, default=30, help="agents (30)")
-    parser.add_argument("-rounds", type=int, default=3, help="repetitions (3)")
-    parser.add_argument("-systems", default="consul,agent", help="(consul,agent)")
-    parser.add_argument("-format", choices=("text", "json"), default="text")
-    options = parser.parse_args()
-    options.systems = chosen(parser, "systems", options.systems, SYSTEMS)
-    if not 2 <= options.n <= 100 or options.rounds < 1:
-        parser.error("-n must be between 2 and 100, and -rounds positive")
+    numbers = {"n": (30, "agents"), "rounds": (3, "repetitions of the whole run")}
+    options = parse_comparison(parser, None, {"systems": SYSTEMS}, numbers, ("text", "json"))
+    if not 2 <= options.n <= 100:
+        parser.error("-n must be between 2 and 100")
     return run_comparison(compare, options)
 
 

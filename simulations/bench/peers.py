@@ -10,13 +10,13 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
-import json
 import os
 import platform
 import sys
 import time
 from typing import TYPE_CHECKING
 
+from simulations.bench.comparison import print_report
 from simulations.bench.figures import FIGURES
 from simulations.bench.installation import add_installation_options, installed
 from simulations.bench.lab import Lab, to_stderr
@@ -25,7 +25,7 @@ from simulations.bench.participant import RELEASE, SYSTEMS
 from simulations.bench.report import Report
 from simulations.bench.traffic import TrafficCounter
 from simulations.local.namespace import isolate
-from simulations.peers import PeerMissingError, find_peer
+from simulations.peers import find_peer
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -170,7 +170,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def run(options: argparse.Namespace, figures: Mapping[str, Figure]) -> int:
     """Print the report or the error, and return the exit status."""
-    try:
+
+    def measure() -> Report:
         for system in options.systems:
             if system in {"serf", "consul"}:
                 find_peer(system)
@@ -180,19 +181,10 @@ def run(options: argparse.Namespace, figures: Mapping[str, Figure]) -> int:
         started = time.monotonic()
         with installed(options) as release:
             report = asyncio.run(compare(options, figures, release, isolated=isolated))
-    except KeyboardInterrupt:
-        print("\ninterrupted; all agents ended", file=sys.stderr)
-        return 130
-    except (OSError, RuntimeError, PeerMissingError) as error:
-        print(f"\nerror: {error}", *getattr(error, "__notes__", ()), sep="\n", file=sys.stderr)
-        return 1
-    to_stderr(f"measured in {time.monotonic() - started:.0f} s")
-    print(file=sys.stderr)
-    if options.format == "json":
-        print(json.dumps(report.as_json(), indent=2))
-    else:
-        print(report.as_table())
-    return 0
+        to_stderr(f"measured in {time.monotonic() - started:.0f} s")
+        return report
+
+    return print_report(measure, options.format)
 
 
 if __name__ == "__main__":

@@ -9,17 +9,16 @@ from __future__ import annotations
 import argparse
 import contextlib
 import itertools
-import math
 import os
 import sys
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from simulations.bench.comparison import FORMATS, run_comparison
+from simulations.bench.comparison import run_comparison
 from simulations.bench.figure import Goal, Group, Quantity
 from simulations.bench.lab import to_stderr
-from simulations.bench.options import chosen
+from simulations.bench.options import parse_comparison
 from simulations.bench.report import Report
 from simulations.bench.served import SYSTEMS
 from simulations.bench.trio import consul_trio, our_trio
@@ -104,25 +103,12 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    for name, known in (("systems", list(SYSTEMS)), ("cases", list(GROUPS))):
-        text = f"any of {', '.join(known)} (default all)"
-        parser.add_argument(f"-{name}", f"--{name}", default=",".join(known), help=text)
-    numbers = (
-        ("rounds", 3, "repetitions of the whole run"),
-        ("seconds", 1.0, "duration of a load test"),
-        ("raft-multiplier", 5, "scales Consul's election timeouts"),
-    )
-    for name, default, about in numbers:
-        text = f"{about} (default {default:g})"
-        parser.add_argument(f"-{name}", f"--{name}", type=type(default), default=default, help=text)
-    parser.add_argument("-format", "--format", choices=FORMATS, default="text")
-    options = parser.parse_args(arguments)
-    options.systems = chosen(parser, "systems", options.systems, SYSTEMS)
-    options.cases = chosen(parser, "cases", options.cases, GROUPS)
-    for name, _, _ in numbers:
-        if not 0 < (value := getattr(options, name.replace("-", "_"))) < math.inf:
-            parser.error(f"-{name} {value:g} is not above 0")
-    return options
+    numbers = {
+        "rounds": (3, "repetitions of the whole run"),
+        "seconds": (1.0, "duration of a load test"),
+        "raft-multiplier": (5, "scales Consul's election timeouts"),
+    }
+    return parse_comparison(parser, arguments, {"systems": SYSTEMS, "cases": GROUPS}, numbers)
 
 
 if __name__ == "__main__":

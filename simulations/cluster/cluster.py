@@ -243,7 +243,7 @@ async def all_see(
     """
     views: dict[str, set[str]] = {}
 
-    async def looks() -> bool:
+    async def views_are_complete() -> bool:
         seen = await asyncio.gather(*(agent.alive(wan=wan) for agent in agents))
         views.update({agent.name: view for agent, view in zip(agents, seen, strict=True)})
         return all(view == expected for view in seen)
@@ -257,4 +257,4 @@ async def all_see(
         ]
         return f"every agent sees {len(expected)} members alive" + "".join(holes)
 
-    await eventually(looks, within=within, what=progress, every=0.05)
+    await eventually(views_are_complete, within=within, what=progress, every=0.05)

@@ -138,7 +138,7 @@ class _RecordedWorld(World):
             self._ended(host, "kill")
         super().kill(host, machine=machine)
         if self._begun is not None:
-            self.claims.look(host.name)
+            self.claims.try_open(host.name)
 
     def leave(self, host: Host) -> None:
         """See `World`."""
@@ -186,10 +186,10 @@ class _RecordedWorld(World):
             elif not isinstance(event, EventsMissed):
                 changed = True
         if changed:
-            self._look(host)
-        self.claims.look(host.name)
+            self._record_view(host)
+        self.claims.try_open(host.name)
 
-    def _look(self, host: Host) -> None:
+    def _record_view(self, host: Host) -> None:
         view, seen = self._views[host.name], _view(host)
         self.record.guests |= seen.keys() - self.record.lives.keys()
         for about in sorted(seen.keys() | view.keys()):

@@ -30,7 +30,7 @@ class _Trial:
 
 
 class VirtualClaims:
-    """Adds verdicts to `record`. Call `look` whenever a node's view, events or life change."""
+    """Adds verdicts to `record`. Call `try_open` when a node's view, events or life change."""
 
     def __init__(self, world: World, record: Record, rng: Random) -> None:
         self._world = world
@@ -65,7 +65,7 @@ class VirtualClaims:
             self._try(trial, last=not step.within)
             self._world.at(self._world.now + step.within, self._expire, trial)
 
-    def look(self, node: str) -> None:
+    def try_open(self, node: str) -> None:
         """Try the open expectations of a node."""
         for trial in list(self._open.get(node, ())):
             self._try(trial)

@@ -143,19 +143,19 @@ async def queue_depths(
     """Sample each agent's queue depth while the block runs."""
     depths: list[list[int]] = [[0] for _ in agents]
 
-    async def look() -> None:
+    async def sample_depths() -> None:
         while True:
             await asyncio.sleep(every)
             for agent, seen in zip(agents, depths, strict=True):
                 seen.append(await agent.queued(queue))
 
-    looking = asyncio.create_task(look())
+    sampling = asyncio.create_task(sample_depths())
     try:
         yield depths
     finally:
-        looking.cancel()
+        sampling.cancel()
         with contextlib.suppress(asyncio.CancelledError):
-            await looking
+            await sampling
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from simulations.bench.figure import Goal
 from simulations.campaign.plan import Plan, PlanError
 from simulations.cluster.experiment import run_processes
-from simulations.cluster.live import live_table
+from simulations.cluster.results.live import live_table
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

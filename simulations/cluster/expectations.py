@@ -8,7 +8,7 @@ import random
 from collections import defaultdict
 from typing import TYPE_CHECKING
 
-from simulations.cluster.outcomes import Claim, Verdict
+from simulations.cluster.results.outcomes import Claim, Verdict
 from simulations.local.agent import ALIVE, FAILED, LEFT
 from simulations.local.program import Program
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from simulations.campaign.plan import Plan, Step
     from simulations.cluster.observe import Observer
     from simulations.cluster.pool import Host, Pool
-    from simulations.cluster.record import Record
+    from simulations.cluster.results.record import Record
 
 __all__ = ["Expectations"]
 

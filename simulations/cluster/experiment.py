@@ -7,19 +7,19 @@ import contextlib
 import os
 import resource
 import signal
-from dataclasses import dataclass
 from statistics import fmean
 from typing import TYPE_CHECKING
 
 from simulations.campaign.plan import PlanError
-from simulations.cluster.cases import has_failed
 from simulations.cluster.expectations import Expectations
 from simulations.cluster.faults import RealFaults, check, needs_machines, needs_mounts, needs_relay
-from simulations.cluster.machines import TUN, Router, private_mounts
-from simulations.cluster.network import Network
+from simulations.cluster.network.machines import TUN, Router, private_mounts
+from simulations.cluster.network.network import Network
 from simulations.cluster.observe import Observer, one_way_time
 from simulations.cluster.pool import Pool
-from simulations.cluster.record import Record
+from simulations.cluster.results.cases import has_failed
+from simulations.cluster.results.live import Row
+from simulations.cluster.results.record import ONE_WAY, Record
 from simulations.local.ports import Ports
 from simulations.local.scratch import ScratchFolder
 from simulations.local.wait import eventually
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from simulations.campaign.plan import Plan, Step
 
-__all__ = ["ONE_WAY", "Interrupted", "Row", "run_processes"]
+__all__ = ["Interrupted", "run_processes"]
 
 JOIN_WITHIN = 120.0
 """Seconds from the start of the first process until every view is complete."""
@@ -40,27 +40,12 @@ SETTLE_WITHIN = 90.0
 Failed members are retried every 30 s. A lost event with no successor is recovered by the next
 push/pull: every 30 s with up to 32 members, every 60 s with up to 64.
 """
-ONE_WAY = "seconds from one process to another"
 PROGRESS_INTERVAL = 5.0
 """Seconds between two rows of the live table."""
 FAILURE_INTERVAL = 0.05
 """Seconds between two looks for a failure, in a run that stops at the first one."""
 OPEN_FILES = 16_384
 """The limit that a plan with commands asks for. Each command costs this process two pipes."""
-
-
-@dataclass(frozen=True, slots=True)
-class Row:
-    """One row of the live progress table."""
-
-    at: float | None
-    """Seconds since the plan began; None before."""
-    running: int
-    paused: int
-    right_views: int
-    fired: int
-    arrived: int
-    what: str
 
 
 class Interrupted(KeyboardInterrupt):

@@ -22,7 +22,7 @@ from simulations.local.http_requests import HttpError
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from simulations.cluster.record import Record
+    from simulations.cluster.results.record import Record
     from simulations.local.agent import LocalAgent
 
 __all__ = ["Observer", "one_way_time"]

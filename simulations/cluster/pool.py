@@ -15,7 +15,7 @@ from simulations.campaign.faults import FIRST_KEY
 from simulations.campaign.plan import PlanError, select
 from simulations.campaign.seeds import SEEDS
 from simulations.cluster.logs import Logs
-from simulations.cluster.machines import mount_memory
+from simulations.cluster.network.machines import mount_memory
 from simulations.cluster.programs import NodeProgram, search_path
 from simulations.cluster.servers import Servers
 from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from random import Random
 
     from simulations.campaign.plan import Plan
-    from simulations.cluster.machines import Machine, Router
+    from simulations.cluster.network.machines import Machine, Router
     from simulations.cluster.observe import Observer
-    from simulations.cluster.outcomes import ProgramRun
+    from simulations.cluster.results.outcomes import ProgramRun
     from simulations.local.ports import Ports
 
 __all__ = ["Host", "Pool", "check_settings"]

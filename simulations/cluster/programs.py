@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from simulations.campaign.plan import PlanError
 from simulations.campaign.plan_steps import step_place
-from simulations.cluster.outcomes import ProgramRun
+from simulations.cluster.results.outcomes import ProgramRun
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

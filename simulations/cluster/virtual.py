@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 from gossip.errors import LimitError
 from gossip.events import EventsMissed, UserEvent
 from simulations.campaign.faults import Faults
-from simulations.cluster.cases import has_failed
 from simulations.cluster.experiment import JOIN_WITHIN, SETTLE_WITHIN
-from simulations.cluster.record import Record
+from simulations.cluster.results.cases import has_failed
+from simulations.cluster.results.record import Record
 from simulations.cluster.virtual_claims import VirtualClaims
 from simulations.local.agent import ALIVE
 from simulations.world.network import Weather

@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 
 from gossip.events import UserEvent
 from simulations.campaign.plan import select
-from simulations.cluster.outcomes import Claim, Verdict
+from simulations.cluster.results.outcomes import Claim, Verdict
 from simulations.local.agent import ALIVE, FAILED, LEFT
 
 if TYPE_CHECKING:
     from random import Random
 
     from simulations.campaign.plan import Step
-    from simulations.cluster.record import Record
+    from simulations.cluster.results.record import Record
     from simulations.world.world import World
 
 __all__ = ["VirtualClaims"]

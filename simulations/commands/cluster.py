@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING
 
 from simulations.campaign.plan import NoEffectError, Plan, PlanError
 from simulations.campaign.plan_effects import check_effects
-from simulations.cluster.cases import cases_of, pool_case
 from simulations.cluster.compare import compare_with_virtual
 from simulations.cluster.experiment import Interrupted, run_processes
-from simulations.cluster.live import case_lines, comparison_lines, live_table, record_lines
-from simulations.cluster.report import comparison_document, record_document
+from simulations.cluster.results.cases import cases_of, pool_case
+from simulations.cluster.results.live import case_lines, comparison_lines, live_table, record_lines
+from simulations.cluster.results.report import comparison_document, record_document
 from simulations.commands.terminal import (
     PLAN_FORMAT,
     Progress,
@@ -39,7 +39,7 @@ from simulations.world.world import NotReachedError
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from simulations.cluster.record import Record
+    from simulations.cluster.results.record import Record
     from simulations.commands.terminal import Subparsers
     from simulations.reports.document import Document
 

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 
 from simulations.campaign.campaign import Result, run_plan
 from simulations.campaign.faults import refuse_commands
-from simulations.cluster.cases import cases_of
-from simulations.cluster.live import case_lines, record_lines
-from simulations.cluster.record import Record
-from simulations.cluster.report import record_document
+from simulations.cluster.results.cases import cases_of
+from simulations.cluster.results.live import case_lines, record_lines
+from simulations.cluster.results.record import Record
+from simulations.cluster.results.report import record_document
 from simulations.cluster.virtual import run_virtual
 from simulations.commands.campaign import on_all_cores, results_json, say_failure
 from simulations.commands.cluster import guarded, junit_option, plan_arguments, save_junit

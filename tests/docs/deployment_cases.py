@@ -19,7 +19,7 @@ import pytest
 import yaml
 
 from agent.daemon.run import LEAVE_TIMEOUT
-from simulations.cluster.machines import Router
+from simulations.cluster.network.machines import Router
 from simulations.local.http_requests import request
 from simulations.local.wait import eventually
 from tests.support.containers import PROGRAMS, Container, as_user, put, usable_id

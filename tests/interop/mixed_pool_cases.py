@@ -12,7 +12,7 @@ import pytest
 
 from gossip.wire.address import join_host_port
 from simulations.bench.news import Kind, log_news
-from simulations.cluster.nftables import Among, Rule, replace_rules
+from simulations.cluster.network.nftables import Among, Rule, replace_rules
 from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
 from simulations.local.wait import eventually
 from simulations.restarts.feed import check_feed

@@ -7,7 +7,7 @@ import re
 import subprocess
 import sys
 import tomllib
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 import pytest
@@ -298,6 +298,21 @@ def test_the_agent_does_not_reach_into_the_core() -> None:
 
 def test_there_are_no_import_cycles() -> None:
     assert cycles(IMPORTS) == []
+
+
+def test_the_configuration_has_no_cycle_even_for_types_or_inside_functions() -> None:
+    own = [item for item in IMPORTS if entry_of(item.importer) == "agent.config"]
+
+    assert cycles([replace(item, at_module_level=True, for_types_only=False) for item in own]) == []
+
+
+@pytest.mark.parametrize("folder", ["simulations.cluster.network", "simulations.cluster.results"])
+def test_the_subfolders_of_cluster_do_not_import_the_rest_of_it(folder: str) -> None:
+    imported = {item.imported for item in IMPORTS if item.importer.startswith(folder)}
+    inside = {name for name in imported if entry_of(name) == "simulations.cluster"}
+
+    assert inside
+    assert {name for name in inside if not name.startswith(folder)} == set()
 
 
 def test_the_pure_modules_are_checked() -> None:

@@ -12,10 +12,10 @@ import pytest
 
 from simulations.campaign.plan import Plan, Step
 from simulations.cluster.faults import RealFaults
-from simulations.cluster.network import Network
+from simulations.cluster.network.network import Network
 from simulations.cluster.observe import Observer
 from simulations.cluster.pool import Host, Pool
-from simulations.cluster.record import Record
+from simulations.cluster.results.record import Record
 from simulations.local.agent import LocalAgent
 from simulations.local.ports import Ports
 

@@ -21,7 +21,7 @@ from simulations.local.process import Process
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from simulations.cluster.machines import Machine
+    from simulations.cluster.network.machines import Machine
 
 __all__ = ["PROGRAMS", "Container", "as_user", "put", "usable_id"]
 

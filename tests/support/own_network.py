@@ -4,7 +4,7 @@
     nat     every source port is renumbered, see `tests.support.nat`
     link    loopback has link-local addresses too, which need a zone: LINK_LOCAL
     hosts   eth0 and eth1 are up without addresses; `ip` adds them
-    router  forwards between machines, see `simulations.cluster.machines`
+    router  forwards between machines, see `simulations.cluster.network.machines`
 
 A namespace applies to a whole process, so the tests run in a child process.
 """

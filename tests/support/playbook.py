@@ -16,8 +16,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
 from simulations.cluster.cluster import all_see
-from simulations.cluster.machines import Router
-from simulations.cluster.nftables import Among, Rule, replace_rules
+from simulations.cluster.network.machines import Router
+from simulations.cluster.network.nftables import Among, Rule, replace_rules
 from simulations.local.agent import DEFAULT_COMMAND, LocalAgent
 from simulations.local.wait import eventually
 

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 import pytest
 
-from simulations.cluster.machines import TUN
+from simulations.cluster.network.machines import TUN
 from simulations.fixture.filters import NEEDS, can_filter
 from simulations.peers import PeerMissingError, find_peer
 from simulations.peers.release import release_command
@@ -38,7 +38,7 @@ _EXEC = "import os, sys; sys.argv[1:] and os.execvp(sys.argv[1], sys.argv[1:])"
 _IPV6 = "import socket; socket.socket(socket.AF_INET6).bind(('::1', 0))"
 _MACHINES = """
 import asyncio, pathlib, sys
-from simulations.cluster import machines, nftables
+from simulations.cluster.network import machines, nftables
 router = machines.Router.open() or sys.exit("not permitted, even in a user namespace")
 machines.private_mounts()
 nftables.replace_rules([])

@@ -22,7 +22,7 @@ from simulations.bench.figures.watch import RATE
 from simulations.bench.lab import SETTLE, share
 from simulations.bench.news import Kind
 from simulations.bench.participant import RELEASE
-from simulations.cluster.nftables import Rule, replace_rules
+from simulations.cluster.network.nftables import Rule, replace_rules
 
 if TYPE_CHECKING:
     from simulations.bench.lab import Lab

@@ -8,7 +8,7 @@ import pytest
 
 from simulations.campaign.plan import Plan, PlanError
 from simulations.cluster.faults import check
-from simulations.cluster.record import figures
+from simulations.cluster.results.record import figures
 from simulations.cluster.virtual import run_virtual
 from simulations.local.agent import FAILED
 from tests import ROOT

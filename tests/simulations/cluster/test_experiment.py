@@ -17,14 +17,16 @@ import pytest
 
 from simulations.__main__ import main
 from simulations.campaign.plan import Plan, PlanError
-from simulations.cluster.experiment import Row, run_processes
-from simulations.cluster.machines import Router
+from simulations.cluster.experiment import run_processes
+from simulations.cluster.network.machines import Router
 from simulations.local.wait import eventually
 from tests import ROOT
 from tests.support.prerequisites import require_machines, require_tun
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+    from simulations.cluster.results.live import Row
 
 FAST = {"probe_interval": 0.5, "probe_timeout": 0.25, "suspicion_mult": 2}
 

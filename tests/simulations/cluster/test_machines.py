@@ -11,8 +11,8 @@ from tests.support.prerequisites import require_machines
 
 SCRIPT = """
 import asyncio, socket, threading
-from simulations.cluster.machines import Router
-from simulations.cluster.nftables import Among, Rule, replace_rules
+from simulations.cluster.network.machines import Router
+from simulations.cluster.network.nftables import Among, Rule, replace_rules
 
 def socket_on(machine, kind):
     made = []

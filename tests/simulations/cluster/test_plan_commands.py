@@ -12,7 +12,7 @@ from simulations.campaign.plan import Plan, PlanError
 from simulations.cluster import experiment
 from simulations.cluster.experiment import run_processes
 from simulations.cluster.faults import _IMPOSSIBLE
-from simulations.cluster.story import lanes
+from simulations.cluster.results.story import lanes
 from simulations.cluster.virtual import run_virtual
 from simulations.commands import cluster as commands
 from simulations.commands.terminal import PLAN_FORMAT

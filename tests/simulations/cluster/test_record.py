@@ -8,17 +8,17 @@ import pytest
 
 from simulations.__main__ import main
 from simulations.campaign.plan import Plan
-from simulations.cluster.compare import Comparison
-from simulations.cluster.experiment import ONE_WAY, Interrupted, Row
-from simulations.cluster.live import comparison_lines, live_table, record_lines
-from simulations.cluster.record import Record, figures
-from simulations.cluster.report import (
+from simulations.cluster.experiment import Interrupted
+from simulations.cluster.results.comparison import Comparison
+from simulations.cluster.results.live import Row, comparison_lines, live_table, record_lines
+from simulations.cluster.results.record import ONE_WAY, Record, figures
+from simulations.cluster.results.report import (
     MEANINGS,
     comparison_document,
     figure_table,
     record_document,
 )
-from simulations.cluster.story import lanes
+from simulations.cluster.results.story import lanes
 from simulations.commands import cluster as commands
 from simulations.local.agent import ALIVE, FAILED
 from simulations.reports.scenario import Lines

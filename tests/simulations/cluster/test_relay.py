@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from simulations.cluster.relay import MAX_HELD, Relay
+from simulations.cluster.network.relay import MAX_HELD, Relay
 
 UDP, TCP = 17, 6
 

@@ -13,9 +13,9 @@ from simulations.__main__ import main
 from simulations.campaign.campaign import plan_of, run_plan
 from simulations.campaign.plan import Plan
 from simulations.cluster.experiment import Interrupted
-from simulations.cluster.outcomes import ProgramRun, Verdict
-from simulations.cluster.record import Record
-from simulations.cluster.story import lanes
+from simulations.cluster.results.outcomes import ProgramRun, Verdict
+from simulations.cluster.results.record import Record
+from simulations.cluster.results.story import lanes
 from simulations.cluster.virtual import run_virtual
 from simulations.commands import cluster as commands
 from simulations.local.agent import ALIVE

@@ -4,7 +4,7 @@ It reads IP packets from a tun interface and writes them back unchanged when the
 come from `simulations.world.network.Network`, as in virtual time. Segments of one TCP connection
 keep their order.
 
-    python -m simulations.cluster.relay DEVICE
+    python -m simulations.cluster.network.relay DEVICE
 
 Each input line is a JSON object of new `Weather` fields. The relay replies with a JSON line of its
 counters. It exits when standard input closes.
@@ -26,7 +26,7 @@ from heapq import heappop, heappush
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, cast
 
-from simulations.cluster.machines import TUN
+from simulations.cluster.network.machines import TUN
 from simulations.world.network import Network, Weather
 
 if TYPE_CHECKING:

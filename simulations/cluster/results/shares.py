@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from simulations.campaign.plan import Plan
-    from simulations.cluster.record import Record
+    from simulations.cluster.results.record import Record
 
 __all__ = ["compared_plots", "record_plots"]
 

@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from simulations.cluster.cases import summary
-from simulations.cluster.report import compared, figure_table, step_table, untouched, verdict
+from simulations.cluster.results.cases import summary
+from simulations.cluster.results.report import (
+    compared,
+    figure_table,
+    step_table,
+    untouched,
+    verdict,
+)
 from simulations.reports.tables import text_table
 from simulations.reports.text import printable
 
@@ -13,15 +20,28 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from simulations.campaign.plan import Plan
-    from simulations.cluster.compare import Comparison
-    from simulations.cluster.experiment import Row
-    from simulations.cluster.record import Record
+    from simulations.cluster.results.comparison import Comparison
+    from simulations.cluster.results.record import Record
     from simulations.reports.junit import Case
 
-__all__ = ["case_lines", "comparison_lines", "live_table", "record_lines"]
+__all__ = ["Row", "case_lines", "comparison_lines", "live_table", "record_lines"]
 
 BRIEF = 5
 """Lines of each output and log that the terminal shows."""
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """One row of the live progress table."""
+
+    at: float | None
+    """Seconds since the plan began; None before."""
+    running: int
+    paused: int
+    right_views: int
+    fired: int
+    arrived: int
+    what: str
 
 
 def live_table(

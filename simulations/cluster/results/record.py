@@ -14,10 +14,12 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from simulations.campaign.plan import Step
-    from simulations.cluster.outcomes import ProgramRun, Verdict
+    from simulations.cluster.results.outcomes import ProgramRun, Verdict
 
-__all__ = ["Deed", "Fired", "Record", "figures"]
+__all__ = ["ONE_WAY", "Deed", "Fired", "Record", "figures"]
 
+ONE_WAY = "seconds from one process to another"
+"""The key of the measured latency in `Record.facts`."""
 _NEVER = float("inf")
 _STARTS = frozenset({"restart", "join"})
 _CUTS = frozenset({"partition", "cut"})

@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from simulations.campaign.plan import Step
-    from simulations.cluster.outcomes import ProgramRun, Verdict
-    from simulations.cluster.record import Deed, Record
+    from simulations.cluster.results.outcomes import ProgramRun, Verdict
+    from simulations.cluster.results.record import Deed, Record
 
 __all__ = ["lanes", "steps"]
 

@@ -6,12 +6,11 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from simulations.campaign.plan import ACTIONS
-from simulations.cluster.cases import cases_of, expected, summary
-from simulations.cluster.compare import WITHIN
-from simulations.cluster.experiment import ONE_WAY
-from simulations.cluster.record import figures
-from simulations.cluster.shares import compared_plots, record_plots
-from simulations.cluster.story import lanes
+from simulations.cluster.results.cases import cases_of, expected, summary
+from simulations.cluster.results.comparison import WITHIN
+from simulations.cluster.results.record import ONE_WAY, figures
+from simulations.cluster.results.shares import compared_plots, record_plots
+from simulations.cluster.results.story import lanes
 from simulations.reports import plots
 from simulations.reports.document import Document
 from simulations.reports.tables import markdown_table
@@ -22,8 +21,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from simulations.campaign.plan import Plan
-    from simulations.cluster.compare import Comparison
-    from simulations.cluster.record import Deed, Record
+    from simulations.cluster.results.comparison import Comparison
+    from simulations.cluster.results.record import Deed, Record
     from simulations.reports.junit import Case
     from simulations.reports.scenario import Plot
 

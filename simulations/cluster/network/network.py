@@ -13,8 +13,8 @@ from dataclasses import asdict, replace
 from typing import TYPE_CHECKING
 
 from simulations.campaign.active import CUTS, ActiveFaults
-from simulations.cluster.machines import RELAY_DEVICE
-from simulations.cluster.nftables import Among, Rule, packet_counts, replace_rules
+from simulations.cluster.network.machines import RELAY_DEVICE
+from simulations.cluster.network.nftables import Among, Rule, packet_counts, replace_rules
 from simulations.local.process import Process
 from simulations.local.python import python_module
 from simulations.local.wait import eventually
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from simulations.campaign.active import Fault
-    from simulations.cluster.machines import Router
+    from simulations.cluster.network.machines import Router
 
 __all__ = ["BY_RULES", "BY_THE_RELAY", "Network"]
 
@@ -66,7 +66,7 @@ class Network:
         """Start the process that delays, reorders and duplicates packets."""
         assert self._router is not None  # noqa: S101 - checked with the plan
         self._router.make_relay_device()
-        command = [*python_module("simulations.cluster.relay"), RELAY_DEVICE]
+        command = [*python_module("simulations.cluster.network.relay"), RELAY_DEVICE]
         self._relay = Process("relay", command, log=self._folder / "relay", commanded=True)
         await self._relay.start()
 

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from simulations.campaign.plan import Plan, Step
-    from simulations.cluster.outcomes import ProgramRun, Verdict
-    from simulations.cluster.record import Record
+    from simulations.cluster.results.outcomes import ProgramRun, Verdict
+    from simulations.cluster.results.record import Record
 
 __all__ = ["cases_of", "expected", "has_failed", "pool_case", "summary"]
 

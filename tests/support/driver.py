@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from gossip import Cluster
 
-__all__ = ["address", "alive", "pool", "until", "until_alive"]
+__all__ = ["address", "alive", "pool", "until_alive"]
 
 
 def address(cluster: Cluster) -> str:
@@ -29,11 +29,6 @@ async def until_alive(clusters: list[Cluster], names: set[str]) -> None:
         for cluster in clusters:
             while alive(cluster) != names:
                 await cluster.members_changed(cluster.members_version)
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    while not condition():  # noqa: ASYNC110 - nobody could set an event here
-        await asyncio.sleep(0.01)
 
 
 async def pool(

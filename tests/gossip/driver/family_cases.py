@@ -12,7 +12,8 @@ import pytest
 from gossip import JoinError, MemberStatus, UserEvent
 from gossip.wire.address import join_host_port
 from simulations.local.ports import Ports
-from tests.support.driver import address, alive, until, until_alive
+from tests.support.agents import eventually
+from tests.support.driver import address, alive, until_alive
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -91,9 +92,11 @@ async def test_r04_a_member_without_udp_is_kept_alive_by_pings_over_tcp(
             await until_alive([one, deaf], {"one", "deaf"})
 
             async with asyncio.timeout(20):
-                await until(lambda: one.node.membership.prober.tcp_only.names() == ["deaf"])
+                await eventually(
+                    lambda: one.node.membership.prober.tcp_only.names() == ["deaf"], within=20
+                )
                 rounds = passed["streams"] + 5
-                await until(lambda: passed["streams"] >= rounds)
+                await eventually(lambda: passed["streams"] >= rounds, within=20)
 
             assert alive(one) == {"one", "deaf"}
             for sender in (one, deaf):
@@ -130,8 +133,7 @@ async def test_failed_node_is_detected_and_can_restart_at_its_address(
         await until_alive([one, two], {"one", "two"})
         await two.close()
 
-        async with asyncio.timeout(20):
-            await until(lambda: alive(one) == {"one"})
+        await eventually(lambda: alive(one) == {"one"}, within=20)
         again = await start_node("two", bind=host, port=port, **FAST)
         await again.join([address(one)])
 
@@ -155,11 +157,13 @@ async def test_r35_a_pool_of_both_families_lives_when_all_are_bound_to_all_addre
         assert {member.name: member.addr for member in cluster.members()} == shown
     async with asyncio.timeout(20):
         # Coordinates arrive in UDP acks, so every pair has completed a probe.
-        await until(lambda: all(len(cluster.coordinates()) == 4 for cluster in clusters))
+        await eventually(
+            lambda: all(len(cluster.coordinates()) == 4 for cluster in clusters), within=20
+        )
         await others[0].leave()
         await others[0].close()
         await others[1].close()
-        await until(lambda: alive(first) == alive(others[2]) == {"a", "d"})
+        await eventually(lambda: alive(first) == alive(others[2]) == {"a", "d"}, within=20)
     assert _status(first, "b") is MemberStatus.LEFT
     assert _status(first, "c") is MemberStatus.FAILED
 

@@ -15,7 +15,7 @@ from gossip.system.interfaces import is_own
 from gossip.wire.address import join_host_port
 from tests.support import internals
 from tests.support.agents import eventually, running
-from tests.support.driver import address, until, until_alive
+from tests.support.driver import address, until_alive
 from tests.support.forwarding import server
 from tests.support.own_network import ip
 
@@ -121,8 +121,7 @@ async def test_address_does_not_change_once_peers_know_it(caplog: pytest.LogCapt
 
         ip(f"addr add {LAN}")
 
-        async with asyncio.timeout(10):
-            await until(lambda: caplog.text.count("restart it to announce 172.18.0.5") == 2)
+        await eventually(lambda: caplog.text.count("restart it to announce 172.18.0.5") == 2)
         assert {member.addr for member in one.members()} == {"127.0.0.1"}
 
 
@@ -232,8 +231,7 @@ async def test_addresses_of_others_are_not_ours() -> None:
     ip(f"addr add {LAN}", "addr add fd00::5/64 dev eth0 nodad", "route add default via 172.18.0.1")
 
     assert is_own(ip_address("172.18.0.5"))
-    async with asyncio.timeout(10):
-        await until(lambda: is_own(ip_address("fd00::5")))  # its route comes a moment later
+    await eventually(lambda: is_own(ip_address("fd00::5")))  # its route comes a moment later
     others = ("172.18.0.6", "172.18.255.255", "192.0.2.1", "fd00::6", "2001:db8::1", "fe80::1")
     assert not any(is_own(ip_address(other)) for other in others)
 

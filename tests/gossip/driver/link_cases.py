@@ -11,7 +11,7 @@ import pytest
 
 from gossip import MemberStatus, UserEvent
 from tests.support.agents import eventually, running
-from tests.support.driver import alive, until, until_alive
+from tests.support.driver import alive, until_alive
 from tests.support.forwarding import join, join_wan, server
 from tests.support.own_network import LINK_LOCAL
 
@@ -50,11 +50,13 @@ async def test_r35_a_pool_on_one_link_joins_hears_probes_and_leaves(
         while not isinstance(await anext(heard), UserEvent):
             pass
         # Coordinates arrive in UDP acks, so every pair has completed a probe.
-        await until(lambda: all(len(cluster.coordinates()) == 3 for cluster in clusters))
+        await eventually(
+            lambda: all(len(cluster.coordinates()) == 3 for cluster in clusters), within=20
+        )
         await third.close()
-        await until(lambda: alive(first) == alive(second) == {"n0", "n1"})
+        await eventually(lambda: alive(first) == alive(second) == {"n0", "n1"}, within=20)
         await second.leave()
-        await until(lambda: _status(first, "n1") is MemberStatus.LEFT)
+        await eventually(lambda: _status(first, "n1") is MemberStatus.LEFT, within=20)
 
 
 async def test_r35_a_node_on_all_addresses_joins_by_the_zone_that_is_typed(
@@ -66,8 +68,7 @@ async def test_r35_a_node_on_all_addresses_joins_by_the_zone_that_is_typed(
     await two.join([f"[fe80::1%lo]:{one.local_address[1]}"])
 
     await until_alive([one, two], {"one", "two"})
-    async with asyncio.timeout(20):
-        await until(lambda: len(one.coordinates()) == len(two.coordinates()) == 2)
+    await eventually(lambda: len(one.coordinates()) == len(two.coordinates()) == 2, within=20)
 
 
 async def test_r35_agents_on_one_link_answer_and_forward() -> None:

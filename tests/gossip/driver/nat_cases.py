@@ -17,7 +17,8 @@ from gossip import Cluster, UserEvent
 from gossip.wire.address import parse_ip
 from gossip.wire.messages import Ack, Alive, Ping, decode_message
 from gossip.wire.packet import PacketCodec
-from tests.support.driver import alive, pool, until, until_alive
+from tests.support.agents import eventually
+from tests.support.driver import alive, pool, until_alive
 from tests.support.nat import FIRST_PORT, LAST_PORT
 
 if TYPE_CHECKING:
@@ -132,8 +133,12 @@ async def test_r08_the_pool_converges_stays_and_sees_a_failure(
         for subscription in subscriptions:
             assert await anext(subscription) == UserEvent(ltime, "deploy", b"v2", coalesce=False)
         # Coordinates arrive in UDP acks, so every pair has completed a probe.
-        await until(lambda: all(len(cluster.coordinates()) == 4 for cluster in clusters))
+        await eventually(
+            lambda: all(len(cluster.coordinates()) == 4 for cluster in clusters), within=20
+        )
         await clusters[3].close()
-        await until(lambda: all(alive(c) == {"n0", "n1", "n2"} for c in clusters[:3]))
+        await eventually(
+            lambda: all(alive(c) == {"n0", "n1", "n2"} for c in clusters[:3]), within=20
+        )
         await clusters[2].leave()
         await until_alive(clusters[:2], {"n0", "n1"})

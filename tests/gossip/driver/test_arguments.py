@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 
 from gossip import Cluster, Config, ConfigError, GossipError, JoinError, LimitError, UserEvent
-from tests.support.driver import until
+from tests.support.agents import eventually
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -214,7 +214,7 @@ async def test_closing_while_starting_leaves_no_socket_and_no_thread(
 
     with pytest.raises(GossipError, match="closed"):
         await starting
-    await until(lambda: all(thread.name != "snapshot" for thread in threading.enumerate()))
+    await eventually(lambda: all(thread.name != "snapshot" for thread in threading.enumerate()))
 
 
 async def test_a_subscription_ends_with_its_block(start_node: StartNode) -> None:

@@ -30,7 +30,8 @@ from gossip import (
 from gossip.system.machine import Machine
 from gossip.wire.address import join_host_port
 from gossip.wire.messages import Ack, Ping
-from tests.support.driver import address, alive, pool, until, until_alive
+from tests.support.agents import eventually
+from tests.support.driver import address, alive, pool, until_alive
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -287,8 +288,7 @@ async def test_r52_streams_over_the_limit_are_closed_at_once(start_node: StartNo
     cluster = await start_node("one", max_streams=4, tcp_timeout=30.0)
     connections = [await asyncio.open_connection(*cluster.local_address) for _ in range(10)]
     try:
-        async with asyncio.timeout(5):
-            await until(lambda: cluster.node.stats["streams_over_limit"] == 6)
+        await eventually(lambda: cluster.node.stats["streams_over_limit"] == 6, within=5)
         refused = 0
         for reader, _ in connections:
             try:
@@ -309,7 +309,7 @@ async def test_a_node_joins_while_silent_connections_fill_the_port(start_node: S
     two = await start_node("two")
     silent = [await asyncio.open_connection(*cluster.local_address) for _ in range(2)]
     try:
-        await until(lambda: len(cluster.node.membership.inbound) == 2)
+        await eventually(lambda: len(cluster.node.membership.inbound) == 2)
         async with asyncio.timeout(5):
             while True:
                 try:
@@ -362,8 +362,7 @@ async def test_h5_closing_in_the_middle_of_everything_leaves_no_task(
     await asyncio.gather(*working, return_exceptions=True)
     stalled[1].transport.abort()
 
-    async with asyncio.timeout(2):
-        await until(lambda: len(asyncio.all_tasks()) == 1)
+    await eventually(lambda: len(asyncio.all_tasks()) == 1, within=2)
 
 
 async def test_a_turn_that_fails_is_reported_and_the_node_goes_on_answering(
@@ -383,7 +382,7 @@ async def test_a_turn_that_fails_is_reported_and_the_node_goes_on_answering(
         sock.connect(cluster.local_address)
         async with asyncio.timeout(5):
             sock.send(Ping(1, "one").encode())
-            await until(lambda: not bugs)
+            await eventually(lambda: not bugs)
             sock.send(Ping(2, "one").encode())
             answer = await asyncio.get_running_loop().sock_recv(sock, 2048)
 
@@ -479,8 +478,7 @@ async def test_r45_closing_at_any_moment_of_a_join_leaves_nothing_behind(
     assert await two.fire("still") == 1
     for cluster in (one, two):
         await cluster.close()
-    async with asyncio.timeout(2):
-        await until(lambda: len(asyncio.all_tasks()) == 1)
+    await eventually(lambda: len(asyncio.all_tasks()) == 1, within=2)
 
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])

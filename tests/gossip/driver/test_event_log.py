@@ -29,7 +29,8 @@ from gossip.serf.event_log import stored
 from gossip.system import locked_file
 from gossip.system.machine import Machine
 from tests import ROOT
-from tests.support.driver import address, until
+from tests.support.agents import eventually
+from tests.support.driver import address
 
 SAMPLE = ROOT / "tests/data/events-1.log"
 
@@ -66,7 +67,7 @@ async def test_a_reader_resumes_at_its_cursor_after_restarts(file):
             await fire(pool, range(5))
             first = await take(events, 5)
             await member.leave()
-        await until(lambda: pool.member("member").status.name == "LEFT")
+        await eventually(lambda: pool.member("member").status.name == "LEFT")
         await fire(pool, range(5, 700))
 
         member = Cluster(config("member"), event_log=file)
@@ -88,10 +89,10 @@ async def test_what_has_expired_everywhere_is_told(file, caplog):
         async with Cluster(config("member"), event_log=file) as member:
             await member.join([address(pool)])
             await member.leave()
-        await until(lambda: pool.member("member").status.name == "LEFT")
+        await eventually(lambda: pool.member("member").status.name == "LEFT")
         await pool.force_leave("member", prune=True)
         await fire(pool, range(1, 11))
-        await until(lambda: not pool.member("member"))
+        await eventually(lambda: not pool.member("member"))
 
         async with Cluster(config("other name"), event_log=file) as member:
             plain = member.subscribe(kinds=(UserEvent,))
@@ -139,7 +140,7 @@ async def test_hidden_events_reach_other_members_but_no_reader():
     async with member, Cluster(config("other")) as other:
         await fire(member, range(3))
         await other.join([address(member)], ignore_old_events=False)
-        await until(lambda: len(other.feed.read()) == 3)
+        await eventually(lambda: len(other.feed.read()) == 3)
 
         assert shown(member.feed.read()) == [0, 2]
 
@@ -241,7 +242,7 @@ async def test_events_go_on_while_the_disk_is_full(file, disk, caplog, from_the_
         await fire(member, [1])
         assert shown(await take(events, 2)) == [0, 1]
         disk.full = False
-        await until(lambda: "event log writes have recovered" in caplog.messages)
+        await eventually(lambda: "event log writes have recovered" in caplog.messages)
     async with Cluster(config("member"), event_log=file) as member:
         assert shown(member.feed.read()) == [0, 1]
     assert sum("No space left" in message for message in caplog.messages) == 1
@@ -257,7 +258,7 @@ async def test_an_event_waits_for_its_write_but_not_for_a_hung_disk(file, disk, 
         assert asyncio.get_running_loop().time() - began > 0.2
         await firing
         await fire(member, [1])
-        await until(lambda: any("disk is slow" in message for message in caplog.messages))
+        await eventually(lambda: any("disk is slow" in message for message in caplog.messages))
         disk.may_write.set()
 
 
@@ -265,12 +266,14 @@ async def test_a_receipt_waits_until_readers_can_see_the_event(file, disk, monke
     monkeypatch.setattr(event_log_file, "MAX_DELAY", 60)
     async with Cluster(config("pool")) as pool, Cluster(config("member"), event_log=file) as member:
         await member.join([address(pool)])
-        await until(lambda: len(pool.members()) == 2)
+        await eventually(lambda: len(pool.members()) == 2)
         disk.may_write.clear()
         delivery = asyncio.create_task(pool.deliver("0", timeout=60))
-        await until(lambda: member.feed.size)
+        await eventually(lambda: member.feed.size)
         asked = pool.node.stats["receipt_questions"]
-        await until(lambda: delivery.done() or pool.node.stats["receipt_questions"] > asked + 2)
+        await eventually(
+            lambda: delivery.done() or pool.node.stats["receipt_questions"] > asked + 2
+        )
 
         assert (delivery.done(), member.feed.read()) == (False, [])
         disk.may_write.set()

@@ -10,7 +10,8 @@ import pytest
 
 from gossip import Cluster, Config, SyncCluster, UserEvent
 from gossip.serf.snapshot import Snapshot
-from tests.support.driver import address, until
+from tests.support.agents import eventually
+from tests.support.driver import address
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -39,7 +40,7 @@ async def run(file: Path | None, got: list[str], *, leave: bool = True) -> Async
         events = member.subscribe(kinds=(UserEvent,))
         yield member
         if member.member("pool") is not None:  # events wait until it knows where their runs start
-            await until(lambda: member.node.event_log.settled)
+            await eventually(lambda: member.node.event_log.settled)
         if leave:
             await member.leave()
     got[:] = [event.name async for event in events]
@@ -72,8 +73,9 @@ async def test_each_restart_delivers_exactly_the_events_fired_meanwhile(
                 await member.join([address(pool)])
             elif way == "is joined":
                 await pool.join([address(member)])
-            await until(lambda member=member: member.member("pool") is not None)
-            await until(lambda member=member: member.node.event_log.settled)  # events wait for it
+            await eventually(lambda member=member: member.member("pool") is not None)
+            # Events wait for this.
+            await eventually(lambda member=member: member.node.event_log.settled)
             if way != "rejoins":
                 await member.leave()
         assert [event.name async for event in events] == missed
@@ -116,7 +118,7 @@ async def test_a_join_by_hand_delivers_what_was_missed_in_lamport_order(pool: Cl
         await friend.leave()
         missed = await fire(pool, "missed", 600)
         await member.join([address(pool)])
-        await until(lambda: len(member.feed.read()) == 600)
+        await eventually(lambda: len(member.feed.read()) == 600)
 
     assert got == missed
 
@@ -174,7 +176,7 @@ async def test_a_damaged_snapshot_gives_a_warning_and_a_torn_line_does_not(
 ) -> None:
     async with run(file, [], leave=False) as member:
         await member.join([address(pool)], ignore_old_events=False)
-        await until(lambda: "pool" in Snapshot.replay(file.read_bytes()).alive)
+        await eventually(lambda: "pool" in Snapshot.replay(file.read_bytes()).alive)
         await member.fire("appended")
     await asyncio.to_thread(lambda: file.write_bytes(change(file.read_bytes())))
 

@@ -24,10 +24,11 @@ from gossip.serf.snapshot import MIN_COMPACT_SIZE, Snapshot
 from gossip.system import locked_file
 from gossip.system.locked_file import LockedFile
 from tests.support import internals
-from tests.support.driver import address, alive, until, until_alive
+from tests.support.agents import eventually
+from tests.support.driver import address, alive, until_alive
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
+    from collections.abc import AsyncIterator
     from pathlib import Path
 
 FAST = {
@@ -94,11 +95,6 @@ def member(number: int) -> Member:
     return Member(f"n{number}", "10.0.0.1", number, {}, MemberStatus.ALIVE, 1, 5, 2, 2, 5, 4)
 
 
-async def soon(condition: Callable[[], bool], seconds: float = 10) -> None:
-    async with asyncio.timeout(seconds):
-        await until(condition)
-
-
 class Rig:
     """A writer with a snapshot that a test changes."""
 
@@ -131,7 +127,7 @@ async def rig(tmp_path: Path, stack: AsyncExitStack) -> Rig:
 
 async def test_r41_nobody_else_may_read_the_file_or_its_folder(rig: Rig) -> None:
     rig.join(1)
-    await soon(lambda: rig.on_disk() == {"n1"})
+    await eventually(lambda: rig.on_disk() == {"n1"})
 
     assert stat.S_IMODE(rig.path.stat().st_mode) == 0o600
     assert stat.S_IMODE(rig.path.parent.stat().st_mode) == 0o700
@@ -161,7 +157,7 @@ async def test_two_nodes_cannot_use_one_file(rig: Rig) -> None:
         before = rig.stats["snapshot_rewrites"]
         rig.join(1)
         busy = partial(internals.writer_busy, rig.writer)
-        await soon(lambda: rig.stats["snapshot_rewrites"] > before and not busy())  # noqa: B023
+        await eventually(lambda: rig.stats["snapshot_rewrites"] > before and not busy())  # noqa: B023
 
     await rig.writer.close()
     await (await Rig(rig.path).open()).close()
@@ -219,7 +215,7 @@ async def test_writes_are_no_more_frequent_than_the_interval(rig: Rig) -> None:
     for number in range(1, 101):
         rig.join(number)
         await asyncio.sleep(0.005)
-    await soon(lambda: len(rig.on_disk()) == 100)
+    await eventually(lambda: len(rig.on_disk()) == 100)
     took = time.monotonic() - begin
 
     assert rig.stats["snapshot_rewrites"] == 1, "at the start"
@@ -256,7 +252,7 @@ async def test_r40_event_waits_only_briefly_for_a_hung_disk(
 
 async def test_what_was_recorded_is_in_the_file_after_closing(rig: Rig) -> None:
     rig.join(1)
-    await soon(lambda: rig.on_disk() == {"n1"})
+    await eventually(lambda: rig.on_disk() == {"n1"})
     rig.join(2)
 
     await rig.writer.close()
@@ -275,7 +271,7 @@ async def test_r41_a_file_that_has_grown_is_rewritten(rig: Rig) -> None:
         if number % 500 == 0:
             internals.next_write.set(rig.writer, 0.0)
             rig.join(2)
-            await soon(lambda: not internals.writer_busy(rig.writer))
+            await eventually(lambda: not internals.writer_busy(rig.writer))
             sizes.append(rig.path.stat().st_size)
 
     assert rig.stats["snapshot_rewrites"] > 2
@@ -309,16 +305,16 @@ async def test_r39_g26_after_an_error_the_file_is_rewritten_within_two_seconds(
     disk: FaultyOs, rig: Rig, number: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     rig.join(1)
-    await soon(lambda: rig.on_disk() == {"n1"})
+    await eventually(lambda: rig.on_disk() == {"n1"})
 
     disk.error = number
     rig.join(2)
-    await soon(lambda: rig.stats["snapshot_errors"] >= 2)
+    await eventually(lambda: rig.stats["snapshot_errors"] >= 2)
     rig.join(3)
     assert rig.on_disk() == {"n1"}
     disk.error = 0
 
-    await soon(lambda: rig.on_disk() == {"n1", "n2", "n3"}, 2)
+    await eventually(lambda: rig.on_disk() == {"n1", "n2", "n3"}, within=2)
     assert caplog.text.count("the snapshot cannot be written, trying again") == 1
     assert os.strerror(number) in caplog.text
 
@@ -328,16 +324,16 @@ async def test_r39_half_a_line_at_the_end_of_a_full_disk_does_no_harm(
     disk: FaultyOs, rig: Rig
 ) -> None:
     rig.join(1)
-    await soon(lambda: rig.on_disk() == {"n1"})
+    await eventually(lambda: rig.on_disk() == {"n1"})
 
     disk.room = 20
     rig.join(2)
-    await soon(lambda: rig.stats["snapshot_errors"] >= 1)
+    await eventually(lambda: rig.stats["snapshot_errors"] >= 1)
     assert rig.path.read_bytes().endswith(b"\nalive: n2 10.0.0.1:2"[:21])
     assert rig.on_disk() == {"n1"}
     disk.room = 1 << 30
 
-    await soon(lambda: rig.on_disk() == {"n1", "n2"}, 2)
+    await eventually(lambda: rig.on_disk() == {"n1", "n2"}, within=2)
     assert Snapshot.replay(rig.path.read_bytes()).skipped == 0
     assert [path.name for path in rig.path.parent.iterdir()] == [rig.path.name]
 
@@ -353,11 +349,12 @@ async def test_r39_a_disk_that_is_full_from_the_start_keeps_no_node_from_working
     await two.join([address(one)])
     await one.fire("x")
     await until_alive([one, two], {"one", "two"})
-    await soon(lambda: "snapshot_errors" in one.stats())
+    await eventually(lambda: "snapshot_errors" in one.stats())
     disk.error = 0
 
-    await soon(
-        lambda: set(Snapshot.replay((tmp_path / "one").read_bytes()).alive) == {"one", "two"}, 2
+    await eventually(
+        lambda: set(Snapshot.replay((tmp_path / "one").read_bytes()).alive) == {"one", "two"},
+        within=2,
     )
 
 
@@ -370,7 +367,7 @@ async def test_r40_g26_an_fsync_that_hangs_stops_neither_the_loop_nor_gossip(
     await two.join([address(one)])
     subscription = two.subscribe()
 
-    await soon(lambda: disk.syncs_begun == 2)
+    await eventually(lambda: disk.syncs_begun == 2)
     for _ in range(5):
         await one.fire("x")
         async with asyncio.timeout(5):
@@ -379,7 +376,7 @@ async def test_r40_g26_an_fsync_that_hangs_stops_neither_the_loop_nor_gossip(
 
     assert disk.syncs == 0  # both writers still hang
     disk.may_sync.set()
-    await soon(lambda: Snapshot.replay((tmp_path / "two").read_bytes()).event_clock == 5)
+    await eventually(lambda: Snapshot.replay((tmp_path / "two").read_bytes()).event_clock == 5)
     assert alive(one) == {"one", "two"}
 
 
@@ -430,7 +427,7 @@ async def test_a_restarted_node_finds_its_pool_and_gets_only_what_it_has_missed(
     await two.join([address(one)])
     await one.fire("seen")
     ltime = await two.fire("own")
-    await soon(lambda: Snapshot.replay((tmp_path / "two").read_bytes()).event_clock == ltime)
+    await eventually(lambda: Snapshot.replay((tmp_path / "two").read_bytes()).event_clock == ltime)
     await two.close()
     await one.fire("missed")
 
@@ -440,7 +437,7 @@ async def test_a_restarted_node_finds_its_pool_and_gets_only_what_it_has_missed(
     assert again.node.event_clock.time == ltime + 1
     await until_alive([one, again], {"one", "two"})
     await one.fire("new")
-    await soon(lambda: any(entry.name == "new" for entry in again.feed.read()))
+    await eventually(lambda: any(entry.name == "new" for entry in again.feed.read()))
     subscription.close()
 
     assert [e.name async for e in subscription if isinstance(e, UserEvent)] == ["missed", "new"]
@@ -454,7 +451,7 @@ async def test_after_a_leave_the_pool_is_joined_again_only_when_wanted(
     two = await start(stack, "two", tmp_path / "two", rejoin_after_leave=rejoin)
     await two.join([address(one)])
     await until_alive([one, two], {"one", "two"})
-    await soon(lambda: "one" in Snapshot.replay((tmp_path / "two").read_bytes()).alive)
+    await eventually(lambda: "one" in Snapshot.replay((tmp_path / "two").read_bytes()).alive)
     await two.leave()
     await two.close()
     assert b"\nleave\n" in (tmp_path / "two").read_bytes()
@@ -473,12 +470,14 @@ async def test_a_leave_is_on_the_disk_before_the_others_have_heard_of_it(
     one = await start(stack, "one", None)
     two = await start(stack, "two", tmp_path / "two", leave_propagate_delay=30.0)
     await two.join([address(one)])
-    await soon(lambda: "one" in Snapshot.replay((tmp_path / "two").read_bytes()).alive)
+    await eventually(lambda: "one" in Snapshot.replay((tmp_path / "two").read_bytes()).alive)
     before = disk.syncs
 
     leaving = asyncio.ensure_future(two.leave())
-    await soon(lambda: b"\nleave\n" in (tmp_path / "two").read_bytes(), FLUSH_INTERVAL * 5)
-    await soon(lambda: disk.syncs > before)
+    await eventually(
+        lambda: b"\nleave\n" in (tmp_path / "two").read_bytes(), within=FLUSH_INTERVAL * 5
+    )
+    await eventually(lambda: disk.syncs > before)
     assert not leaving.done()
     leaving.cancel()
 
@@ -514,7 +513,7 @@ async def test_r24_a_stale_snapshot_brings_no_foreign_members(
     me = await start(stack, "me", tmp_path / "me")
 
     await until_alive([me, others[2]], {"me", "plain"})
-    await soon(
+    await eventually(
         lambda: (rejoin := internals.rejoin(me.node)) and internals.missing_rounds(rejoin) < 8
     )
     assert {m.name for m in me.members()} == {"me", "plain"}

@@ -9,9 +9,8 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
-from simulations.local.agent import HOST, LocalAgent
+from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
 from simulations.local.ports import Ports
-from simulations.local.python import python_module
 from simulations.local.wait import eventually
 
 if TYPE_CHECKING:
@@ -22,7 +21,6 @@ if TYPE_CHECKING:
 
 __all__ = ["LocalCluster", "all_see", "leader_of"]
 
-DEFAULT_COMMAND = python_module("agent")
 MAX_ETCD_FOLDER = 80
 """Bytes. A Unix socket's path has at most 107, including the member's folder and the file name."""
 
@@ -141,9 +139,10 @@ class LocalCluster:
             folder = link
         return EtcdCluster(folder, self._etcd_members, sockets=True)
 
-    def add(self, *arguments: str) -> LocalAgent:
-        """Add an agent with extra `arguments`, without starting it."""
+    def add(self, *arguments: str, name: str = "") -> LocalAgent:
+        """Add an agent with extra `arguments`, without starting it. By default it is numbered."""
         number = len(self.agents) + 1
+        name = name or f"{self._prefix}{number}"
         if self._http_port is not None and number == 1:
             http_port = self._ports.take_exactly(self._http_port)
         else:
@@ -162,12 +161,12 @@ class LocalCluster:
         elif self._command == DEFAULT_COMMAND:  # another program may not know the flag
             role.append("-dns-port=-1")
         agent = LocalAgent(
-            f"{self._prefix}{number}",
+            name,
             self._command,
             http_port=http_port,
             gossip_port=self._ports.take(),
             wan_port=self._ports.take() if server else None,
-            folder=self.folder / f"{self._prefix}{number}",
+            folder=self.folder / name,
             host=self._host,
             arguments=(f"-datacenter={self.datacenter}", *role, *self._arguments, *arguments),
             fork=self._fork,
@@ -244,7 +243,7 @@ async def all_see(
     """
     views: dict[str, set[str]] = {}
 
-    async def looks() -> bool:
+    async def views_are_complete() -> bool:
         seen = await asyncio.gather(*(agent.alive(wan=wan) for agent in agents))
         views.update({agent.name: view for agent, view in zip(agents, seen, strict=True)})
         return all(view == expected for view in seen)
@@ -258,4 +257,4 @@ async def all_see(
         ]
         return f"every agent sees {len(expected)} members alive" + "".join(holes)
 
-    await eventually(looks, within=within, what=progress, every=0.05)
+    await eventually(views_are_complete, within=within, what=progress, every=0.05)

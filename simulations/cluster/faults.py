@@ -19,7 +19,7 @@ from urllib.parse import quote
 from simulations.campaign.active import Fault, shortfall
 from simulations.campaign.faults import stranger_packet
 from simulations.campaign.plan import PlanError
-from simulations.cluster.network import BY_RULES, BY_THE_RELAY
+from simulations.cluster.network.network import BY_RULES, BY_THE_RELAY
 from simulations.cluster.pool import check_settings
 from simulations.cluster.programs import check_executables
 from simulations.cluster.servers import check_servers
@@ -29,10 +29,10 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
 
     from simulations.campaign.plan import Plan, Step
-    from simulations.cluster.network import Network
+    from simulations.cluster.network.network import Network
     from simulations.cluster.observe import Observer
     from simulations.cluster.pool import Host, Pool
-    from simulations.cluster.record import Record
+    from simulations.cluster.results.record import Record
 
 __all__ = ["RealFaults", "check", "needs_machines", "needs_mounts", "needs_relay"]
 
@@ -165,7 +165,7 @@ class RealFaults:
         """Put a fault in force until its time is up, or until `heal`. Return `hosts`."""
         nodes, others = (frozenset(host.name for host in side) for side in (hosts, to))
         fault = Fault(step, number, nodes, others)
-        fault.look(host.name for host in self._pool.running())
+        fault.note_running(host.name for host in self._pool.running())
         self._active.add(fault)
         self._later(step.seconds, lambda: self._end(self._active.end(fault)))
         await self._apply([fault])
@@ -198,7 +198,7 @@ class RealFaults:
             host = self._pool.hosts.get(name)
             if host is None:
                 self._record.began(name, self._observer.now)
-                self._active.look([name])
+                self._active.note_running([name])
                 joined.append(await self._pool.start(name))
             elif not host.running:
                 await self._restart(host, step)
@@ -242,7 +242,7 @@ class RealFaults:
         if host.running:
             self._record.ended(host.name, self._observer.now, "restart")
         self._record.began(host.name, self._observer.now)
-        self._active.look([host.name])
+        self._active.note_running([host.name])
         await self._pool.restart(
             host,
             with_memory=step.with_memory,

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 from gossip.errors import LimitError
 from gossip.events import EventsMissed, UserEvent
 from simulations.campaign.faults import Faults
-from simulations.cluster.cases import has_failed
 from simulations.cluster.experiment import JOIN_WITHIN, SETTLE_WITHIN
-from simulations.cluster.record import Record
+from simulations.cluster.results.cases import has_failed
+from simulations.cluster.results.record import Record
 from simulations.cluster.virtual_claims import VirtualClaims
 from simulations.local.agent import ALIVE
 from simulations.world.network import Weather
@@ -138,7 +138,7 @@ class _RecordedWorld(World):
             self._ended(host, "kill")
         super().kill(host, machine=machine)
         if self._begun is not None:
-            self.claims.look(host.name)
+            self.claims.try_open(host.name)
 
     def leave(self, host: Host) -> None:
         """See `World`."""
@@ -186,10 +186,10 @@ class _RecordedWorld(World):
             elif not isinstance(event, EventsMissed):
                 changed = True
         if changed:
-            self._look(host)
-        self.claims.look(host.name)
+            self._record_view(host)
+        self.claims.try_open(host.name)
 
-    def _look(self, host: Host) -> None:
+    def _record_view(self, host: Host) -> None:
         view, seen = self._views[host.name], _view(host)
         self.record.guests |= seen.keys() - self.record.lives.keys()
         for about in sorted(seen.keys() | view.keys()):

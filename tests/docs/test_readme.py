@@ -54,6 +54,12 @@ def test_the_library_example_runs_and_prints_what_it_says() -> None:
     assert members == "[('one', 'ALIVE', {}), ('two', 'ALIVE', {'role': 'web'})]"
 
 
+def test_the_first_example_of_the_library_page_prints_its_event() -> None:
+    first, *_ = blocks("python", page("library"))
+
+    assert output_of(first) == ["UserEvent(ltime=1, name='deploy', payload=b'v2', coalesce=True)"]
+
+
 def test_the_query_example_is_answered() -> None:
     (program,) = blocks("python", section("library", "Queries"))
 

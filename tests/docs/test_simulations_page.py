@@ -1,4 +1,4 @@
-"""docs/simulations.md describes the plans that the code accepts."""
+"""docs/simulations.md and docs/plans.md describe the plans that the code accepts."""
 
 import re
 import subprocess
@@ -8,12 +8,12 @@ import pytest
 
 from simulations.__main__ import main
 from simulations.campaign.plan import ACTIONS
-from tests.support.pages import blocks, page
+from tests.support.pages import blocks, page, section
 from tests.support.prerequisites import require_machines, require_program
 
 
 def test_the_example_plan_runs(tmp_path):
-    plan, _ = blocks("toml", page("simulations"))
+    (plan,) = blocks("toml", section("simulations", "Write a plan"))
     (tmp_path / "faults.toml").write_text(plan)
 
     assert main(["run", str(tmp_path / "faults.toml"), "--jobs", "1"]) == 0
@@ -24,9 +24,10 @@ def test_the_example_plan_runs(tmp_path):
 def test_the_example_program_fails_until_it_falls_back(tmp_path, fall_back, status):
     require_program("curl")
     require_machines()
-    (app,) = blocks("python", page("simulations"))
+    example = section("simulations", "Test your own program")
+    (app,), (plan,) = blocks("python", example), blocks("toml", example)
     (tmp_path / "app.py").write_text(app.replace("FALL_BACK = False", f"FALL_BACK = {fall_back}"))
-    (tmp_path / "app.toml").write_text(blocks("toml", page("simulations"))[1])
+    (tmp_path / "app.toml").write_text(plan)
 
     done = subprocess.run(
         [sys.executable, "-m", "simulations", "cluster", "--plan", "app.toml"],
@@ -43,6 +44,6 @@ def test_every_action_is_listed_with_its_fields():
     def names(cell):
         return tuple(re.findall(r"`(\w+)`", cell))
 
-    rows = re.findall(r"(?m)^\| `(\w+)` \|([^|]*)\|([^|]*)\|[^|]*\|$", page("simulations"))
+    rows = re.findall(r"(?m)^\| `(\w+)` \|([^|]*)\|([^|]*)\|[^|]*\|$", page("plans"))
 
     assert {action: (names(needs), names(optional)) for action, needs, optional in rows} == ACTIONS

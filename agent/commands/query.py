@@ -148,7 +148,7 @@ COMMAND = Command(
     "Sends a Serf query to the LAN pool and prints the responses. It ends when all members "
     "have responded, or at the deadline. Members without a handler only acknowledge it.\n\n"
     "Exits with 2 if no member matches or has a handler, a handler fails or is too slow, an answer "
-    "is too large, or a member does not reply. Serf and agents before 0.4.0 do not report how "
+    "is too large, or a member does not reply. Serf agents do not report how "
     "their handlers fared.",
     flags=(
         Flag("node", "Ask this member, and no member that is not named.", value="name", many=True),

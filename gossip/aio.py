@@ -233,7 +233,7 @@ class Cluster(PoolInsight):
         if self._node is not None:
             self._node.close_queries(self._clock())
             self._publish_events(self._node)
-            self._history.look(self._node)  # or the next start would repeat those events
+            self._history.note_contact(self._node)  # or the next start would repeat those events
         await self._publisher.close()
         for subscription in list(self._subscriptions):
             subscription.close()
@@ -584,7 +584,7 @@ class Cluster(PoolInsight):
                 self._publisher.add(event, node.event_log.entries.mark)
             else:
                 self._publish_event(event)
-        self._publisher.look(node)
+        self._publisher.write_and_publish(node)
 
     def _publish_event(self, event: Event | OldFailure) -> None:
         if change := getattr(event, "change", None):
@@ -608,8 +608,8 @@ class Cluster(PoolInsight):
             self._left.set_result(None)
         if node.lifecycle is Lifecycle.LOST_NAME and self._closing is None:
             self._closing = asyncio.create_task(self.close())
-        self._history.look(node)
-        self.joiner.look()
+        self._history.note_contact(node)
+        self.joiner.note_members()
         if self._snapshot is not None:
             self._snapshot.snapshot.set_epoch(self._machine.wall() - self._clock())
-            self._snapshot.look()
+            self._snapshot.schedule_write()

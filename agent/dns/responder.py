@@ -77,7 +77,7 @@ class Responder:
         self._zone = Zone(agent, Sources(agent, ask, tasks, turns), turns)
 
     async def respond(self, data: bytes, *, tcp: bool) -> bytes | None:
-        """Return the answer. An answer gets none, so that two servers cannot keep each other busy."""
+        """Answer a query. Ignore DNS responses, so that two servers cannot keep each other busy."""
         flags = int.from_bytes(data[2:4], "big")
         if len(data) < _HEADER or flags & _QR:
             self._stats["ignored"] += 1

@@ -86,7 +86,7 @@ class Copies:
         self._checkpoint = checkpoint
         self._is_failing = False
         self._worker = machine_of().worker("catalog-copies")
-        self._worker.submit(self._look, lambda _: None)
+        self._worker.submit(self._inspect_existing, lambda _: None)
         self._task = asyncio.create_task(self._run())
 
     def stop(self) -> None:
@@ -125,7 +125,7 @@ class Copies:
 
     # On the thread
 
-    def _look(self) -> None:
+    def _inspect_existing(self) -> None:
         """Remove the leftovers of a killed process, and read the index of the existing copy."""
         remove_leftovers(self._file.copy)
         self.copied = self._file.copied_index()

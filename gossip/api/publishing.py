@@ -33,7 +33,7 @@ logger = logging.getLogger(__name__)
 SLICE = 256
 MAX_WAIT = 0.25
 """Seconds that the next slice waits for subscriptions that are over half full."""
-LOOK_INTERVAL = 0.002
+POLL_INTERVAL = 0.002
 MAX_BACKLOG = 65536
 """Events that may wait for slow subscriptions. Beyond this, nobody is waited for."""
 LINES_PER_SECOND = 10
@@ -66,12 +66,12 @@ class Publisher:
         """Queue an event until the feed has released this mark."""
         self._backlog.append((mark, event))
 
-    def look(self, node: Node) -> None:
+    def write_and_publish(self, node: Node) -> None:
         """Write the node's new entries, and publish those that need no more waiting."""
         if self._writer is None:
             self._feed.release(node.event_log.entries.mark)
         else:
-            self._writer.look(node)
+            self._writer.write_changes(node)
         self._publish_slice()
 
     async def stored(self, mark: Mark) -> None:
@@ -106,7 +106,7 @@ class Publisher:
         filling = [one for one in self._subscriptions if one.is_filling and one not in self._stuck]
         if filling and len(self._backlog) < MAX_BACKLOG:
             if loop.time() < deadline:
-                self._next = loop.call_later(LOOK_INTERVAL, self._after_slice, deadline)
+                self._next = loop.call_later(POLL_INTERVAL, self._after_slice, deadline)
                 return
             self._stuck += (one for one in filling if one.is_full)  # it has lost events anyway
         self._next = None

@@ -100,7 +100,7 @@ class Joiner:
             await self._tasks.cancel()
             await self._resolver.close()
 
-    def look(self) -> None:
+    def note_members(self) -> None:
         """Notice a change of the members. Call it after the node's inputs."""
         versions = self._node.members.version, self._node.journal.number  # it has the suspicions
         if versions != self._versions:
@@ -292,7 +292,7 @@ class Joiner:
             raise JoinError("the node has left and cannot join again; start another one")
 
     def _is_newcomer(self, *, at_start: bool = False) -> bool:
-        self._history.look(self._node)
+        self._history.note_contact(self._node)
         return not (self._history.returned if at_start else self._history.known)
 
     # Staying joined

@@ -316,7 +316,7 @@ class PoolView:
     def _report_absence(self) -> None:
         """Tell the program about a stall, and about a failure that others declared."""
         if self.log_stalls:
-            self._stalls.look(self.node.next_timeout(), self._clock())
+            self._stalls.note_turn(self.node.next_timeout(), self._clock())
         if self._own_failures is None:
             self._own_failures = OwnFailures(self.node, self._clock)
         if failure := self._own_failures.take():

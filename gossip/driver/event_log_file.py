@@ -42,7 +42,7 @@ CLOSE_TIMEOUT = 3.0
 
 
 class EventLogWriter:
-    """Keeps a file up to date with a node's log. Call `look` after the node's inputs.
+    """Keeps a file up to date with a node's log. Call `write_changes` after the node's inputs.
 
     Args:
         path: the file.
@@ -122,7 +122,7 @@ class EventLogWriter:
                 self._whole = False
         return True
 
-    def look(self, node: Node) -> None:
+    def write_changes(self, node: Node) -> None:
         """Write what has changed, unless a write is in flight."""
         self._node = node
         if self._idle.is_set() and not self._closing and self._loop.time() >= self._retry_at:
@@ -191,7 +191,7 @@ class EventLogWriter:
             self._pause, self._is_logged = 0.0, False
         self._release_until(self._writing)
         if self._node is not None:
-            self.look(self._node)
+            self.write_changes(self._node)
 
     def _report(self, problem: str) -> None:
         if not self._is_logged:

@@ -31,7 +31,7 @@ _OUR_END = re.compile(rb"\n#crc32: [0-9a-f]{8}\n(#opened\n)?\Z")
 
 
 class JoinHistory:
-    """Whether a node has been in a pool. Call `resume` once, then `look` after its inputs.
+    """Whether a node has been in a pool. Call `resume` once, then `note_contact` after its inputs.
 
     Attributes:
         known: the node has history, so its joins deliver the events that it missed.
@@ -79,7 +79,7 @@ class JoinHistory:
             if self._alone_since < self._snapshot.event_clock:
                 node.ring.min_time = min(node.ring.min_time, self._alone_since + 1)
 
-    def look(self, node: Node) -> None:
+    def note_contact(self, node: Node) -> None:
         """Note the node's contact with other members, and the events that it skipped."""
         stats = node.stats
         if not self.known and stats["states_merged"]:

@@ -50,7 +50,7 @@ MAX_SIZE = 64 * 1024 * 1024
 class SnapshotWriter:
     """Keeps a file up to date with a `Snapshot`, on the running loop.
 
-    Create it with `open`. Call `look` whenever the snapshot may have changed.
+    Create it with `open`. Call `schedule_write` whenever the snapshot may have changed.
 
     Args:
         file: open; this object closes it.
@@ -124,7 +124,7 @@ class SnapshotWriter:
             )
         return cls(file, snapshot, history, stats, (machine or machine_of()).worker("snapshot"))
 
-    def look(self) -> None:
+    def schedule_write(self) -> None:
         """Schedule a write if there are unsaved changes."""
         if self._busy or self._closing or self._timer is not None:
             return
@@ -140,7 +140,7 @@ class SnapshotWriter:
         """Write and sync unsaved changes as soon as possible."""
         self._sync = True
         self._cancel_timer()
-        self.look()
+        self.schedule_write()
 
     async def reserve(self) -> None:
         """Reserve the next event's Lamport time on disk, so that no later run reuses it."""
@@ -185,7 +185,7 @@ class SnapshotWriter:
 
     def _due(self) -> None:
         self._timer = None
-        self.look()
+        self.schedule_write()
 
     def _write(self) -> None:
         """Hand the next piece of work to the thread, which is idle."""
@@ -229,4 +229,4 @@ class SnapshotWriter:
         elif self._failed:
             logger.info("snapshot writes have recovered")
         self._failed = error is not None
-        self.look()
+        self.schedule_write()

@@ -19,18 +19,18 @@ PER_MINUTE = 6
 
 
 class StallLog:
-    """Logs the stalls of one member. Call `look` after each turn of its driver."""
+    """Logs the stalls of one member. Call `note_turn` after each turn of its driver."""
 
     def __init__(self, name: str) -> None:
         self._name = name
-        self._looked_at = self._due = inf
+        self._turn_at = self._due = inf
         self._warned_at: deque[float] = deque([-inf], maxlen=PER_MINUTE)
 
-    def look(self, due: float | None, now: float) -> None:
+    def note_turn(self, due: float | None, now: float) -> None:
         """Warn if this turn came far too late, and note when the next one is `due`."""
         # The stall began at an unknown time between the last turn and the timer that it delayed.
-        late, pause = now - self._due, now - self._looked_at
-        self._looked_at, self._due = now, inf if due is None else due
+        late, pause = now - self._due, now - self._turn_at
+        self._turn_at, self._due = now, inf if due is None else due
         if late >= MIN_LATE and pause >= MIN_PAUSE and now - self._warned_at[0] >= 60.0:
             self._warned_at.append(now)
             logger.warning(

@@ -92,9 +92,9 @@ class Rejoin:
             if self._missing_rounds:
                 self._try_missing(now)
                 return
-        self._look_at(now + LOOK_INTERVAL)
+        self._schedule(now + LOOK_INTERVAL)
 
-    def _look_at(self, at: float) -> None:
+    def _schedule(self, at: float) -> None:
         self._node.membership.timers.call_at(at, self._look)
 
     def _alone(self) -> bool:
@@ -127,7 +127,7 @@ class Rejoin:
         del self._waiting[: self._together]
         self._together = min(2 * self._together, MAX_TOGETHER)
         if not group:
-            self._look_at(now + self._rng.uniform(0.75, 1.25) * self._pause)
+            self._schedule(now + self._rng.uniform(0.75, 1.25) * self._pause)
             self._pause = min(2 * self._pause, MAX_PAUSE)
             return
         self._trying = len(group)
@@ -183,8 +183,8 @@ class Rejoin:
         if not missing or not self._missing_rounds:
             self._missing_rounds = 0
             known.give_up(list(missing))
-            self._look_at(now + LOOK_INTERVAL)
+            self._schedule(now + LOOK_INTERVAL)
             return
         self._node.join_remembered(self._shuffled(missing)[:MISSING_TOGETHER], now)
         done = MISSING_ROUNDS - self._missing_rounds
-        self._look_at(now + min(2.0**done, MAX_PAUSE) * self._rng.uniform(0.75, 1.25))
+        self._schedule(now + min(2.0**done, MAX_PAUSE) * self._rng.uniform(0.75, 1.25))

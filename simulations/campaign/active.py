@@ -44,7 +44,7 @@ class Fault:
             return source in self.nodes and target in self.to
         return self._side(source) != self._side(target)
 
-    def look(self, running: Iterable[str]) -> None:
+    def note_running(self, running: Iterable[str]) -> None:
         """Note whether there is anything to separate. A node that starts later may be a side."""
         if self.step.do == "cut":
             self.had_two_sides = len(self.nodes | self.to) > 1
@@ -82,10 +82,10 @@ class ActiveFaults:
         """Return the faults with these actions."""
         return [fault for fault in self._faults if fault.step.do in actions]
 
-    def look(self, running: Collection[str]) -> None:
-        """Take note of nodes that start. See `Fault.look`."""
+    def note_running(self, running: Collection[str]) -> None:
+        """Take note of nodes that start. See `Fault.note_running`."""
         for fault in self._faults:
-            fault.look(running)
+            fault.note_running(running)
 
     def weather(self, calm: Weather) -> Weather:
         """Return `calm` under the faults of the whole network. Delays replace its latency."""

@@ -82,7 +82,7 @@ class Faults:
 
     def _started(self, host: Host) -> None:
         self._apply_to(host)
-        self._active.look([host.name])
+        self._active.note_running([host.name])
         if host.name in self._with_handlers:
             self.world.run_handlers(host)
 
@@ -157,7 +157,7 @@ class Faults:
         """Put a fault in force until its time is up, or until `heal`."""
         nodes, others = (frozenset(host.name for host in side) for side in (hosts, to))
         fault = Fault(step, self._number, nodes, others)
-        fault.look(host.name for host in self._running())
+        fault.note_running(host.name for host in self._running())
         self._active.add(fault)
         self._apply()
         if step.seconds:

@@ -57,9 +57,9 @@ class SeedName:
         seeker.note({_NAME: self.resolve(host)})
         others = [address for address in seeker.addresses([_NAME]) if address != host.address]
         seeker.join(others, now, ignore_old=is_newcomer(host))
-        self._look(host, seeker, -1)
+        self._step_if_due(host, seeker, -1)
 
-    def _look(self, host: Host, seeker: Seeker, version: int) -> None:
+    def _step_if_due(self, host: Host, seeker: Seeker, version: int) -> None:
         """Step the seeker if it is due, or if the members have changed since `version`."""
         if not host.running or seeker.due == inf:
             return
@@ -67,13 +67,13 @@ class SeedName:
         if current != version or world.time_of(host) >= seeker.due:
             world.give(host, self._step, host, seeker)
         else:
-            world.at(world.now + WAVE_INTERVAL, self._look, host, seeker, version)
+            world.at(world.now + WAVE_INTERVAL, self._step_if_due, host, seeker, version)
 
     def _step(self, host: Host, seeker: Seeker) -> None:
         world, now = self._world, self._world.time_of(host)
         if seeker.step(now):
             seeker.found({_NAME: self.resolve(host)}, now)
-        world.at(world.now + WAVE_INTERVAL, self._look, host, seeker, _version(host))
+        world.at(world.now + WAVE_INTERVAL, self._step_if_due, host, seeker, _version(host))
 
 
 def _version(host: Host) -> int:

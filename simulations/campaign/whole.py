@@ -35,9 +35,9 @@ class BecomesWhole:
         self._times = times
         self._began = self._world.now
         self._lone_since: dict[Host, float] = {}
-        self._look()
+        self._check_whole()
 
-    def _look(self) -> None:
+    def _check_whole(self) -> None:
         now = self._world.now
         hosts = [
             host
@@ -59,7 +59,7 @@ class BecomesWhole:
             text = f"{apart[0]} is cut off from {hosts[0].name} after {GROUPS_WITHIN:g} s"
             self._watch.violated("L12", text, apart[0], hosts[0].name)
         else:
-            self._world.at(now + LOOK_EVERY, self._look)
+            self._world.at(now + LOOK_EVERY, self._check_whole)
 
 
 def _cut_off(hosts: list[Host]) -> list[str]:

@@ -165,7 +165,7 @@ class RealFaults:
         """Put a fault in force until its time is up, or until `heal`. Return `hosts`."""
         nodes, others = (frozenset(host.name for host in side) for side in (hosts, to))
         fault = Fault(step, number, nodes, others)
-        fault.look(host.name for host in self._pool.running())
+        fault.note_running(host.name for host in self._pool.running())
         self._active.add(fault)
         self._later(step.seconds, lambda: self._end(self._active.end(fault)))
         await self._apply([fault])
@@ -198,7 +198,7 @@ class RealFaults:
             host = self._pool.hosts.get(name)
             if host is None:
                 self._record.began(name, self._observer.now)
-                self._active.look([name])
+                self._active.note_running([name])
                 joined.append(await self._pool.start(name))
             elif not host.running:
                 await self._restart(host, step)
@@ -242,7 +242,7 @@ class RealFaults:
         if host.running:
             self._record.ended(host.name, self._observer.now, "restart")
         self._record.began(host.name, self._observer.now)
-        self._active.look([host.name])
+        self._active.note_running([host.name])
         await self._pool.restart(
             host,
             with_memory=step.with_memory,

@@ -82,7 +82,7 @@ class Disk:
         elif stored.unsaved:
             self.events += b"".join(stored.take(now, wall))
 
-    def look(self, world: World, skew: float | None = None) -> None:
+    def schedule_write(self, world: World, skew: float | None = None) -> None:
         """Schedule a write if the snapshot has unsaved changes. `skew` is that of the host."""
         snapshot = self._snapshot
         if snapshot is not None and skew is not None:
@@ -127,7 +127,7 @@ class Disk:
             self._image_size = len(self.data)
         else:
             self.data += snapshot.take()
-        self.look(world)
+        self.schedule_write(world)
 
 
 def damaged(data: bytes, rng: Random) -> bytes:

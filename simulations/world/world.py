@@ -432,8 +432,8 @@ class World:
         if self.watch is not None:
             self.watch.drained(host)
         if host.disk is not None:
-            host.disk.history.look(node)
-            host.disk.look(self, host.skew)
+            host.disk.history.note_contact(node)
+            host.disk.schedule_write(self, host.skew)
             host.disk.write_events(node, EPOCH + self.now)
         lifecycle = node.lifecycle
         if lifecycle is Lifecycle.LEFT or lifecycle is Lifecycle.LOST_NAME:

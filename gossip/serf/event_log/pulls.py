@@ -85,7 +85,7 @@ class Pulls:
 
     def look_soon(self, now: float) -> None:
         """Check for missing events once gossip has had its time."""
-        self._look_at(now + PATIENCE)
+        self._schedule(now + PATIENCE)
 
     def see_ack(self, member: str, digest: int, now: float) -> None:
         """Note the digest in a member's ack."""
@@ -105,14 +105,14 @@ class Pulls:
             self._sources[member] = digest
             if len(self._sources) > MAX_SOURCES:
                 del self._sources[next(iter(self._sources))]
-            self._look_at(now)
+            self._schedule(now)
 
     def settle(self, now: float) -> None:
         """Have a newcomer ask where its runs start, also if it joined through other software."""
         log = self._log
         if log.floor and not log.settled and self._settling_since is None and self.has_peer():
             self._settling_since = now
-            self._look_at(now)
+            self._schedule(now)
 
     def announce(self, now: float, *, repeat: bool) -> None:
         """Have a few members pull from us, because gossip cannot carry our last event."""
@@ -165,7 +165,7 @@ class Pulls:
 
     # Deciding
 
-    def _look_at(self, at: float) -> None:
+    def _schedule(self, at: float) -> None:
         if self._timer is None or at < self._timer.at:
             timers = self._node.membership.timers
             timers.cancel(self._timer)
@@ -187,7 +187,7 @@ class Pulls:
         if self._events.ordering.holes:
             due = min(due, now + SLOW_INTERVAL)
         if due < inf:
-            self._look_at(due)
+            self._schedule(due)
 
     def _free_at(self, now: float) -> float:
         """Return the earliest time for another pull. The end of a pull causes a look anyway."""
@@ -293,7 +293,7 @@ class Pulls:
             moved = self._apply(member, answer, asked_at, now, is_newcomer=floor > 0)
             if moved and answer.more and not self._running and (record := self._capable(member)):
                 self._pull(record, now)
-        self._look_at(now)
+        self._schedule(now)
 
     def _apply(
         self, member: str, answer: PullAnswer, asked_at: float, now: float, *, is_newcomer: bool

@@ -113,7 +113,7 @@ class Rig:
     def join(self, *numbers: int) -> None:
         for number in numbers:
             self.writer.snapshot.record(MemberJoined(member(number)))
-        self.writer.look()
+        self.writer.schedule_write()
 
     def on_disk(self) -> set[str]:
         return set(Snapshot.replay(self.path.read_bytes()).alive)
@@ -293,7 +293,7 @@ async def test_s8_a_file_in_use_does_not_look_like_one_that_was_closed_cleanly(
 
     disk.may_sync.clear()  # so that rewriting does not get far
     again = await Rig(rig.path).open()
-    again.look()
+    again.schedule_write()
     assert again.snapshot.closed
     assert not Snapshot.replay(rig.path.read_bytes()).closed
     disk.may_sync.set()

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from agent.acl.resolver import TokenResolver
 from agent.events.merged_events import BACKLOG
 from agent.events.recent import EventBuffer
+from agent.events.screening import Screening
 from agent.events.user_events import UserEvents
 from agent.forward.cache import Cache
 from agent.forward.forwarder import Forwarder
@@ -36,6 +37,7 @@ from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings
 from agent.pools.servers import Servers, raft_may_lead, server_of
 from agent.process.file_limit import SpareFiles
+from agent.watches.outcomes import RECEIVED
 from gossip.errors import GossipError
 from gossip.events import (
     MemberFailed,
@@ -64,7 +66,8 @@ if TYPE_CHECKING:
     from gossip.aio import Cluster
     from gossip.api.subscriptions import Subscription
     from gossip.config import Config
-    from gossip.events import Member, MemberEvent
+    from gossip.events import Member, MemberEvent, UserEvent
+    from gossip.wire.receipt import Receipt
 
 __all__ = ["Agent"]
 
@@ -91,6 +94,7 @@ class Agent:
         logs: the stream that log monitors read; empty by default.
         reloader: reads the configuration again; see `agent.daemon.reload.Reloader.reload`.
         hide_secrets: redacts the secrets of the current `config` in the log.
+        outcome_of: returns the outcome of the handlers for a logged event, for its receipts.
 
     Attributes:
         pools: the LAN pool, and the WAN pool if there is one.
@@ -125,6 +129,7 @@ class Agent:
         logs: LogStream | None = None,
         reloader: Callable[[], Awaitable[list[str]]] | None = None,
         hide_secrets: Callable[[], None] = lambda: None,
+        outcome_of: Callable[[UserEvent], Receipt] = lambda _: RECEIVED,
     ) -> None:
         self.config = config
         self.node_id = node_id
@@ -147,6 +152,13 @@ class Agent:
 
             self.leading = Leader(config, node_id, changed=self._follow_leader)
         self.store: Store | None = self.leading.store if self.leading else None
+        screening = Screening(
+            config.node_name,
+            lambda: (one.entry for one in self.local.services.values()),
+            outcome_of=outcome_of,
+            sends_stderr=lambda: self.config.event_handler_send_stderr,
+            on_new_leader=lambda: self.sync.compare_soon(),  # noqa: PLW0108 - `sync` is made later
+        )
         self.lan = Pool(
             "lan",
             self._claiming(pool or config.gossip_config(node_id)),
@@ -155,6 +167,7 @@ class Agent:
             snapshot=config.snapshot_path("local"),
             event_log=config.events_dir and config.events_dir / "log",
             keyring_file=config.keyring_path("local"),
+            feed=screening.feed,
             seeds=SeedSettings.of(config),
             give_up=self._give_up,
         )
@@ -201,14 +214,7 @@ class Agent:
         )
         self._syncing: asyncio.Task[None] | None = None
         self._watching_dates: asyncio.Task[None] | None = None
-        self.user_events = UserEvents(
-            self.cluster,
-            self.events,
-            config.node_name,
-            lambda: (one.entry for one in self.local.services.values()),
-            on_new_leader=self.sync.compare_soon,
-            sends_stderr=lambda: self.config.event_handler_send_stderr,
-        )
+        self.user_events = UserEvents(self.cluster, self.events, screening.ids)
         self._asking: Counter[bool] = Counter()  # by whether the client uses Serf's RPC
         self._leaving: asyncio.Task[None] | None = None
         self._tasks = Tasks(log)
@@ -216,7 +222,7 @@ class Agent:
     # Lifecycle
 
     async def start(self, before_bind: Callable[[], None] = lambda: None) -> None:
-        """Start the pools and rejoin the members known from the last run.
+        """Start the pools and rejoin the members known before the restart.
 
         `before_bind` is called once the stored state is loaded, to free the gossip ports.
 

@@ -39,7 +39,6 @@ from gossip.driver.snapshot_file import SnapshotWriter
 from gossip.errors import GossipError, LimitError, RecordError, config_error
 from gossip.events import EventsMissed, MemberStatus, QueryReceived, UserEvent
 from gossip.recording.recorder import Recorder
-from gossip.serf.event_log.log import EventLog
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
 from gossip.serf.outgoing_queries import Question
@@ -51,6 +50,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from types import TracebackType
 
+    from gossip.api.event_feed import EventFeed
     from gossip.api.queries import QueryHandler
     from gossip.events import Admit, Event, OldFailure
     from gossip.serf.event_log.receipts import Receipts
@@ -83,6 +83,7 @@ class Cluster(PoolInsight):
         keyring_file: file that stores the keys, as in Serf and Consul. An existing file overrides
             the configured keys; a missing one is created from them. None keeps keys in memory only.
         rng: random choices; None seeds one from the system.
+        feed: for the agent, whose feed hides events and gives receipts. None makes a plain one.
     """
 
     def __init__(
@@ -94,10 +95,11 @@ class Cluster(PoolInsight):
         event_log: Path | str | None = None,
         keyring_file: Path | str | None = None,
         rng: random.Random | None = None,
+        feed: EventFeed | None = None,
     ) -> None:
         if not isinstance(config, Config):
             raise TypeError(f"config is {type(config).__name__}, not a gossip.Config")
-        super().__init__(config)
+        super().__init__(config, feed)
         self._admit = None if admit is None else Admission(admit)
         self._rng = rng
         self._recorder = Recorder(config.record_size) if config.record_size else None
@@ -178,7 +180,7 @@ class Cluster(PoolInsight):
                 self._snapshot.meter = self._meter
                 self._snapshot.snapshot.set_epoch(machine.wall() - self._clock())
                 self._history = self._snapshot.history
-            event_log = EventLog(self.config, machine.nonce())
+            event_log = self.feed.new_log(self.config, machine.nonce())
             if self._event_log_path is not None:
                 await self._publisher.open(self._event_log_path, event_log, self._stats, machine)
             port = await self._driver.bind(machine, normal_ip(self.config.bind), self.config.port)
@@ -264,7 +266,7 @@ class Cluster(PoolInsight):
             addresses: ``host``, ``host:port``, ``[v6]:port`` or ``name/host:port``; every address
                 that a name resolves to is tried. A link-local one needs its zone: ``fe80::1%eth0``.
             ignore_old_events: as a newcomer, do not deliver the events from before the join. A
-                member that has met others, in this run or according to its snapshot, always gets
+                member that has met others, since its start or according to its snapshot, always gets
                 the events that it missed.
 
         Returns:
@@ -403,9 +405,9 @@ class Cluster(PoolInsight):
         """
         if not 0 < timeout < inf:
             raise ValueError(f"timeout {timeout} is not a positive number of seconds")
-        with self.firing.place():
+        with self.firing.receipt_slot():
             sent = await self.firing.send(name, payload, coalesce=coalesce, large=large)
-            collection = self.firing.collect((sent.run, sent.seq, bool(handled)), timeout)
+            collection = self.firing.collect((sent.series, sent.seq, bool(handled)), timeout)
         with collection:
             await collection.wait()
             return collection.receipts()
@@ -576,12 +578,12 @@ class Cluster(PoolInsight):
             await self._snapshot.reserve()
 
     async def _stored(self) -> None:
-        await self._publisher.stored(self.node.event_log.entries.mark)
+        await self._publisher.stored(self.node.event_log.entries.extent)
 
     def _publish_events(self, node: Node) -> None:
         for event in node.take_events():
             if isinstance(event, UserEvent | EventsMissed):
-                self._publisher.add(event, node.event_log.entries.mark)
+                self._publisher.add(event, node.event_log.entries.extent)
             else:
                 self._publish_event(event)
         self._publisher.write_and_publish(node)

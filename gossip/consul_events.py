@@ -20,6 +20,7 @@ import logging
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import lru_cache
 from hashlib import blake2b
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
@@ -64,6 +65,8 @@ SERF_ID = "00005e7f"
 """The prefix that identifies the ID of a plain Serf event."""
 REMOTE_EXEC = "_rexec"
 """The event name of Consul's remote execution. Such events are ignored."""
+MAX_CACHED, MAX_CACHED_SIZE = 256, 9 * 1024
+"""The number of decoded events that are cached, and the largest payload of one in bytes."""
 
 _LAYER = "consul event"
 _UUID = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
@@ -165,8 +168,14 @@ def select_event(received: UserEvent, node: str, services: Iterable[Service]) ->
 def fired_event(received: UserEvent) -> FiredEvent:
     """Decode a Consul or plain Serf event without applying its filters. Raise `WireError`."""
     if received.name.startswith(EVENT_PREFIX):
-        return decode_event(received.payload, received.ltime)
+        decode = _decode_cached if len(received.payload) <= MAX_CACHED_SIZE else decode_event
+        return decode(received.payload, received.ltime)
     return serf_event(received.name, received.payload, received.ltime)
+
+
+@lru_cache(maxsize=MAX_CACHED)  # an agent's filters, list and handlers all decode the same event
+def _decode_cached(payload: bytes, ltime: int) -> FiredEvent:
+    return decode_event(payload, ltime)
 
 
 def id_of(received: UserEvent) -> bytes | None:

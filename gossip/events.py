@@ -153,7 +153,7 @@ class Gap:
 
 @dataclass(slots=True, frozen=True)
 class EventsMissed:
-    """This member never got the events `first` to `last` of a run, and has given them up.
+    """This member never got the events `first` to `last` of a series, and has given them up.
 
     Only subscriptions that have `after` or name this class in `kinds` receive it.
     """

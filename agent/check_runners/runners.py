@@ -102,9 +102,9 @@ class Runners:
         timeout = check.timeout or (SCRIPT_TIMEOUT if check.kind == "script" else CONNECT_TIMEOUT)
 
         async def probe() -> Result:
-            places = self._scripts if check.kind == "script" else self._connections
-            self.stats["waited"] += places.locked()
-            async with places:
+            slots = self._scripts if check.kind == "script" else self._connections
+            self.stats["waited"] += slots.locked()
+            async with slots:
                 self.stats["runs"] += 1
                 return await self._run_safely(check, timeout)
 

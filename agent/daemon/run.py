@@ -135,13 +135,14 @@ class _Process:
             logs=handler.watched,
             reloader=reload and self._reload,
             hide_secrets=self._hide_secrets,
+            outcome_of=lambda event: self._watches.outcome_of(event),  # noqa: PLW0108 - made below
         )
         self._reloader = reload and Reloader(self._agent, reload, self._follow_config)
         self._monitor = Monitor(self._agent)
         self._http = HttpServer(self._monitor)
-        self._watches = Watches(
+        self._watches: Watches = Watches(
             self._http.ask,
-            self._agent.user_events,
+            self._agent.cluster,
             config.events_dir,
             self._agent.readable_events,
             lambda: self._agent.leaving,

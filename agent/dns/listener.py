@@ -136,20 +136,20 @@ class DnsServer:
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         writer.transport.set_write_buffer_limits(0)  # so that nothing is left to send at the end
-        places = asyncio.Semaphore(MAX_PIPELINED)
+        slots = asyncio.Semaphore(MAX_PIPELINED)
         try:
             # A client that has closed its sending side still gets its answers.
             async with asyncio.TaskGroup() as answers:
                 with suppress(OSError, asyncio.IncompleteReadError):
                     while not writer.is_closing():
-                        await places.acquire()
+                        await slots.acquire()
                         async with asyncio.timeout(TCP_TIMEOUT):
                             size = int.from_bytes(await reader.readexactly(2), "big")
                             query = (await reader.readexactly(size))[:MAX_QUERY]
                         self._connections[writer] = self._connections.pop(writer)
                         await self._turns.wait()
                         task = answers.create_task(self._serve_framed(query, writer))
-                        task.add_done_callback(lambda _: places.release())
+                        task.add_done_callback(lambda _: slots.release())
         finally:
             self._connections.pop(writer, None)
             writer.transport.abort()

@@ -14,9 +14,9 @@ class Turns:
     """Lets `PER_ROUND` tasks continue in each round, in the order of their arrival."""
 
     def __init__(self) -> None:
-        self._places = asyncio.Semaphore(PER_ROUND)
+        self._slots = asyncio.Semaphore(PER_ROUND)
 
     async def wait(self) -> None:
         """Return in a later round."""
-        async with self._places:
+        async with self._slots:
             await asyncio.sleep(0)

@@ -3,7 +3,7 @@
 Each has a file ``cursors/IDENTITY-NUMBER``. Its first line is a CRC-32 in eight hex digits, a space,
 and the JSON object that the checksum covers: ``version`` and the first fields of `Place`. A second
 line of the same form has the others. Release 0.3.0 neither writes nor reads that one. The file is
-overwritten in place without a sync, and whatever a kill leaves behind it is ignored. No older place
+overwritten without a sync, and whatever a kill leaves behind it is ignored. No older place
 is kept, because going back to one would repeat events.
 """
 
@@ -52,18 +52,18 @@ _NAME = re.compile("[0-9a-f]+-[0-9]+")
 
 
 class Place(NamedTuple):
-    """The state of a reader. The texts are cursors of the log; an empty one means "none".
+    """The saved state of a reader. The texts are cursors of the log; an empty one means "none".
 
     Attributes:
         after: the reader has dealt with the entries up to here, except for those named below.
-        missed: losses that the handler has not been told.
+        missed: losses that were not reported to the handler yet.
         running_after: a run has begun and not ended. Its events follow this cursor.
         running: the number of those events.
         repeats: how often that run has been repeated.
-        delayed_after: events that wait to be coalesced follow this cursor.
+        delayed_after: the delayed events follow this cursor.
         delayed: the number of those events.
         traits: identify the plan after an edit; see `agent.watches.identity`.
-        names: those of the events that the plan takes; none if they are unknown.
+        names: the event names that the plan takes; empty if they are unknown.
         marks: identify the events that the handler has had; see `agent.watches.marks`.
         is_ahead: nothing was waiting when the reader ended, but writes of the log had failed. If
             the log now ends too early, the handler has lost nothing by that.

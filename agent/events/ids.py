@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from gossip.consul_events import id_of
+from gossip.events import UserEvent
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable
 
     from gossip.api.event_feed import EventFeed
-    from gossip.events import UserEvent
 
 __all__ = ["KnownIds"]
 
@@ -19,34 +19,40 @@ MIN_GENERATION = 1024
 
 
 class KnownIds:
-    """Searches a log by name and ID. The log decides; hashes spare nearly every search.
+    """Searches a log by name and ID. An index of the IDs' hashes spares nearly every search.
 
-    The hashes form two generations. The older one is dropped when the newer covers the whole log.
+    The index is a cache, which each search brings up to date from the log. It has two generations.
+    The older one is dropped when the newer covers the whole log.
     """
 
     def __init__(self, feed: EventFeed) -> None:
         self._feed = feed
-        self._older: set[int] | None = None  # filled at first use, from the log of earlier starts
+        self._older: set[int] = set()
         self._newer: set[int] = set()
+        self._indexed = 0  # `EventFeed.appended` at the last search
 
     def is_repeat(self, received: UserEvent) -> bool:
-        """Note an event that is about to be logged. Return whether the log has its name and ID."""
-        if (ident := id_of(received)) is None:
-            return False
-        is_known = any(True for _ in self.copies(received.name, ident))
-        if len(self._newer) > max(self._feed.size, MIN_GENERATION):
+        """Whether the log already has the name and ID of an event that is about to be delivered."""
+        ident = id_of(received)
+        return ident is not None and any(self.copies(received.name, ident))
+
+    def copies(self, name: str, ident: bytes) -> Iterable[UserEvent]:
+        """Return the logged events with this prefixed name and ID, newest first."""
+        self._update_index()
+        if (key := hash(ident)) not in self._newer and key not in self._older:
+            return ()
+        return (e for e in self._feed.events() if e.name == name and id_of(e) == ident)
+
+    def _update_index(self) -> None:
+        feed, appended = self._feed, self._feed.appended
+        if len(self._newer) > MIN_GENERATION and len(self._newer) > feed.size:
             self._older, self._newer = self._newer, set()
-        self._newer.add(hash(ident))
-        return is_known
+        for entry in feed.newest(appended - self._indexed):
+            if type(entry) is UserEvent and (ident := id_of(entry)):
+                self._newer.add(hash(ident))
+        self._indexed = appended
 
-    def copies(self, name: str, ident: bytes) -> Iterator[UserEvent]:
-        """Yield the logged events with this prefixed name and ID, newest first."""
-        if self._older is None:
-            self._older = {hash(id_of(event)) for event in self._feed.events()}
-        if (key := hash(ident)) in self._newer or key in self._older:
-            yield from (e for e in self._feed.events() if e.name == name and id_of(e) == ident)
-
-    def delivered_copy(self, hidden: UserEvent) -> UserEvent | None:
+    def visible_copy(self, hidden: UserEvent) -> UserEvent | None:
         """Return the event that readers got instead of a hidden one, if the log still has it."""
         if ident := id_of(hidden):
             copies = self.copies(hidden.name, ident)

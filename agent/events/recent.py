@@ -178,7 +178,7 @@ class EventBuffer:
         return [notice for _, notice in islice(self._notices, max(after - first, 0), None)]
 
     def detailed(self, name: str = "") -> list[Logged]:
-        """Return the entries of `recent(name)`, with the kept notices in their places."""
+        """Return the entries of `recent(name)`, and the kept notices, in order."""
         events = (
             (count, self.logged[event.id])
             for count, event in enumerate(self._ring, self.count - len(self._ring))

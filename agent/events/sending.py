@@ -39,13 +39,13 @@ NAMES_PER_TURN = 32
 
 
 class Fired(NamedTuple):
-    """An event with its run and number. They are None if an agent without receipts fired it first.
+    """An event with its series and number. They are None if an agent without receipts fired it first.
 
     `repeat` is the event that was not fired, because `event` already had its name and ID.
     """
 
     event: FiredEvent
-    run: bytes | None
+    series: bytes | None
     seq: int | None
     repeat: FiredEvent | None = None
 
@@ -54,7 +54,7 @@ class EventSender:
     """Sends events into the LAN pool.
 
     Both methods that fire raise `LimitError` if the event is too large, and `BusyError` if too many
-    wait to be sent. Nothing was sent then. `large` permits a payload beyond the limit of gossip.
+    wait to be sent. Nothing was sent then. With `large`, the payload may be too big for gossip.
     """
 
     def __init__(self, cluster: Cluster, ids: KnownIds) -> None:
@@ -90,7 +90,7 @@ class EventSender:
                 sent = await self._send(name, body, coalesce=False, large=large)
             finally:
                 self._named.pop(key).set()
-        return Fired(event, sent.run, sent.seq)
+        return Fired(event, sent.series, sent.seq)
 
     async def fire_serf(
         self, name: str, payload: bytes = b"", *, coalesce: bool = True, large: bool = False
@@ -100,7 +100,7 @@ class EventSender:
             raise EventError(f"Names of Serf events cannot begin with {INTERNAL_PREFIX!r}")
         with self._counted():
             sent = await self._send(name, payload, coalesce=coalesce, large=large)
-        return Fired(serf_event(name, payload, sent.ltime), sent.run, sent.seq)
+        return Fired(serf_event(name, payload, sent.ltime), sent.series, sent.seq)
 
     async def excluded(self, event: FiredEvent) -> list[str]:
         """Return the names of the members that an event's node filter excludes."""
@@ -125,7 +125,7 @@ class EventSender:
         return body
 
     @contextmanager
-    def large_place(self) -> Iterator[None]:
+    def large_slot(self) -> Iterator[None]:
         """Count a request that may bring a large payload. Raise `BusyError` if there are too many."""
         if self._large >= MAX_LARGE:
             raise BusyError("too many large events wait to be sent")

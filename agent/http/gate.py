@@ -113,7 +113,7 @@ class Gate:
         self.watchers = Watchers(files)
         self._serving: dict[asyncio.Task[object] | None, Connection] = {}
         self._has_members = has_members
-        self._places = Places[Connection](Bounds(total=0), Connection.abort)
+        self._slots = Places[Connection](Bounds(total=0), Connection.abort)
         self.limits = limits
         self.make_protocol = make_protocol
         self.timed_out = 0
@@ -135,11 +135,11 @@ class Gate:
 
     def counts(self) -> dict[str, int]:
         """Return the counters for the agent's statistics."""
-        counts = self._places.counts()
+        counts = self._slots.counts()
         return counts | {
             "open": len(self),
             "blocked": self.blocked,
-            "limit": self.limits.total + len(self) - len(self._places),
+            "limit": self.limits.total + len(self) - len(self._slots),
             "refused": counts["refused"] + self._refused_watches,
             "timed_out": self.timed_out,
         }
@@ -183,11 +183,11 @@ class Gate:
         if connection not in self.watchers:
             most = self.limits.watchers_per_client
             self.watchers.add(connection, self.limits.per_client if most is None else most)
-            self._places.free(connection)
+            self._slots.free(connection)
             self._count_borrowed()
 
     def _count_borrowed(self) -> None:
-        borrowed = max(len(self._places) - self._files.own_share, 0)
+        borrowed = max(len(self._slots) - self._files.own_share, 0)
         self._files.free -= borrowed - self._borrowed
         self._borrowed = borrowed
 
@@ -211,12 +211,12 @@ class Gate:
         """Admit a new connection. Return False if it would exceed a limit."""
         member = self._has_members is None or self._has_members(_ip_of(connection.transport))
         now = connection.opened
-        self._places.bounds = self._bounds()
-        admitted = self._places.take(connection, connection.client or "", now, member=member)
+        self._slots.bounds = self._bounds()
+        admitted = self._slots.take(connection, connection.client or "", now, member=member)
         self._count_borrowed()
         if admitted:
             self._by_transport[connection.transport] = connection
-        if report := self._places.report(now):
+        if report := self._slots.report(now):
             name = connection.transport.get_extra_info("sockname")
             port = name[1] if isinstance(name, tuple) else name
             log.warning("too many connections port=%s %s", port, report)
@@ -224,7 +224,7 @@ class Gate:
 
     def spoke(self, connection: Connection) -> None:
         """Record a connection's first request, which protects it from eviction."""
-        self._places.spoke(connection)
+        self._slots.spoke(connection)
 
     @contextmanager
     def serving(self, connection: Connection) -> Iterator[None]:
@@ -238,7 +238,7 @@ class Gate:
 
     def forget(self, connection: Connection) -> None:
         """Free the slot of a connection, if it has one."""
-        self._places.free(connection)
+        self._slots.free(connection)
         self._count_borrowed()
         self._by_transport.pop(connection.transport, None)
         self.watchers.discard(connection)

@@ -32,7 +32,7 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, TypeAlias
 
-from agent.events.user_events import NEW_LEADER
+from agent.events.screening import NEW_LEADER
 from agent.leadership.grace import keeps_sessions
 from agent.logs.lines import Value
 from agent.model.definitions import CONSUL_SERVICE

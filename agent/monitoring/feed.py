@@ -112,13 +112,13 @@ class Feed:
                 if name not in updates or updates[name].member is not member
             )
         for count, name in enumerate(names, 1):
-            self._look_at(name)
+            self._refresh(name)
             if count % SLICE == 0:
                 await asyncio.sleep(0)
         self.scans += 1
         self._overviews.clear()
 
-    def _look_at(self, name: str) -> None:
+    def _refresh(self, name: str) -> None:
         cluster, updates = self.pool.cluster, self._updates
         if (member := cluster.member(name)) is None:
             updates.pop(name, None)

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
     from agent.pools.coordinates import NodeCoordinate
     from agent.pools.seeds import SeedSettings
+    from gossip.api.event_feed import EventFeed
     from gossip.config import Config
     from gossip.events import Gap, Member, MemberEvent
 
@@ -48,6 +49,7 @@ class Pool:
         snapshot: the file that persists members and clocks, if any.
         event_log: the file that persists user events, if any.
         keyring_file: the file that persists the keys, if any. It overrides the configured key.
+        feed: the feed of user events, if the pool needs rules for them.
         seeds: the addresses to join.
         give_up: called after `SeedSettings.retry_max` failed attempts to join.
     """
@@ -62,6 +64,7 @@ class Pool:
         snapshot: Path | None = None,
         event_log: Path | None = None,
         keyring_file: Path | None = None,
+        feed: EventFeed | None = None,
         seeds: SeedSettings,
         give_up: Callable[[], None],
     ) -> None:
@@ -74,6 +77,7 @@ class Pool:
             snapshot=snapshot,
             event_log=event_log,
             keyring_file=keyring_file,
+            feed=feed,
         )
         self.cluster.log_stalls = name == "lan"  # both pools share one event loop
         self._identities = Identities(config.name, node_id, self.cluster.member, self._is_free)

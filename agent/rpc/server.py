@@ -75,8 +75,8 @@ class RpcServer:
         self._connections: dict[_Connection, None] = {}
         # At the limit, a new connection immediately displaces one that is not yet admitted.
         bounds = Bounds(total=min(self._limits.connections, rpc_share()), grace=0)
-        self._places = Places[_Connection](bounds, self._displace)
-        self.counts = self._places.counts
+        self._slots = Places[_Connection](bounds, self._displace)
+        self.counts = self._slots.counts
         # Clients with a stream may respond to queries.
         agent.answering.append(lambda _name: bool(self._events))
         self.address = ""
@@ -133,14 +133,14 @@ class RpcServer:
             writer,
             limits=self._limits,
             stats=self.stats,
-            admitted=self._places.spoke,
+            admitted=self._slots.spoke,
             check_watcher=self._check_watcher,
         )
         now = asyncio.get_running_loop().time()
-        placed = self._places.take(connection, "", now)
-        if report := self._places.report(now):
+        has_slot = self._slots.take(connection, "", now)
+        if report := self._slots.report(now):
             log.warning("too many connections address=%s %s", self.address, report)
-        if not placed:
+        if not has_slot:
             self.stats["rpc_connections_refused"] += 1
             writer.transport.abort()
             return
@@ -151,12 +151,12 @@ class RpcServer:
         try:
             await connection.serve()
         finally:
-            self._places.free(connection)
+            self._slots.free(connection)
             self._connections.pop(connection, None)
 
     def _check_watcher(self) -> None:
         """Raise `RpcError` if no further connection may follow events or the log."""
-        total = self._places.bounds.total
+        total = self._slots.bounds.total
         most = total - total // 9
         if sum(bool(one.session.streams) for one in self._connections) >= most:
             self.stats["rpc_streams_refused"] += 1
@@ -166,7 +166,7 @@ class RpcServer:
         self.stats["rpc_events_missed"] += 1
 
     def _displace(self, connection: _Connection) -> None:
-        self.stats["rpc_connections_displaced"] += 1
+        self.stats["rpc_connections_dishas_slot"] += 1
         del self._connections[connection]
         connection.abort()
 

@@ -1,8 +1,9 @@
 """Reads user events from the log for one watch or event handler, and records its runs.
 
-A run's range is saved just before the handler gets its input. A range that is still open at the
-next start was interrupted. It is not repeated, because the handler may have restarted the machine
-itself: its events count as missed. Only an idempotent watch gets them again.
+The reader's place is saved just before the handler gets its input, and names the events of that
+run. A run that the place still names at the next start was interrupted. It is not repeated, because
+the handler may have restarted the machine itself: its events count as missed. Only an idempotent
+watch gets them again.
 
 The events of a handler that did not start are put back, and are taken again after a pause.
 """
@@ -62,7 +63,7 @@ class EventReader:
         wake: set when the log has new entries, and after an edit.
         missed: the losses since the last run. A loss of unknown size counts as 1.
         again: the events of an interrupted run that must be repeated, or None.
-        delayed: events that were taken and wait for a later run, oldest first. The caller keeps
+        delayed: events that were taken and wait to be coalesced, oldest first. The caller keeps
             this up to date, and finds them here again after a restart.
     """
 
@@ -74,19 +75,18 @@ class EventReader:
         self._traits = traits_of(runner.plan)
         self._position = first
         self._repeats = 0
-        self._begun: Place | None = (
-            None  # while a handler has its input; `missed` is what it was told
-        )
+        # Set while a handler has its input. Its `missed` counts the losses reported to that run.
+        self._begun: Place | None = None
         self._is_attempting = False
         self._marks: Marks = cursor.place.marks if cursor.place else ()
-        self._had = dict(self._marks)  # before this start
-        self._harmless_gap = -1
+        self._old_marks = dict(self._marks)  # of the events handled before this start
+        self._harmless_gap = -1  # the position of a gap that is no loss; see `Place.is_ahead`
         self.wake = Arrivals(lambda: self.end)
         self.missed = 0
         self.again: list[Taken] | None = None
         self.delayed: list[Taken] = []
         self._outcomes = Outcomes(first)
-        self._last: int | None = None  # see `limit`
+        self._last: int | None = None  # see `stop_at_end`
         self._is_closed = False
         if cursor.place is not None:
             self._resume(cursor.place)
@@ -96,7 +96,7 @@ class EventReader:
         self._feed.listeners.add(self.wake)
         runner.on_edit.append(self._follow_edit)
 
-    def limit(self) -> None:
+    def stop_at_end(self) -> None:
         """Note that the entries from now on are not for this handler."""
         if self._last is None:
             self._last = self.end
@@ -105,7 +105,7 @@ class EventReader:
         """End after the last run. Without a stored cursor, what is unfinished is missed."""
         self._feed.listeners.discard(self.wake)
         self._is_closed = True
-        self.limit()
+        self.stop_at_end()
         if (place := self._cursor.place) is None:
             return
         if self._cursor.is_deleted:
@@ -139,7 +139,7 @@ class EventReader:
                 self._position += 1
                 if not (taken := self._selection.wanted(self._position, entry)):
                     continue
-                if self._had and is_marked(self._had, entry):
+                if self._old_marks and is_marked(self._old_marks, entry):
                     self._outcomes.forget(self._position)
                     continue
                 if self._coalesces(entry):
@@ -158,14 +158,14 @@ class EventReader:
 
     def rest(self) -> None:
         """Save the progress, when each taken event is handled, delayed or not for this handler."""
-        self._outcomes.settled = self._position
+        self._outcomes.passed = self._position
         self.again = None
         self._cursor.save(self._place(), SKIP_DELAY)
         if not self.delayed:
             self.wake.forget(self._position)
 
     def outcome_of(self, logged: UserEvent) -> Receipt:
-        """Return how this handler fared with an event of the log."""
+        """Return this handler's outcome for a logged event."""
         position, name = self._feed.position(logged.cursor or "") or 0, fired_event(logged).name
         is_late = self._last is not None and position > self._last
         if is_late or not self._selection.was_wanted(position, name):
@@ -178,7 +178,7 @@ class EventReader:
     async def run(
         self, events: Sequence[Taken], handle: Callable[[int, Begin], Awaitable[Receipt]]
     ) -> None:
-        """Make one attempt to run the handler for some events, and record its range and outcome.
+        """Make one attempt to run the handler for some events, and record its outcome.
 
         `handle` gets the number of losses, and returns the handler's outcome. If the handler does
         not start, this returns after a pause, and the caller takes the events again.
@@ -206,7 +206,7 @@ class EventReader:
         elif self._begun is None:
             self._put_back(events)
         elif runner.is_stopping:
-            await asyncio.Event().wait()  # until cancelled; the range stays open for the next start
+            await asyncio.Event().wait()  # until cancelled; the next start finds the run unfinished
         elif runner.plan.idempotent and self._repeats < MAX_REPEATS:
             self._begun, self._marks, self._repeats = None, marks, self._repeats + 1
             self._put_back(events)
@@ -216,8 +216,8 @@ class EventReader:
 
     async def _begin(self, events: Sequence[Taken], missed: int) -> None:
         after = self._feed.cursor(events[0].position - 1 if events else self._position)
-        marks, told = self._marks, 0 if self._runner.plan.idempotent else missed
-        self._begun = Place("", told, after, len(events), self._repeats)
+        marks, reported = self._marks, 0 if self._runner.plan.idempotent else missed
+        self._begun = Place("", reported, after, len(events), self._repeats)
         if not self._runner.plan.idempotent:
             self._marks = marked(marks, (taken.logged for taken in events))
         try:
@@ -264,7 +264,7 @@ class EventReader:
 
     def _note_outcome(self, events: Sequence[Taken], outcome: Receipt) -> None:
         outcomes, names = self._outcomes, [taken.event.name for taken in events]
-        outcomes.settled = self._position
+        outcomes.passed = self._position
         if events and self._coalesces(events[0].logged):
             is_last = all(taken.event.name != names[0] for taken in self.delayed)
             outcomes.add_coalesced(names[0], outcome, is_last=is_last)
@@ -305,7 +305,7 @@ class EventReader:
         cursor, delayed, begun = self._feed.cursor, self.delayed, self._begun or Place("")
         return begun._replace(
             after=cursor(self._position),
-            missed=self.missed - begun.missed,  # the run has been told of those
+            missed=self.missed - begun.missed,  # those were reported to the run
             delayed_after=cursor(delayed[0].position - 1) if delayed else "",
             delayed=len(delayed),
             traits=self._traits,
@@ -338,13 +338,13 @@ class EventReader:
             self.again = list(self._selection.between(place.running_after, position))
             self._lose(place.running - len(self.again), "they expired while the agent was down")
         else:
-            self.missed -= place.missed if place.repeats else 0  # the interrupted run was told
+            self.missed -= place.missed if place.repeats else 0  # they were reported already
             self._lose(place.running, "the handler was interrupted")
 
     def _resume_outcomes(self) -> None:
         outcomes = self._outcomes
         outcomes.forget(self._position)
-        outcomes.settled = self.again[0].position - 1 if self.again else self._position
+        outcomes.passed = self.again[0].position - 1 if self.again else self._position
         for taken in self.delayed:
             outcomes.delay(taken.event.name, taken.position)
 
@@ -354,11 +354,11 @@ class EventReader:
         """Return the plan's events that have not been taken."""
         until = next(one for one in (until, self._last, self.end) if one is not None)
         found = self._selection.between(self._feed.cursor(self._position), until)
-        return [taken for taken in found if not is_marked(self._had, taken.logged)]
+        return [taken for taken in found if not is_marked(self._old_marks, taken.logged)]
 
     def _count_loss(self, entry: EventsMissed | Gap) -> None:
         if isinstance(entry, EventsMissed):
-            self._lose(unmarked_count(self._had, entry), "this agent never got them")
+            self._lose(unmarked_count(self._old_marks, entry), "this agent never got them")
         elif entry.missed:
             self._lose(entry.missed, "they expired before the handler got them")
         elif self._position != self._harmless_gap:

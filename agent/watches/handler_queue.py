@@ -162,8 +162,8 @@ class HandlerQueue:
 def _coalesce(delayed: list[Taken], new: Taken) -> None:
     """Add an event. As in Serf, only the highest Lamport time of each name is kept."""
     name, ltime = new.event.name, new.event.ltime
-    held = next((one.event.ltime for one in delayed if one.event.name == name), ltime)
-    if held < ltime:
+    highest = next((one.event.ltime for one in delayed if one.event.name == name), ltime)
+    if highest < ltime:
         delayed[:] = [one for one in delayed if one.event.name != name]
-    if held <= ltime:
+    if highest <= ltime:
         delayed.append(new)

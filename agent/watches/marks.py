@@ -1,7 +1,7 @@
 """Recognizes the events that a handler has had, whatever their positions in the log.
 
 A full disk lets a cursor be overwritten while the log cannot grow. After a restart, other members
-supply the lost entries again. A cursor therefore has a mark for each recent run of a sender: the
+supply the lost entries again. A cursor therefore has a mark for each recent series: the
 highest number that the handler got. An event without a stamp has a mark of its own.
 """
 

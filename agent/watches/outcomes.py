@@ -44,20 +44,20 @@ class _Run(NamedTuple):
     last: int
     names: tuple[str, ...]
     is_coalesced: bool
-    settled: int
+    passed: int
     receipt: Receipt
 
 
 class Outcomes:
-    """The outcomes by log position. An event has that of the run that covered it.
+    """The outcomes by log position. An event has the outcome of the run that covered it.
 
     Attributes:
-        settled: the events up to here are handled, delayed, or not for this handler.
+        passed: the events up to here are handled, delayed, or not for this handler.
         forgotten: the outcomes up to here may be unknown, as after a restart.
     """
 
-    def __init__(self, settled: int) -> None:
-        self.settled = settled
+    def __init__(self, passed: int) -> None:
+        self.passed = passed
         self.forgotten = 0
         self._runs: deque[_Run] = deque()
         self._delayed: dict[str, tuple[int, int]] = {}
@@ -77,12 +77,12 @@ class Outcomes:
 
     def add(self, first: int, last: int, names: Iterable[str], receipt: Receipt) -> None:
         """Note a run that got the events with these names between two positions."""
-        self._add(_Run(first, last, tuple(set(names)), False, self.settled, receipt))  # noqa: FBT003
+        self._add(_Run(first, last, tuple(set(names)), False, self.passed, receipt))  # noqa: FBT003
 
     def add_coalesced(self, name: str, receipt: Receipt, *, is_last: bool) -> None:
         """Note a run for the delayed events of a name. Equal Lamport times give several."""
         if span := self._delayed.pop(name, None) if is_last else self._delayed.get(name):
-            self._add(_Run(*span, (name,), True, self.settled, receipt))  # noqa: FBT003
+            self._add(_Run(*span, (name,), True, self.passed, receipt))  # noqa: FBT003
 
     def _add(self, run: _Run) -> None:
         self._runs.append(run)
@@ -92,11 +92,11 @@ class Outcomes:
     def of(self, position: int, name: str, *, is_coalescable: bool) -> Receipt:
         """Return the receipt for an event that passes the handler's filter."""
         delayed = self._delayed.get(name) if is_coalescable else None
-        if position > self.settled or (delayed and position >= delayed[0]):
+        if position > self.passed or (delayed and position >= delayed[0]):
             return RUNNING
         covering = [
             run.receipt
-            for run in takewhile(lambda run: run.settled >= position, reversed(self._runs))
+            for run in takewhile(lambda run: run.passed >= position, reversed(self._runs))
             if run.first <= position <= run.last
             and name in run.names
             and (is_coalescable or not run.is_coalesced)

@@ -58,7 +58,7 @@ class QueryHandlers:
 
     async def answer_all(self, plan: Plan) -> None:
         """Answer queries until cancelled. Cancellation ends the programs."""
-        places, tasks = asyncio.Semaphore(MAX_ANSWERING), Tasks(log)
+        slots, tasks = asyncio.Semaphore(MAX_ANSWERING), Tasks(log)
         unfinished: set[asyncio.Task[QueryOutcome]] = set()
 
         def start(asked: QueryReceived) -> QueryRun | None:
@@ -68,7 +68,7 @@ class QueryHandlers:
             if len(unfinished) >= MAX_ANSWERING + QUEUE:
                 log.warning("query handler is too slow name=%s", Value(asked.name))
                 return QueryOutcome(QueryState.BUSY)
-            task = tasks.spawn(self._answer(plan, call, asked, places))
+            task = tasks.spawn(self._answer(plan, call, asked, slots))
             unfinished.add(task)
             task.add_done_callback(unfinished.discard)
             return task
@@ -82,7 +82,7 @@ class QueryHandlers:
             await tasks.cancel()
 
     async def _answer(
-        self, plan: Plan, call: Invocation, asked: QueryReceived, places: asyncio.Semaphore
+        self, plan: Plan, call: Invocation, asked: QueryReceived, slots: asyncio.Semaphore
     ) -> QueryOutcome:
         assert isinstance(plan.handler, ScriptHandler)  # noqa: S101 - see `agent.model.watches`
         handler, outcome = plan.handler, QueryOutcome(QueryState.FAILED)
@@ -98,7 +98,7 @@ class QueryHandlers:
             outcome = await self._respond(asked, output)
             return HANDLED if outcome.state is QueryState.ANSWERED else FAILED
 
-        async with places:
+        async with slots:
             await self._count(run())
         return outcome
 

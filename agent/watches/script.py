@@ -69,9 +69,10 @@ async def run_logged(
     timeout: float | None = None,  # noqa: ASYNC109 - it ends the program, and gives a receipt
     event_id: str = "",
 ) -> Receipt:
-    """Return how a program fared. `subject` is ``watch`` or ``event``, and a name.
+    """Run a program, log its result and return a receipt.
 
-    An input that no program can take, such as an event name with a NUL, is a failed run.
+    `subject` is ``watch`` or ``event``, and a name for the log. An input that no program can take,
+    such as an event name with a NUL, is a failed run.
 
     Raises:
         NotStartedError: the program did not run. The reason is logged.

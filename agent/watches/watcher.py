@@ -42,13 +42,13 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from agent.events.cursors import Cursor
-    from agent.events.user_events import UserEvents
     from agent.forward.messages import Answer
     from agent.model.watches import Plan
     from agent.watches.event_reader import Begin
     from agent.watches.event_watch import Shows
     from agent.watches.holdup import Holdup
     from agent.watches.progress import News
+    from gossip.aio import Cluster
     from gossip.events import UserEvent
     from gossip.wire.receipt import Receipt
 
@@ -79,7 +79,7 @@ class Watches:
 
     Args:
         ask: runs a GET inside the agent, given a target and a token.
-        user_events: required for plans that handle events or queries.
+        cluster: required for plans that handle events or queries.
         folder: stores the cursors of those plans. Call `open` before `follow`.
         readable: finds which events a token may read. Without it, every token reads all.
         is_leaving: while it is true, only member events and queries start a run.
@@ -88,7 +88,7 @@ class Watches:
     def __init__(
         self,
         ask: Callable[[str, str], Awaitable[Answer]],
-        user_events: UserEvents | None = None,
+        cluster: Cluster | None = None,
         folder: Path | None = None,
         readable: Callable[[str], Awaitable[Shows]] | None = None,
         is_leaving: Callable[[], bool] = lambda: False,
@@ -97,8 +97,8 @@ class Watches:
         self._readable = readable
         self._is_leaving = is_leaving
         self._cursors = Cursors(folder)
-        self._cluster = user_events.cluster if user_events else None
-        self._pool = PoolEvents(user_events.cluster) if user_events else None
+        self._cluster = cluster
+        self._pool = PoolEvents(cluster) if cluster else None
         self._starting = True
         self._names = Names()
         self._dialer = Dialer(self._names)
@@ -108,8 +108,6 @@ class Watches:
         self._closed = False
         self._tasks = Tasks(log)
         self._removed: deque[EventReader] = deque(maxlen=MAX_REMOVED)
-        if user_events is not None:
-            user_events.outcome_of = self._outcome_of
 
     async def open(self) -> None:
         """Load the cursors of the previous start."""
@@ -193,8 +191,8 @@ class Watches:
         """Return the state of each handler, beginning with the one whose events are oldest."""
         return sorted((one.runner.holdup for one in self._running), key=lambda one: -one.age)
 
-    def _outcome_of(self, logged: UserEvent) -> Receipt:
-        """Return how the handlers fared with an event of the log."""
+    def outcome_of(self, logged: UserEvent) -> Receipt:
+        """Return the worst outcome of all handlers for a logged event."""
         if self._starting or self._closed:
             return RUNNING
         readers = (*(one.reader for one in (*self._running, *self._stopping)), *self._removed)
@@ -242,7 +240,7 @@ class Watches:
 
     def _remove(self, one: _Running) -> None:
         if one.reader is not None:
-            one.reader.limit()
+            one.reader.stop_at_end()
         one.runner.stop()
         self._stopping.append(one)
 

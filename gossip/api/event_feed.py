@@ -12,14 +12,15 @@ from gossip.arguments import checked_text
 from gossip.errors import GossipError
 from gossip.events import EventsMissed, UserEvent
 from gossip.serf.event_log.entries import check_cursor
+from gossip.serf.event_log.log import EventLog
 from gossip.system.waiters import Waiters
 from gossip.wire.receipt import Receipt, ReceiptState
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
-    from gossip.serf.event_log.entries import Entries, Entry, Mark
-    from gossip.serf.event_log.log import EventLog
+    from gossip.config import Config
+    from gossip.serf.event_log.entries import Entries, Entry, Extent
 
 __all__ = ["NOW", "OLDEST", "EventFeed", "LogSubscription"]
 
@@ -36,21 +37,33 @@ PAGE = 256
 class EventFeed:
     """The entries of a cluster's log: `UserEvent`, `EventsMissed` and `Gap`, each with a cursor.
 
+    The core calls `hides` and `judges` in the middle of an input, so they must have no effects.
+
+    Args:
+        hides: returns a reason to hide an event, or an empty text. It is asked once about each.
+        judges: returns this member's receipt for a delivered event. Its second argument says
+            whether the sender wants the outcome of handlers.
+        on_hidden: gets each event that `hides` hid, with the reason, after the node's input.
+
     Attributes:
-        hides: set before the cluster starts. It is asked once about each event, and True keeps the
-            event from all readers of the log. Other members can still fetch it.
-        judges: set before the cluster starts. It gives this member's receipt for a logged event.
-            Its second argument says whether the sender wants the outcome of handlers.
-        listeners: set whenever there are new entries.
+        listeners: set whenever entries are released.
     """
 
-    def __init__(self) -> None:
-        self.hides: Callable[[UserEvent], bool] | None = None
-        self.judges: Callable[[UserEvent, bool], Receipt] | None = None
+    def __init__(
+        self,
+        *,
+        hides: Callable[[UserEvent], str] | None = None,
+        judges: Callable[[UserEvent, bool], Receipt] | None = None,
+        on_hidden: Callable[[UserEvent, str], None] = lambda _event, _reason: None,
+    ) -> None:
+        self.hides = hides
+        self.judges = judges
+        self._on_hidden = on_hidden
+        self._hidden: deque[tuple[UserEvent, str]] = deque()  # until `report_hidden`
         self.listeners: set[asyncio.Event] = set()
         self._entries: Entries | None = None
         self._start = 0
-        self._released: Mark = 0, 0
+        self._released: Extent = 0, 0
         self._waiters: Waiters[None] = Waiters()
         self._closed = False
 
@@ -66,12 +79,12 @@ class EventFeed:
 
     @property
     def end(self) -> str:
-        """The cursor after the newest entry."""
+        """The cursor after the newest released entry."""
         return self._log.cursor(self._until)
 
     @property
     def logged(self) -> int:
-        """The position after the newest entry, even if that is still being written."""
+        """The position after the newest entry, even if that is withheld."""
         return self._log.end
 
     def cursor(self, position: int) -> str:
@@ -100,8 +113,17 @@ class EventFeed:
         return len(self._log)
 
     def events(self) -> Iterator[UserEvent]:
-        """Yield the log's events, newest first, hidden and unwritten ones too. Do not await in between."""
+        """Yield the log's events, newest first, hidden and withheld ones too. Do not await in between."""
         return self._log.events()
+
+    @property
+    def appended(self) -> int:
+        """The number of entries that this process has appended or loaded, hidden ones too."""
+        return self._log.appended
+
+    def newest(self, count: int) -> Iterable[Entry]:
+        """Return what is left of the last `count` entries appended; see `Entries.newest`."""
+        return self._log.newest(count)
 
     def withholds(self, event: UserEvent) -> bool:
         """Whether a logged event is still being written, so that `read` does not return it yet."""
@@ -124,37 +146,53 @@ class EventFeed:
 
     # Called by the cluster
 
+    def new_log(self, config: Config, nonce: bytes) -> EventLog:
+        """Return an empty log that puts its questions to this feed."""
+        return EventLog(
+            config,
+            nonce,
+            hides=self._hides if self.hides else None,
+            withholds=self.withholds,
+            judges=self._judge if self.judges else None,
+        )
+
     def open(self, log: EventLog) -> None:
-        """Begin to show a log."""
+        """Let readers use that log, once its file is loaded."""
         self._entries = log.entries
         self._start = log.entries.end
-        log.withholds = self.withholds
-        if self.hides is not None:
-            log.hides = self._hides
-        if self.judges is not None:
-            log.judges = self._judge
-        self._released = log.entries.mark
+        self._released = log.entries.extent
         self._wake()
+
+    def report_hidden(self) -> None:
+        """Pass the events that were hidden since the last call to `on_hidden`."""
+        while self._hidden:
+            try:
+                self._on_hidden(*self._hidden.popleft())
+            except Exception:  # the driver must go on
+                logger.exception("the function that reads hidden events failed")
 
     def _hides(self, event: UserEvent) -> bool:
         try:
-            return self.hides is not None and self.hides(event)
+            reason = self.hides(event) if self.hides else ""
         except Exception:  # it runs inside the protocol
             logger.exception("the function that hides events failed")
             return False
+        if reason:
+            self._hidden.append((event, reason))
+        return bool(reason)
 
     def _judge(self, event: UserEvent, handled: bool) -> Receipt:  # noqa: FBT001 - as `judges`
         try:
-            assert self.judges is not None  # noqa: S101 - see `open`
+            assert self.judges is not None  # noqa: S101 - see `new_log`
             return self.judges(event, handled)
         except Exception:  # it runs inside the protocol
             logger.exception("the function that gives receipts failed")
             return Receipt(ReceiptState.FAILED)
 
-    def release(self, mark: Mark) -> None:
-        """Show the entries up to a mark."""
-        if mark > self._released:
-            self._released = mark
+    def release(self, extent: Extent) -> None:
+        """Let readers get the entries up to an extent."""
+        if extent > self._released:
+            self._released = extent
             self._wake()
 
     def _wake(self) -> None:
@@ -162,13 +200,13 @@ class EventFeed:
         for listener in self.listeners:
             listener.set()
 
-    def has_released(self, mark: Mark) -> bool:
-        """Whether the entries up to a mark are shown."""
-        return mark <= self._released
+    def has_released(self, extent: Extent) -> bool:
+        """Whether the entries up to an extent are released."""
+        return extent <= self._released
 
-    async def released(self, mark: Mark) -> None:
-        """Wait until the entries up to a mark are shown."""
-        while mark > self._released and not self._closed:
+    async def released(self, extent: Extent) -> None:
+        """Wait until the entries up to an extent are released."""
+        while extent > self._released and not self._closed:
             await self._waiters.wait(None)
 
     def close(self) -> None:

@@ -24,10 +24,10 @@ LARGE_LASTS = 8.0
 
 
 class Sent(NamedTuple):
-    """The Lamport time, run and number of a fired event."""
+    """The Lamport time, series and number of a fired event."""
 
     ltime: int
-    run: bytes
+    series: bytes
     seq: int
 
 
@@ -79,7 +79,7 @@ class Firing:
         machine: returns the machine, for its clocks.
         wake: tells the driver that the node has output.
         reserve: waits until the next Lamport time may be used.
-        stored: waits until the log's entries are written and shown.
+        stored: waits until the log's entries are released.
     """
 
     def __init__(
@@ -97,7 +97,7 @@ class Firing:
         self.stored = stored
         self._turn = asyncio.Lock()
         self._large_at = -inf
-        self._places = 0
+        self._slots = 0
 
     async def send(self, name: str, payload: bytes, *, coalesce: bool, large: bool) -> Sent:
         """Fire an event; see `Cluster.fire`."""
@@ -106,7 +106,7 @@ class Firing:
         return sent
 
     async def begin(self, name: str, payload: bytes, *, coalesce: bool, large: bool) -> Sent:
-        """`send` without the wait for the disk. One `stored` then serves a series of events."""
+        """`send` without the wait for the disk. One `stored` then serves many events."""
         node, clock = self._usable(), self._machine().clock
         checked_text("event name", name)
         payload = checked_payload("event payload", payload)
@@ -129,20 +129,20 @@ class Firing:
         return sent
 
     @contextmanager
-    def place(self) -> Iterator[None]:
-        """Make sure that `collect` works at the end of this block, before the event is fired in it.
+    def receipt_slot(self) -> Iterator[None]:
+        """Reserve room for one `collect`, so that an event is not fired if that would fail.
 
         Raises:
             LimitError: too many events wait for receipts.
             GossipError: this member cannot collect them, or the cluster is closed.
         """
         node = self._usable()
-        node.receipts.check(self._places)
-        self._places += 1
+        node.receipts.check(self._slots)
+        self._slots += 1
         try:
             yield
         finally:
-            self._places -= 1
+            self._slots -= 1
 
     def collect(self, subject: Subject, seconds: float, excluded: Sequence[str] = ()) -> Collection:
         """Begin to collect the receipts of an event. The members in `excluded` are `filtered`."""

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from gossip.api.event_feed import EventFeed
     from gossip.api.subscriptions import Subscription
     from gossip.events import UserEvent
-    from gossip.serf.event_log.entries import Mark
+    from gossip.serf.event_log.entries import Extent
     from gossip.serf.event_log.log import EventLog
     from gossip.serf.node import Node
     from gossip.system.machine import Machine
@@ -31,13 +31,15 @@ __all__ = ["Publisher"]
 logger = logging.getLogger(__name__)
 
 SLICE = 256
+"""Events that are published before other tasks get a turn."""
 MAX_WAIT = 0.25
 """Seconds that the next slice waits for subscriptions that are over half full."""
 POLL_INTERVAL = 0.002
+"""Seconds between checks whether those subscriptions have room again."""
 MAX_BACKLOG = 65536
-"""Events that may wait for slow subscriptions. Beyond this, nobody is waited for."""
+"""Events that may wait for slow subscriptions. Above this backlog, slow subscriptions lose events."""
 LINES_PER_SECOND = 10
-"""Most warnings about missed events."""
+"""The limit on warnings about missed events."""
 
 
 class Publisher:
@@ -47,7 +49,7 @@ class Publisher:
         self._feed = feed
         self._subscriptions = subscriptions
         self._writer: EventLogWriter | None = None
-        self._backlog: deque[tuple[Mark, UserEvent | EventsMissed]] = deque()
+        self._backlog: deque[tuple[Extent, UserEvent | EventsMissed]] = deque()
         self._next: asyncio.Handle | None = None
         self._stuck: list[Subscription[Any]] = []
         self._second_ends = 0.0
@@ -62,24 +64,25 @@ class Publisher:
         writer = EventLogWriter(path, log, stats, machine, self._release)
         self._writer = writer if await writer.open() else None
 
-    def add(self, event: UserEvent | EventsMissed, mark: Mark) -> None:
-        """Queue an event until the feed has released this mark."""
-        self._backlog.append((mark, event))
+    def add(self, event: UserEvent | EventsMissed, extent: Extent) -> None:
+        """Queue an event until the feed has released this extent."""
+        self._backlog.append((extent, event))
 
     def write_and_publish(self, node: Node) -> None:
-        """Write the node's new entries, and publish those that need no more waiting."""
+        """Start writing the node's new entries, and publish the released ones."""
+        self._feed.report_hidden()
         if self._writer is None:
-            self._feed.release(node.event_log.entries.mark)
+            self._feed.release(node.event_log.entries.extent)
         else:
             self._writer.write_changes(node)
         self._publish_slice()
 
-    async def stored(self, mark: Mark) -> None:
-        """Wait until the entries up to a mark are written and shown."""
+    async def stored(self, extent: Extent) -> None:
+        """Wait until the entries up to an extent are released."""
         if self._writer is None:
-            self._feed.release(mark)
+            self._feed.release(extent)
         else:
-            await self._feed.released(mark)
+            await self._feed.released(extent)
 
     async def close(self) -> None:
         """Write and publish the rest at once, and end the feed."""
@@ -90,8 +93,8 @@ class Publisher:
         self._publish(len(self._backlog))
         self._feed.close()
 
-    def _release(self, mark: Mark) -> None:
-        self._feed.release(mark)
+    def _release(self, extent: Extent) -> None:
+        self._feed.release(extent)
         self._publish_slice()
 
     def _publish_slice(self) -> None:

@@ -44,11 +44,11 @@ _OtherKind = TypeVar("_OtherKind", bound="Event | OptInEvent")
 class PoolView:
     """The read-only part of a `gossip.Cluster`."""
 
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, feed: EventFeed | None = None) -> None:
         self.config = config
         self.log_stalls = True
         """Whether to warn about stalls. One member per event loop is enough."""
-        self.feed = EventFeed()
+        self.feed = feed or EventFeed()
         """Reads the log of user events from a cursor."""
         self._stalls = StallLog(config.name)
         self._own_failures: OwnFailures | None = None

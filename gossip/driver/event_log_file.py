@@ -1,7 +1,7 @@
-"""Writes the event log to disk in a background thread, before its entries are shown.
+"""Writes the event log to disk in a background thread, before its entries are released.
 
 One write is in flight at a time, and takes all entries that came during the one before. An entry is
-*released* to readers when its write has ended, or after `MAX_DELAY`. While the disk fails or hangs,
+released to readers when its write has ended, or after `MAX_DELAY`. While the disk fails or hangs,
 the log goes on in memory. After an error the whole file is rewritten, since it may end in half a
 frame.
 """
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from gossip.serf.event_log.entries import Mark
+    from gossip.serf.event_log.entries import Extent
     from gossip.serf.event_log.log import EventLog
     from gossip.serf.node import Node
     from gossip.system.machine import Machine
@@ -49,7 +49,7 @@ class EventLogWriter:
         log: a new log, which `open` fills.
         stats: counts ``event_log_writes``, ``event_log_rewrites`` and ``event_log_errors``.
         machine: supplies the clocks and the thread.
-        release: called with the mark up to which entries may be shown.
+        release: called with the extent up to which entries may be released.
     """
 
     def __init__(
@@ -58,7 +58,7 @@ class EventLogWriter:
         log: EventLog,
         stats: Counter[str],
         machine: Machine,
-        release: Callable[[Mark], None],
+        release: Callable[[Extent], None],
     ) -> None:
         self._path = path
         self._file = LockedFile(path, "event log")
@@ -72,7 +72,7 @@ class EventLogWriter:
         self._idle.set()
         self._node: Node | None = None
         self._whole = True
-        self._released = self._writing = log.entries.mark
+        self._released = self._writing = log.entries.extent
         self._began_at = self._retry_at = self._pause = 0.0
         self._deadlines: tuple[float, float] | None = None  # of the write in flight, and the next
         self._timer: asyncio.TimerHandle | None = None
@@ -92,7 +92,7 @@ class EventLogWriter:
             raise
         if is_usable:
             self._worker = self._machine.worker("event log")
-            self._released = self._entries.mark
+            self._released = self._entries.extent
         return is_usable
 
     def _load(self) -> bool:
@@ -132,9 +132,9 @@ class EventLogWriter:
                 "a write is late because this process lacks CPU or the disk is slow;"
                 " events do not wait for the event log"
             )
-        if self._entries.mark > self._released:
+        if self._entries.extent > self._released:
             if self._pause or self._is_late:
-                self._release_until(self._entries.mark)
+                self._release_until(self._entries.extent)
             else:
                 self._set_deadline()
 
@@ -155,7 +155,7 @@ class EventLogWriter:
             logger.warning("timed out writing the event log; recent events may repeat")
         finally:  # also after cancellation or a timeout
             self._worker.end(self._file.close)
-            self._release_until(self._entries.mark)
+            self._release_until(self._entries.extent)
             if self._timer is not None:
                 self._timer.cancel()
 
@@ -173,7 +173,7 @@ class EventLogWriter:
 
     def _submit(self, work: Callable[[], None]) -> None:
         self._idle.clear()
-        self._writing, self._began_at = self._entries.mark, self._loop.time()
+        self._writing, self._began_at = self._entries.extent, self._loop.time()
         self._worker.submit(work, self._done)
 
     def _done(self, error: OSError | None) -> None:
@@ -201,10 +201,10 @@ class EventLogWriter:
     # Releasing
 
     def _set_deadline(self) -> None:
-        """Limit the wait of the unreleased entries, which may span two writes."""
+        """Limit the wait of the withheld entries, which may span two writes."""
         due = self._loop.time() + MAX_DELAY
         first, second = self._deadlines or (due, 0.0)
-        self._deadlines = first, second or (due if self._entries.mark > self._writing else 0.0)
+        self._deadlines = first, second or (due if self._entries.extent > self._writing else 0.0)
         self._timer = self._timer or self._loop.call_at(first, self._on_deadline)
 
     def _on_deadline(self) -> None:
@@ -216,12 +216,12 @@ class EventLogWriter:
             self._set_deadline()
             return
         self._is_late = not self._idle.is_set()
-        self._release_until(self._entries.mark)
+        self._release_until(self._entries.extent)
 
-    def _release_until(self, mark: Mark) -> None:
-        if mark <= self._released:
+    def _release_until(self, extent: Extent) -> None:
+        if extent <= self._released:
             return
-        self._released = mark
-        rest = self._deadlines[1] if self._deadlines and mark < self._entries.mark else 0.0
+        self._released = extent
+        rest = self._deadlines[1] if self._deadlines and extent < self._entries.extent else 0.0
         self._deadlines = (rest, 0.0) if rest else None
-        self._release(mark)
+        self._release(extent)

@@ -35,7 +35,7 @@ class JoinHistory:
 
     Attributes:
         known: the node has history, so its joins deliver the events that it missed.
-        returned: it had history at the start of this run.
+        returned: it had history when this process started.
         damaged: the snapshot file was damaged. Its history is not trusted.
         unsaved: the header has changed, so the file must be rewritten with `image`.
     """
@@ -48,7 +48,7 @@ class JoinHistory:
         self._alone_since: int | None = None  # the event time at the last contact with the pool
 
     def read(self, data: bytes, snapshot: Snapshot) -> None:
-        """Load the previous run's history from a file and the snapshot replayed from it."""
+        """Load the previous start's history from a file and the snapshot replayed from it."""
         self._snapshot = snapshot
         header = _HEADER.match(data)
         lines, tail = data.count(b"\n"), data.rpartition(b"\n")[2]

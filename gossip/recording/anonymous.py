@@ -25,7 +25,7 @@ from gossip.wire import serf
 from gossip.wire.address import format_address, is_usable
 from gossip.wire.messages import Ack, UserMessage, decode_message
 from gossip.wire.receipt import Receipt
-from gossip.wire.user_event import CONSUL_PREFIX
+from gossip.wire.user_event import CONSUL_PREFIX, Stamp
 from gossip.wire.values import decode_filter
 
 if TYPE_CHECKING:
@@ -82,6 +82,8 @@ class Anonymizer:
                 return self._text(value)
             case bytes():
                 return self._bytes(name, value)
+            case Stamp():
+                return Stamp(*self._value(name, tuple(value)))
             case list() | tuple():
                 return type(value)(self._value(name, item) for item in value)
             case dict():

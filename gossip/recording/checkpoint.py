@@ -24,9 +24,12 @@ from typing import TYPE_CHECKING, Any
 
 from gossip.errors import RecordError, UnfitRecordError
 from gossip.serf.event_log.entries import Entries
+from gossip.serf.event_log.holes import Held, Hole
 from gossip.serf.node import Node
 from gossip.wire.keyring import Keyring
 from gossip.wire.packet import Secret
+from gossip.wire.state import StateSync
+from gossip.wire.user_event import Stamp
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -258,6 +261,8 @@ class _Reader:
         for item, (kind, *values) in pairs:  # last, because hashing a key may read its fields
             if isinstance(kind, str):
                 _fill(item, [self._value(value) for value in values])
+        for item in self._items:
+            _name_tuples(item)
         return self._items[0]
 
     def _value(self, value: Any) -> Any:  # noqa: C901 - one branch per tag
@@ -283,6 +288,14 @@ class _Reader:
         if tag == _OUTSIDE:
             return self._outside.get(parts[0], ignore)
         raise _forbidden(tag, plausible=True)
+
+
+def _name_tuples(item: object) -> None:
+    """Convert the plain tuples that release 0.3.0 stored for `Held` and `Stamp`."""
+    if isinstance(item, Hole):
+        item.held.update({seq: Held(*held) for seq, held in item.held.items()})
+    elif isinstance(item, StateSync):
+        item.stamps.update({at: (Stamp(*one[0]), *one[1:]) for at, one in item.stamps.items()})
 
 
 def _fill(item: Any, values: list[Any]) -> None:

@@ -129,7 +129,7 @@ class SerfDelegate:
         node = self._node
         match message:
             case Announce():
-                node.user_events.pulls.see(message.sender, message.digest, now)
+                node.user_events.pulls.see_digest(message.sender, message.digest, now)
             case ReceiptQuestion():
                 node.receipts.answer(message)
             case ReceiptAnswer():

@@ -93,9 +93,9 @@ class Node:
         now: the driver's time.
         keyring: encrypts and decrypts; None for plain text.
         admit: returns a reason to reject members, or None.
-        snapshot: the previous run's state. The node resumes its clocks, rejoins its pool and
+        snapshot: the previous start's state. The node resumes its clocks, rejoins its pool and
             records changes in it. None disables this.
-        event_log: the previous run's events, or an empty log. None makes one.
+        event_log: the previous start's events, or an empty log. None makes one.
         save_keys: persists each keyring change, which takes effect on `KeyChange.saved`. None keeps
             keys in memory only.
         journal_size: status changes kept. 0 turns the journal and the meter off.
@@ -523,7 +523,7 @@ class Node:
         self._events.append(event)
 
     def _resume(self, snapshot: Snapshot) -> None:
-        """Restore the previous run's clocks before any traffic."""
+        """Restore the previous start's clocks before any traffic."""
         clocks = self.member_clock, self.event_clock, self.query_clock
         self.stats["snapshot_clocks_refused"] += snapshot.resume(*clocks)
         self.stats["snapshot_lines_skipped"] += snapshot.skipped

@@ -80,7 +80,7 @@ class EventRing:
                 yield ltime
 
     def snapshot(self) -> list[tuple[int, list[tuple[str, bytes]]]]:
-        """All events held, by Lamport time, in slot order."""
+        """All events, by Lamport time, in slot order."""
         return [(slot[0], list(slot[1])) for slot in self._slots if slot is not None]
 
     def stamped(self) -> Iterator[tuple[tuple[int, int], UserEvent]]:

@@ -255,7 +255,7 @@ class Snapshot:
             self._written = (0, 0, 0)
 
     def give_up(self, names: Iterable[str]) -> None:
-        """Mark unreachable peers of the previous run as failed."""
+        """Mark unreachable peers of the previous start as failed."""
         for name in names:
             if (address := self.alive.get(name)) is not None:
                 self._add(b"not-alive: " + _encode(name))

@@ -69,7 +69,7 @@ class UserEvents:
         )
 
     def _resume(self) -> None:
-        """Restore the ring and the twins from the log of the previous run."""
+        """Restore the ring and the twins from the log of the previous start."""
         node, log = self._node, self._log
         if log.highest and node.witness(node.event_clock, log.highest):
             for _, entry in log.entries.retained:
@@ -88,7 +88,9 @@ class UserEvents:
     def fire(
         self, name: str, payload: bytes, now: float, *, coalesce: bool, at: float, large: bool
     ) -> int:
-        """Fire an event at the Unix time `at`; returns its Lamport time. `large` only permits.
+        """Fire an event at the Unix time `at`, and return its Lamport time.
+
+        With `large`, an event that is too big for gossip is allowed.
 
         Raises:
             LimitError: it is too large; the clock has not moved.
@@ -192,14 +194,14 @@ class UserEvents:
             for index, (name, payload) in enumerate(events):
                 if found := state.stamps.get((ltime, index)):
                     stamp, age, coalesce = found
-                    if stamp[1] > head(stamp[0]):  # nearly all are delivered already
+                    if stamp.seq > head(stamp.series):  # nearly all are delivered already
                         event = stamped(ltime, name, payload, coalesce, stamp)
                         self._offer(event, stamp, now - age, now)
                 elif self._is_new(event := UserEvent(ltime, name, payload, coalesce=False), now):
                     stripped.append(event)
         self._take_stripped(stripped, now)
         if state.sender:
-            self.pulls.see(state.sender, state.digest, now)
+            self.pulls.see_digest(state.sender, state.digest, now)
         self.pulls.settle(now)
 
     def _take_stripped(self, events: list[UserEvent], now: float) -> None:
@@ -213,12 +215,14 @@ class UserEvents:
     def ring_stamps(self, now: float) -> dict[tuple[int, int], RingStamp]:
         """Return the stamps for our push/pull.
 
-        A quiet pool's ring outlives the heads. The stamp of a forgotten run would bring it back.
+        A quiet pool's ring outlives the heads. The stamp of a forgotten series would bring it back.
         """
         advertised, holes, stamps = self._log.runs.advertised, self.ordering.holes, {}
-        for place, event in self._node.ring.stamped():
-            if (stamp := event.stamp) and (run := holes.get(stamp[0]) or advertised.get(stamp[0])):
-                stamps[place] = stamp, max(int(now - run.last_at), 0), event.coalesce
+        for slot, event in self._node.ring.stamped():
+            if not (stamp := event.stamp):
+                continue
+            if known := holes.get(stamp.series) or advertised.get(stamp.series):
+                stamps[slot] = stamp, max(int(now - known.last_at), 0), event.coalesce
         return stamps
 
     # Where this member's events begin
@@ -242,12 +246,12 @@ class UserEvents:
 
     def _offer(self, event: UserEvent, stamp: Stamp, last_at: float, now: float) -> Outcome:
         outcome = Outcome.DUPLICATE
-        if stamp[1] > self._log.runs.head(stamp[0]):
+        if stamp.seq > self._log.runs.head(stamp.series):
             if not self._node.witness(self._node.event_clock, event.ltime):
                 return Outcome.BEFORE_START
             self._store(event, now)
             self.twins.end_wait(event)
-            self.ordering.hear(stamp[0], stamp[1])
+            self.ordering.check_own_series(stamp.series, stamp.seq)
             outcome = self.ordering.offer(event, stamp, last_at, now)
         if outcome is not Outcome.ACCEPTED:
             self._count(event, outcome.value)
@@ -263,6 +267,7 @@ class UserEvents:
         return verdict is Verdict.NEW
 
     def _store(self, event: UserEvent, now: float) -> Verdict:
+        """Put an event into the ring, unless it is large."""
         if event.large:
             self._repair.received_large(event.ltime, now)
             return Verdict.OVER_LIMIT

@@ -1,10 +1,10 @@
-"""Connection limits for a listener. Each open connection occupies a *place*.
+"""Connection limits for a listener. Each open connection occupies a *slot*.
 
 When a limit is reached, a new connection evicts the oldest silent one, or is refused if there is
 none. The per-address limit evicts from that address, the stranger limit evicts a stranger, and the
 total limit evicts any connection, strangers first.
 
-A *stranger* connects from an address that no member has. Strangers cannot take all places, and one
+A *stranger* connects from an address that no member has. Strangers cannot take all slots, and one
 such address cannot take most of them. This leaves room for members and joining nodes. An address
 with members is limited only by `Bounds.per_address`, because many members may share a NAT or a
 host.
@@ -47,7 +47,7 @@ class Bounds:
 
     @classmethod
     def with_members(cls, total: int, *, per_address: int = 0) -> Bounds:
-        """Return bounds that give strangers 3/4 of the places, and one stranger address half."""
+        """Return bounds that give strangers 3/4 of the slots, and one stranger address half."""
         return cls(
             total=total,
             per_address=per_address,
@@ -118,7 +118,7 @@ class Places(Generic[T]):
             self._peers[address].silent.pop(holder, None)
 
     def free(self, holder: T) -> None:
-        """Release a connection's place, if it has one."""
+        """Release a connection's slot, if it has one."""
         if holder not in self._holders:
             return
         self.spoke(holder)

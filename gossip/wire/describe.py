@@ -226,8 +226,8 @@ def _pull(message: PullMessage) -> dict[str, Any]:
 
 
 def _stamp(stamp: Stamp) -> dict[str, Any]:
-    run, seq, fired_at, origin = stamp
-    return {"Run": run.hex(), "Seq": seq, "FiredAt": fired_at, "Origin": origin}
+    series, seq, fired_at, origin = stamp
+    return {"Run": series.hex(), "Seq": seq, "FiredAt": fired_at, "Origin": origin}
 
 
 def _extras(message: SerfMessage) -> dict[str, Any]:

@@ -84,7 +84,7 @@ level)."""
 EVENTS_MAX: Final = 65_536
 """Slots, and events in all of them, in one Serf state (ours: Serf's ring has 512 slots)."""
 PULL_RUNS_MAX: Final = 16_384
-"""Runs in one pull or its answer (ours: a member remembers no more)."""
+"""Series in one pull or its answer (ours: a member remembers no more)."""
 PULL_EVENTS_MAX: Final = 4096
 """Events in the answer to a pull (ours: it ends after 1 MiB, and each counts for 256 bytes)."""
 FAILURES_MAX: Final = 12_288

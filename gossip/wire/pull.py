@@ -1,4 +1,4 @@
-"""The messages with which members of ours fetch each other's events: Serf type 64, then a kind.
+"""The messages with which gossip-agent members fetch each other's events: Serf type 64, then a kind.
 
 A request and its answer are user messages on one TCP connection. An announcement is a datagram,
 and so are the messages of `gossip.wire.receipt`.
@@ -70,7 +70,7 @@ class PullKind(IntEnum):
 
 @dataclass(slots=True)
 class PullRequest:
-    """Asks the member `to` for the events after `heads`, the last number delivered per run.
+    """Asks the member `to` for the events after `heads`, the last number delivered per series.
 
     A newcomer sends its `floor`: it does not want events with earlier Lamport times. Others send 0.
     """
@@ -87,13 +87,13 @@ class PullRequest:
 
 @dataclass(slots=True)
 class RunState:
-    """What the answering member knows about a run in which the asker is behind.
+    """What the answering member knows about a series in which the asker is behind.
 
     Attributes:
         known: the highest number that it has heard of.
         expired: the highest number that it has had and dropped.
         start: the last number before a newcomer's floor.
-        age: milliseconds since the run's last event.
+        age: milliseconds since the series' last event.
     """
 
     run: bytes

@@ -109,7 +109,7 @@ def _printable_end(output: str) -> str:
 
 
 Subject: TypeAlias = tuple[bytes, int, bool]
-"""An event's run and number, and whether the outcome of its handlers is wanted."""
+"""An event's series and number, and whether the outcome of its handlers is wanted."""
 
 
 @dataclass(slots=True)

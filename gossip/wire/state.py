@@ -27,7 +27,7 @@ from gossip.wire.user_event import Stamp, read_stamp, write_stamp
 __all__ = ["RingStamp", "StateSync", "decode_state"]
 
 RingStamp: TypeAlias = tuple[Stamp, int, bool]
-"""An event's stamp, the seconds since the last event of its run, and its coalesce flag."""
+"""An event's stamp, the seconds since the last event of its series, and its coalesce flag."""
 
 
 @dataclass(slots=True)

@@ -1,13 +1,13 @@
-"""A user event and its *stamp*, our extension that identifies it and gives its place in order.
+"""A user event and its *stamp*, our extension that identifies it and puts it in order.
 
-The stamp is the key ``G``: ``[run, seq, milliseconds since 1970, origin]``. Serf and Consul forward
-it with a gossiped event, but strip it from their push/pulls.
+The stamp is the key ``G``: ``[series, seq, milliseconds since 1970, origin]``. Serf and Consul
+forward it with a gossiped event, but strip it from their push/pulls.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple
 
 from gossip.wire.codec import Fields, boolean, pack, raw, text, u64
 from gossip.wire.limits import MIB, NAME_MAX
@@ -34,8 +34,14 @@ SEQ_MAX: Final = 2**63 - 1
 MILLISECONDS_MAX: Final = 253_402_300_799_000
 """The end of the year 9999, after which a time cannot be shown."""
 
-Stamp: TypeAlias = tuple[bytes, int, float, str]
-"""Run, number, Unix time and origin."""
+
+class Stamp(NamedTuple):
+    """The fields that the origin adds to an event; see `UserEvent`, where `series` is `run`."""
+
+    series: bytes
+    seq: int
+    fired_at: float
+    origin: str
 
 
 @dataclass(slots=True)
@@ -54,20 +60,20 @@ class UserEvent:
     run: bytes | None = field(default=None, compare=False, repr=False, kw_only=True)
     """Identifies a series of the origin's events. Each start of its process begins a new one."""
     seq: int | None = field(default=None, compare=False, repr=False, kw_only=True)
-    """Its number in the run, from 1."""
+    """Its number in the series, from 1."""
     fired_at: float | None = field(default=None, compare=False, repr=False, kw_only=True)
     """The Unix time on the origin's clock, for display."""
     cursor: str | None = field(default=None, compare=False, repr=False, kw_only=True)
-    """Its place in this member's log. None if the log hides it from readers."""
+    """The cursor after it in this member's log. None if it is hidden."""
     large: bool = field(default=False, compare=False, repr=False, kw_only=True)
-    """It exceeds the limit of gossip, so only members of ours get it."""
+    """It exceeds the limit of gossip, so Serf and Consul do not get it."""
 
     @property
     def stamp(self) -> Stamp | None:
         """The fields that the origin added, if any."""
         if self.run is None:
             return None
-        return self.run, self.seq or 0, self.fired_at or 0.0, self.origin or ""
+        return Stamp(self.run, self.seq or 0, self.fired_at or 0.0, self.origin or "")
 
     def encode(self, *, with_stamp: bool = True) -> bytes:
         """Write the message with its Serf type byte."""
@@ -92,30 +98,31 @@ def stamped(
     large: bool = False,
 ) -> UserEvent:
     """Create an event with a stamp."""
-    run, seq, fired_at, origin = stamp
+    series, seq, fired_at, origin = stamp
     return UserEvent(
-        ltime, name, payload, coalesce, origin=origin, run=run, seq=seq, fired_at=fired_at, large=large
+        ltime, name, payload, coalesce,
+        origin=origin, run=series, seq=seq, fired_at=fired_at, large=large,
     )  # fmt: skip
 
 
 def write_stamp(stamp: Stamp) -> list[object]:
     """Return a stamp's value on the wire."""
-    run, seq, fired_at, origin = stamp
-    return [run, seq, min(max(round(fired_at * 1000), 0), MILLISECONDS_MAX), origin]
+    series, seq, fired_at, origin = stamp
+    return [series, seq, min(max(round(fired_at * 1000), 0), MILLISECONDS_MAX), origin]
 
 
 def read_stamp(value: object) -> Stamp | None:
     """Read the first four items of a list. Anything else is no stamp, and is ignored as by Serf."""
     if type(value) is not list or len(value) < 4:
         return None
-    run, seq, milliseconds, origin = value[:4]
+    series, seq, milliseconds, origin = value[:4]
     if (
-        type(run) is bytes and len(run) == RUN_SIZE
+        type(series) is bytes and len(series) == RUN_SIZE
         and type(seq) is int and 0 < seq <= SEQ_MAX
         and type(milliseconds) is int and 0 <= milliseconds <= MILLISECONDS_MAX
         and type(origin) is bytes and len(origin) <= NAME_MAX
     ):  # fmt: skip
-        return run, seq, milliseconds / 1000, origin.decode("utf-8", "surrogateescape")
+        return Stamp(series, seq, milliseconds / 1000, origin.decode("utf-8", "surrogateescape"))
     return None
 
 

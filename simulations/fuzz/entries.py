@@ -55,7 +55,7 @@ from gossip.wire.serf import (
     decode_serf,
 )
 from gossip.wire.stream import StreamCodec
-from gossip.wire.user_event import stamped
+from gossip.wire.user_event import Stamp, stamped
 from gossip.wire.values import (
     NodeFilter,
     TagFilter,
@@ -260,7 +260,7 @@ def _load(data: bytes) -> bool:
 
 
 def _stamped(seq: int) -> UserEvent:
-    stamp = RUN, seq, 1.5, "ann"
+    stamp = Stamp(RUN, seq, 1.5, "ann")
     return stamped(2 + seq, "deploy", b"v%d" % seq, True, stamp, large=seq % 3 == 0)  # noqa: FBT003 - as on the wire
 
 
@@ -358,7 +358,7 @@ def _sealed(packets: list[bytes]) -> list[bytes]:
 
 def _sync() -> StateSync:
     events = [(3, [("deploy", b"v2")]), (4, [("a", b""), ("b", b"x" * 40)])]
-    stamps = {(4, 0): ((RUN, 2, 1.5, "ann"), 10, False)}
+    stamps = {(4, 0): (Stamp(RUN, 2, 1.5, "ann"), 10, False)}
     return StateSync(9, {"ann": 3, "bob": 4, "new": 5}, ["bob"], 5, events, 6, stamps, "ann", 5)
 
 

@@ -46,7 +46,7 @@ async def test_handlers_of_both_get_the_same_input_and_answer_queries(
         tags = dict(one.agent.cluster.local_member().tags)
         arguments = [f"-event-handler={theirs}"]
         serf = await start_serf("node-1", tags=tags, arguments=arguments)
-        watches = Watches(one.http.ask, one.agent.user_events)
+        watches = Watches(one.http.ask, one.agent.cluster)
         try:
             watches.follow(event_handler_plans(str(ours)))
             await serf.join([one.agent.cluster.local_address])

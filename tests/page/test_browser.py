@@ -77,7 +77,7 @@ async def enter(page, selector, text):
 async def handling(name, command):
     """An agent that runs a command for each user event."""
     async with running(name, event_handlers=(f"user={command}",)) as one:
-        watches = one.monitor.watches = Watches(one.http.ask, one.agent.user_events)
+        watches = one.monitor.watches = Watches(one.http.ask, one.agent.cluster)
         try:
             await watches.open()
             watches.follow(one.agent.config.all_watches)

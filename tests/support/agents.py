@@ -16,6 +16,7 @@ from agent.config.schema import AgentConfig, HttpConfig, Limits, Ports
 from agent.http.app import HttpServer
 from agent.http.forward_listener import LIMITS, ForwardListener
 from agent.monitoring.monitor import Monitor
+from agent.watches.outcomes import RECEIVED
 from gossip.wire.address import join_host_port
 from simulations.local import wait
 
@@ -179,6 +180,7 @@ async def running(
             node_id,
             pool=config.gossip_config(node_id, **fast),
             wan_pool=config.wan_gossip_config(node_id, **fast) if config.runs_wan else None,
+            outcome_of=lambda one: monitor.watches.outcome_of(one) if monitor.watches else RECEIVED,
         )
         monitor = Monitor(agent)
         http = HttpServer(monitor, limits=limits)

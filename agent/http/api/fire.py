@@ -82,18 +82,20 @@ async def fire(call: Call) -> Reply:
     if not options.receipts:
         return Reply(_render(await _fire_here(call, options)))
     firing = call.agent.cluster.firing
-    with ExitStack() as place:
+    with ExitStack() as stack:
         try:
-            place.enter_context(firing.place())
+            stack.enter_context(firing.receipt_slot())
         except LimitError as error:
             raise BusyError(str(error)) from None
         except GossipError as error:
             raise HttpError(400, str(error)) from None
         fired = await _fire_here(call, options)
-        if fired.run is None or fired.seq is None:
+        if fired.series is None or fired.seq is None:
             return Reply(_render(fired) | {"Receipts": None})
         excluded = await call.agent.user_events.sender.excluded(fired.event)
-        collection = firing.collect((fired.run, fired.seq, options.handled), options.wait, excluded)
+        collection = firing.collect(
+            (fired.series, fired.seq, options.handled), options.wait, excluded
+        )
     if options.progress:
         lines = _progress(call, fired, collection)
         return Reply(headers={"Content-Type": "application/x-ndjson"}, lines=lines)
@@ -116,7 +118,7 @@ async def _payload(call: Call) -> bytes:
 
 async def _fire_here(call: Call, options: FireOptions) -> Fired:
     sender, large = call.agent.user_events.sender, options.large
-    with _refusals(large=large), sender.large_place() if large else ExitStack():
+    with _refusals(large=large), sender.large_slot() if large else ExitStack():
         payload = await _payload(call)
         if options.serf:
             return await sender.fire_serf(

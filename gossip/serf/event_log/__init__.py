@@ -1,5 +1,34 @@
 """Dependable user events: numbers per sender, the log of delivered events, and pulls of missing ones.
 
 It knows neither files nor readers, only the bytes that a driver stores (`stored`) and the entries
-that it shows (`entries`). Gossip and Serf's ring, the fast path, are in `gossip.serf.user_events`.
+that readers get (`entries`). Gossip and Serf's ring, the fast path, are in `gossip.serf.user_events`.
+
+These words have one meaning on the whole path of an event, also in the driver and the agent:
+
+    series     the numbered events of one process. Stored and public names call it a run: `Run`,
+               `Runs`, `UserEvent.run`. Everywhere else, a run is one execution of a handler
+    origin     the member that fired an event
+    stamp      an event's series, number, time and origin. Events of Serf and Consul have none
+    head       the highest number of a series that this member has delivered or given up
+    hole       the numbers after a head that this member knows of and has not delivered
+    pull       a request over TCP for the events after our heads
+    notice     the entry that reports events which were given up
+    floor      the Lamport time before which a newcomer skips events
+    entry      an event or notice in the log
+    position   the number of visible entries up to a point of the log
+    cursor     a position as text, which stays valid after a restart
+    place      the saved state of a handler's reader: its cursor and its unfinished work. (The stored
+               name `Places` is unrelated: it counts a listener's connection slots.)
+
+The states of an event at one member, in order:
+
+    held       it came before an earlier event of its series, and waits outside the log
+    delivered  it is in the log, as either of these:
+      hidden     other members can pull it, but it has no position and no reader gets it
+      visible    it has a position. It is *withheld* from readers while it is being written to
+                 disk, and *released* to them afterwards
+    delayed    a reader has it and passes it on later, to coalesce or to sort it
+    retained   it is within the log's limits of age and size, so it is on disk and can be pulled
+    expired    it is no longer retained. The newest expired entries are *lingering*: they stay in
+               memory for local readers and receipts
 """

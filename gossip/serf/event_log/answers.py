@@ -41,12 +41,12 @@ class Answers:
         if request.to != node.config.name:
             node.stats["pulls_for_another_name"] += 1
             return None
-        for run, head in request.heads.items():
-            self._ordering.hear(run, head)
+        for series, head in request.heads.items():
+            self._ordering.check_own_series(series, head)
         log.trim(now)
-        runs = self._ahead(request.heads, now)
-        events = self._events(request, runs)
-        answer = PullAnswer(list(runs.values()), digest=log.runs.digest, settled=log.settled)
+        states = self._ahead(request.heads, now)
+        events = self._events(request, states)
+        answer = PullAnswer(list(states.values()), digest=log.runs.digest, settled=log.settled)
         size = 0
         for event in events:
             if size >= ANSWER_SIZE:
@@ -67,12 +67,12 @@ class Answers:
         self._sending -= 1
 
     def _ahead(self, heads: dict[bytes, int], now: float) -> dict[bytes, RunState]:
-        """Return the runs in which we know more than the asker."""
-        runs, found = self._node.event_log.runs, {}
-        for ident, run in runs.advertised.items():
-            if run.head > heads.get(ident, 0):
-                age = _age(run.last_at, now)
-                found[ident] = RunState(ident, run.origin, run.head, run.expired, 0, age)
+        """Return the series in which we know more than the asker."""
+        found = {}
+        for ident, series in self._node.event_log.runs.advertised.items():
+            if series.head > heads.get(ident, 0):
+                age = _age(series.last_at, now)
+                found[ident] = RunState(ident, series.origin, series.head, series.expired, 0, age)
         for ident, hole in self._ordering.holes.items():
             if hole.known > heads.get(ident, 0) and (ident in found or len(found) < PULL_RUNS_MAX):
                 expired = state.expired if (state := found.get(ident)) else 0
@@ -80,19 +80,19 @@ class Answers:
                 found[ident] = RunState(ident, hole.origin, hole.known, expired, 0, age)
         return found
 
-    def _events(self, request: PullRequest, runs: dict[bytes, RunState]) -> list[UserEvent]:
-        """Return the events that the asker lacks. For a newcomer, also set where its runs start."""
-        after = {ident: request.heads.get(ident, 0) for ident in runs}
-        held = [self._ordering.held(ident) for ident in runs if ident in self._ordering.holes]
+    def _events(self, request: PullRequest, states: dict[bytes, RunState]) -> list[UserEvent]:
+        """Return the events that the asker lacks. For a newcomer, also set where its series start."""
+        after = {ident: request.heads.get(ident, 0) for ident in states}
+        held = [self._ordering.held(ident) for ident in states if ident in self._ordering.holes]
         events = [
             event
-            for event in chain(self._in_ring(after, runs), self._in_log(after, runs), *held)
+            for event in chain(self._in_ring(after, states), self._in_log(after, states), *held)
             if (event.seq or 0) > after[event.run or b""]
         ]
         if not request.floor:
             return events
         heads = self._node.event_log.runs
-        starts = {ident: heads.head(ident) for ident in runs if not after[ident]}
+        starts = {ident: heads.head(ident) for ident in states if not after[ident]}
         firsts: dict[bytes, int] = {}
         for event in events:
             ident, seq = event.run or b"", event.seq or 0
@@ -101,24 +101,24 @@ class Answers:
             elif ident in starts:
                 firsts.setdefault(ident, seq)
         for ident, start in starts.items():
-            runs[ident].start = min(start, firsts.get(ident, start + 1) - 1)
-        return [e for e in events if (e.seq or 0) > runs[e.run or b""].start]
+            states[ident].start = min(start, firsts.get(ident, start + 1) - 1)
+        return [e for e in events if (e.seq or 0) > states[e.run or b""].start]
 
-    def _in_ring(self, after: dict[bytes, int], runs: dict[bytes, RunState]) -> list[UserEvent]:
+    def _in_ring(self, after: dict[bytes, int], states: dict[bytes, RunState]) -> list[UserEvent]:
         """Return the expired events that the ring still has. A short retention depends on them."""
-        if all(state.expired <= after[ident] for ident, state in runs.items()):
+        if all(state.expired <= after[ident] for ident, state in states.items()):
             return []
         expired = (
             event
             for _, event in self._node.ring.stamped()
-            if (state := runs.get(event.run or b"")) and (event.seq or 0) <= state.expired
+            if (state := states.get(event.run or b"")) and (event.seq or 0) <= state.expired
         )
         return sorted(expired, key=attrgetter("ltime"))
 
-    def _in_log(self, after: dict[bytes, int], runs: dict[bytes, RunState]) -> list[UserEvent]:
-        """Return the retained events of these runs. The search goes back only as far as needed."""
+    def _in_log(self, after: dict[bytes, int], states: dict[bytes, RunState]) -> list[UserEvent]:
+        """Return the retained events of these series. The search goes back only as far as needed."""
         heads = self._node.event_log.runs
-        last_known = {ident: max(after[ident], state.expired) for ident, state in runs.items()}
+        last_known = {ident: max(after[ident], state.expired) for ident, state in states.items()}
         wanted = {ident: seq for ident, seq in last_known.items() if heads.head(ident) > seq}
         found: list[UserEvent] = []
         for _, entry in reversed(self._node.event_log.entries.retained):

@@ -1,8 +1,6 @@
 """The delivered events and notices, in order, and the cursors that point between them.
 
-An entry is *retained* until it is older than the retention or the log is full. Only retained
-entries are on disk and given to other members. Local readers also find the newest `LINGERING`.
-A *hidden* event is retained for other members, but has no position and no cursor.
+Retained entries are on disk and given to other members. Local readers also get the lingering ones.
 
 A cursor is ``START-POSITION``: the ID of the process start that issued it, and the number of
 entries before it. The log knows where each start ended. A cursor from another log, or from a part
@@ -14,29 +12,32 @@ from __future__ import annotations
 import re
 from collections import deque
 from itertools import chain, islice
+from operator import itemgetter
 from typing import TYPE_CHECKING, TypeAlias
 
 from gossip.errors import CursorError
 from gossip.events import EventsMissed, Gap, UserEvent
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
-__all__ = ["MAX_STARTS", "Entries", "Entry", "Mark", "check_cursor", "size_of"]
+__all__ = ["MAX_STARTS", "Entries", "Entry", "Extent", "check_cursor", "size_of"]
 
 OVERHEAD = 256
 """Bytes that an entry counts for, besides its name and payload."""
 LINGERING = 4096
+"""Expired entries linger while there are at most this many visible ones."""
 HIDDEN_LINGERING = 256
-"""Small hidden events that are kept after they expire. With a short retention, receipts need them."""
+"""Small hidden events that linger. With a short retention, receipts need them."""
 MAX_STARTS = 1024
 """Earlier starts whose cursors stay valid."""
+_ENTRY = itemgetter(1)
 _CURSOR = re.compile("([0-9a-f]{16})-(0|[1-9][0-9]{0,18})")
 
 Entry: TypeAlias = UserEvent | EventsMissed | Gap
 """A `Gap` in the log marks where a damaged file ended."""
-Mark: TypeAlias = tuple[int, int]
-"""`Entries.appended` and `Entries.end` at one moment."""
+Extent: TypeAlias = tuple[int, int]
+"""How far the log had grown at one moment: `Entries.appended` and `Entries.end`."""
 
 
 def size_of(entry: Entry) -> int:
@@ -60,7 +61,7 @@ class Entries:
         retained: each entry with the local time of its delivery; read only.
         size: the bytes that the retained entries count for.
         appended: the number of entries ever retained, hidden ones too.
-        first: the position before the oldest entry that readers find.
+        first: the position before the oldest visible entry.
         end: the position after the newest.
         starts: where the earlier starts ended, oldest first.
     """
@@ -73,11 +74,12 @@ class Entries:
         self.first = self.end = 0
         self._visible: deque[Entry] = deque()
         self._lingering = self._lingering_size = 0
+        # The hidden events that linger. Flight records store this name.
         self._unshown: deque[Entry] = deque(maxlen=HIDDEN_LINGERING)
 
     @property
-    def mark(self) -> Mark:
-        """How far the log has come."""
+    def extent(self) -> Extent:
+        """How far the log has grown."""
         return self.appended, self.end
 
     def cursor(self, position: int) -> str:
@@ -123,6 +125,16 @@ class Entries:
         for entry in chain(retained, lingering, reversed(self._unshown)):
             if type(entry) is UserEvent:
                 yield entry
+
+    def newest(self, count: int) -> Iterable[Entry]:
+        """Return what is left of the last `count` entries appended, in any order.
+
+        If some of them have expired, older lingering entries may be included.
+        """
+        if count <= len(self.retained):
+            return map(_ENTRY, islice(reversed(self.retained), count))
+        lingering = (islice(reversed(part), count) for part in (self._visible, self._unshown))
+        return chain(map(_ENTRY, self.retained), *lingering)
 
     def position(self, cursor: str) -> int | None:
         """Return the position of a cursor, or None if it does not belong to this log.

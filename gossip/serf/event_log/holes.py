@@ -1,8 +1,8 @@
-"""A run in which this member knows of events that it lacks, and the rule for giving them up."""
+"""The hole of a series, and the rule for giving up its missing events."""
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import NamedTuple
 
 __all__ = ["ANSWERS", "Held", "Hole"]
 
@@ -13,22 +13,30 @@ PATIENCE = 30.0
 MAX_WAIT = 60.0
 """Seconds after which an event is given up without answers. TCP may be blocked."""
 GRAIN = 0.25
-"""Numbers that are noticed within this many seconds share one age."""
+"""Numbers that become known within this many seconds share one age."""
 MAX_ANSWERED = 16
 """Answers kept per hole, besides the origin's."""
 
-Held: TypeAlias = tuple[int, str, bytes, bool, float, bool]
-"""Lamport time, name, payload, coalesce flag and Unix time of an event, and whether it is large."""
+
+class Held(NamedTuple):
+    """A held event. It is a tuple because a flight record can hold only so many objects."""
+
+    ltime: int
+    name: str
+    payload: bytes
+    coalesce: bool
+    fired_at: float
+    large: bool
 
 
 class Hole:
-    """The part of a run after its head.
+    """The part of a series after its head.
 
     Attributes:
         known: the highest number heard of.
         last_at: the local time of that event.
-        held: the events that wait for earlier ones, by number.
-        expired: the highest number that any member says it has dropped.
+        held: the held events, by number.
+        expired: the highest number that any member says has expired.
         answered: by member, the number up to which it has sent all that it has.
         moved_at: when a pull last moved the head.
         origin_asked_at: when the origin was last asked, or None.
@@ -43,8 +51,8 @@ class Hole:
         self.origin_asked_at: float | None = None
         self._noticed: list[tuple[int, float]] = []  # since when the numbers up to each are known
 
-    def notice(self, seq: int, last_at: float, now: float) -> None:
-        """Note that the run has reached this number."""
+    def extend(self, seq: int, last_at: float, now: float) -> None:
+        """Note that the series has reached this number."""
         if seq > self.known:
             self.known, self.last_at = seq, last_at
             if self._noticed and now - self._noticed[-1][1] < GRAIN:
@@ -58,11 +66,11 @@ class Hole:
 
     @property
     def since(self) -> float:
-        """When the first missing event was noticed."""
+        """When the first missing event became known."""
         return self._noticed[0][1]
 
     def known_before(self, moment: float) -> int:
-        """Return the highest number that was surely noticed before a moment."""
+        """Return the highest number that was surely known before a moment."""
         return self._known_for(GRAIN, moment)
 
     def note_answer(self, member: str, upto: int) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
-from gossip.events import EventsMissed
+from gossip.events import EventsMissed, UserEvent
 from gossip.serf.event_log.entries import Entries
 from gossip.serf.event_log.runs import Runs
 from gossip.wire.receipt import Receipt, ReceiptState
@@ -15,27 +15,39 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from gossip.config import Config
-    from gossip.events import UserEvent
     from gossip.wire.receipt import Subject
 
 __all__ = ["EventLog"]
 
 
 class EventLog:
-    """The log of one member. `nonce` must differ for each start of a process.
+    """The log of one member.
+
+    Args:
+        config: the pool's settings.
+        nonce: must differ for each start of a process.
+        hides: whether an event that is about to be delivered must be hidden.
+        withholds: whether a delivered event is withheld.
+        judges: returns the receipt for a delivered event. Its second argument says whether the
+            outcome of handlers is wanted.
 
     Attributes:
         floor: a newcomer skips the events with earlier Lamport times. None until it meets a member.
-        settled: it has learned where its runs begin, so the floor no longer applies.
+        settled: True once a newcomer knows the first event that it should get from each sender.
+            The floor then no longer applies.
         highest: the highest Lamport time ever logged.
-        reserved: bytes of events that wait for earlier ones. They count against the size.
-        hides: decides whether readers should not see an event.
-        withholds: tells whether readers cannot see an event yet, because it is being written.
-        judges: gives the receipt for a logged event. Its second argument says whether the outcome
-            of handlers is wanted.
+        reserved: the bytes of held events. They count against the log's size.
     """
 
-    def __init__(self, config: Config, nonce: bytes) -> None:
+    def __init__(
+        self,
+        config: Config,
+        nonce: bytes,
+        *,
+        hides: Callable[[UserEvent], bool] | None = None,
+        withholds: Callable[[UserEvent], bool] | None = None,
+        judges: Callable[[UserEvent, bool], Receipt] | None = None,
+    ) -> None:
         self._config = config
         self._seed = blake2b(nonce + config.name.encode("utf-8", "surrogateescape")).digest()
         self._ids = 0
@@ -45,12 +57,12 @@ class EventLog:
         self.settled = False
         self.highest = 0
         self.reserved = 0
-        self.hides: Callable[[UserEvent], bool] | None = None
-        self.withholds: Callable[[UserEvent], bool] | None = None
-        self.judges: Callable[[UserEvent, bool], Receipt] | None = None
+        self.hides = hides
+        self.withholds = withholds
+        self.judges = judges
 
     def new_id(self) -> bytes:
-        """Return bytes that no other process has, for a run."""
+        """Return an ID that no other process has, for a series or a start."""
         self._ids += 1
         return blake2b(self._seed + self._ids.to_bytes(8), digest_size=RUN_SIZE).digest()
 
@@ -64,11 +76,11 @@ class EventLog:
         self.trim(now)
 
     def add_notice(
-        self, origin: str, run: bytes, first: int, last: int, now: float
+        self, origin: str, series: bytes, first: int, last: int, now: float
     ) -> EventsMissed:
         """Append and return the notice that these events were given up."""
         notice = EventsMissed(
-            origin, run, first, last, cursor=self.entries.cursor(self.entries.end + 1)
+            origin, series, first, last, cursor=self.entries.cursor(self.entries.end + 1)
         )
         self.entries.append(notice, now)
         self.trim(now)
@@ -77,13 +89,13 @@ class EventLog:
     def receipt(self, subject: Subject) -> Receipt:
         """Return what became of an event here."""
         ident, seq, handled = subject
-        run = self.runs.get(ident)
-        if run is None or seq > run.head:
+        series = self.runs.get(ident)
+        if series is None or seq > series.head:
             return Receipt(ReceiptState.PENDING)
         found = (one for one in self.entries.events() if one.seq == seq and one.run == ident)
         if (event := next(found, None)) is None:
-            is_forgotten = seq <= run.expired
-            return Receipt(ReceiptState.FAILED if is_forgotten else ReceiptState.MISSED)
+            is_expired = seq <= series.expired
+            return Receipt(ReceiptState.FAILED if is_expired else ReceiptState.MISSED)
         if self.withholds is not None and self.withholds(event):
             return Receipt(ReceiptState.PENDING)
         if self.judges is not None:
@@ -96,6 +108,6 @@ class EventLog:
         config = self._config
         room = config.event_log_size - self.reserved
         for entry in self.entries.trim(now - config.event_retention, room):
-            if stamp := getattr(entry, "stamp", None):
-                self.runs.expire(stamp[0], stamp[1])
+            if type(entry) is UserEvent and entry.run is not None:
+                self.runs.expire(entry.run, entry.seq or 0)
         self.runs.trim(now)

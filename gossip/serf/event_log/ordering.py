@@ -1,6 +1,6 @@
-"""Delivers stamped events once and in their sender's order, or a notice in their place.
+"""Delivers stamped events once and in their sender's order, or a notice instead.
 
-An event up to its run's head is a duplicate, and the next one is delivered. A later one is held
+An event up to its series' head is a duplicate, and the next one is delivered. A later one is held
 until `gossip.serf.event_log.pulls` has filled the hole or given it up.
 """
 
@@ -10,17 +10,15 @@ from enum import Enum
 from typing import TYPE_CHECKING
 
 from gossip.serf.event_log.entries import OVERHEAD
-from gossip.serf.event_log.holes import Hole
+from gossip.serf.event_log.holes import Held, Hole
 from gossip.serf.event_log.runs import MAX_ADVERTISED
-from gossip.wire.user_event import stamped
+from gossip.wire.user_event import Stamp, stamped
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from gossip.events import UserEvent
-    from gossip.serf.event_log.holes import Held
     from gossip.serf.node import Node
-    from gossip.wire.user_event import Stamp
 
 __all__ = ["Ordering", "Outcome"]
 
@@ -28,9 +26,9 @@ HELD_SHARE = 4
 """Held events may take 1/HELD_SHARE of the log's size. Further ones are dropped and pulled later."""
 MAX_HOLES = 2 * MAX_ADVERTISED
 MAX_IDLE = 24 * 3600.0
-"""Seconds without an event after which a sender begins a new run, long before others forget it."""
-YOUNG_RUNS = MAX_ADVERTISED // 2
-"""A sender also begins a new run when this many others are younger."""
+"""Seconds without an event after which a sender begins a new series, long before others forget it."""
+YOUNG_SERIES = MAX_ADVERTISED // 2
+"""A sender also begins a new series when this many others have had an event since its last."""
 
 
 class Outcome(Enum):
@@ -49,10 +47,10 @@ class Ordering:
     Args:
         node: supplies the log, the settings and the counters.
         deliver: logs an event and passes it to the application.
-        on_hole: called when a run gets a hole.
+        on_hole: called when a series gets a hole.
 
     Attributes:
-        holes: by run; read only.
+        holes: by series; read only.
     """
 
     def __init__(
@@ -68,9 +66,9 @@ class Ordering:
         self._on_hole = on_hole
         self.holes: dict[bytes, Hole] = {}
         self._own_run = b""
-        self._updates = 0  # of all runs, at our last event
+        self._updates = 0  # of all series, at our last event
 
-    # Our own run
+    # Our own series
 
     def next_stamp(self, fired_at: float, now: float) -> Stamp:
         """Return the stamp for the event that this node fires next."""
@@ -79,23 +77,26 @@ class Ordering:
         if own is None or now - own.last_at > MAX_IDLE or self._is_crowded_out(own.last_at):
             self._own_run = self._log.new_id()
         self._updates = runs.updates
-        return self._own_run, runs.head(self._own_run) + 1, fired_at, self._node.config.name
+        return Stamp(self._own_run, runs.head(self._own_run) + 1, fired_at, self._node.config.name)
 
     @property
     def last_fired(self) -> tuple[bytes, int]:
-        """The run and number of the event that this node has just fired."""
+        """The series and number of the event that this node has just fired."""
         return self._own_run, self._runs.head(self._own_run)
 
     def _is_crowded_out(self, last_at: float) -> bool:
         runs = self._runs
         return (
-            runs.updates - self._updates >= YOUNG_RUNS
-            and sum(run.last_at > last_at for run in runs.advertised.values()) >= YOUNG_RUNS
+            runs.updates - self._updates >= YOUNG_SERIES
+            and sum(one.last_at > last_at for one in runs.advertised.values()) >= YOUNG_SERIES
         )
 
-    def hear(self, run: bytes, seq: int) -> None:
-        """Abandon our run if a peer has a number that we never fired. It would drop our events."""
-        if run == self._own_run and seq > self._runs.head(run):
+    def check_own_series(self, series: bytes, seq: int) -> None:
+        """Start a new series if a peer reports a number that we never used.
+
+        That peer would drop our next events as duplicates.
+        """
+        if series == self._own_run and seq > self._runs.head(series):
             self._own_run = b""
             self._node.stats["event_runs_abandoned"] += 1
             self._node.membership.notice(
@@ -107,30 +108,30 @@ class Ordering:
     def offer(
         self, event: UserEvent, stamp: Stamp, last_at: float, now: float, *, is_ours: bool = False
     ) -> Outcome:
-        """Deliver or hold an event. `last_at` is the local time of its run's last event."""
-        run, seq, fired_at, origin = stamp
-        head, hole = self._runs.head(run), self.holes.get(run)
+        """Deliver or hold an event. `last_at` is the local time of its series' last event."""
+        series, seq, fired_at, origin = stamp
+        head, hole = self._runs.head(series), self.holes.get(series)
         if seq <= head or (hole is not None and seq in hole.held):
             return Outcome.DUPLICATE
         log = self._log
         if not (head or log.settled or is_ours) and event.ltime < (log.floor or 0):
             return Outcome.BEFORE_START
-        if hole is None and self._runs.may_have_forgotten(run, last_at):
+        if hole is None and self._runs.may_have_forgotten(series, last_at):
             return Outcome.TOO_OLD
         if seq == head + 1:
-            # A restart without a log: our last event may not have reached the member that told us
-            # where its run stands. Unlike another sender's, we know that we have delivered it.
+            # After a restart without a log, a peer may send us an event that we fired before the
+            # restart. We delivered it when we fired it, so only the head moves.
             is_repeat = origin == self._node.config.name and event.ltime < (log.floor or 0)
             if is_repeat and not is_ours:
-                self._runs.advance(run, origin, seq, last_at)
+                self._runs.advance(series, origin, seq, last_at)
             else:
                 self._advance(event, stamp, last_at, now)
             if hole is not None:
-                self._release(run, hole, now)
+                self._deliver_held(series, hole, now)
             return Outcome.ACCEPTED
-        if (hole := self.expect(run, origin, seq, last_at, now)) is None:
+        if (hole := self.expect(series, origin, seq, last_at, now)) is None:
             return Outcome.OVER_LIMIT
-        held = event.ltime, event.name, event.payload, event.coalesce, fired_at, event.large
+        held = Held(event.ltime, event.name, event.payload, event.coalesce, fired_at, event.large)
         if (log.reserved + _size(held)) * HELD_SHARE > self._node.config.event_log_size:
             return Outcome.OVER_LIMIT
         hole.held[seq] = held
@@ -138,67 +139,74 @@ class Ordering:
         log.trim(now)
         return Outcome.ACCEPTED
 
-    def expect(self, run: bytes, origin: str, seq: int, last_at: float, now: float) -> Hole | None:
-        """Note that a run has reached a number. Return its hole, or None if nothing is awaited."""
-        hole, ahead = self.holes.get(run), seq - self._runs.head(run)
-        if ahead <= 0 or self._runs.may_have_forgotten(run, last_at):
+    def expect(
+        self, series: bytes, origin: str, seq: int, last_at: float, now: float
+    ) -> Hole | None:
+        """Note that a series has reached a number. Return its hole, or None if nothing is awaited."""
+        hole, ahead = self.holes.get(series), seq - self._runs.head(series)
+        if ahead <= 0 or self._runs.may_have_forgotten(series, last_at):
             return hole
         if ahead > self._node.config.max_ltime_jump or (not hole and len(self.holes) >= MAX_HOLES):
             self._node.stats["event_numbers_refused"] += 1
             return None
         if hole is None:
-            hole = self.holes[run] = Hole(origin, now)
+            hole = self.holes[series] = Hole(origin, now)
             self._on_hole(now)
-        hole.notice(seq, last_at, now)
+        hole.extend(seq, last_at, now)
         return hole
 
-    def held(self, run: bytes) -> list[UserEvent]:
-        """Return the events of a run that wait, in order."""
-        hole = self.holes[run]
-        return [_event(run, seq, hole.origin, hole.held[seq]) for seq in sorted(hole.held)]
+    def held(self, series: bytes) -> list[UserEvent]:
+        """Return the held events of a series, in order."""
+        hole = self.holes[series]
+        return [
+            _event(held, Stamp(series, seq, held.fired_at, hole.origin))
+            for seq, held in sorted(hole.held.items())
+        ]
 
-    def start_after(self, run: bytes, seq: int, now: float) -> None:
-        """Let a newcomer begin a run after this number, without a notice."""
-        hole, floor = self.holes[run], self._log.floor or 0
-        seq = min([seq, *(number - 1 for number, held in hole.held.items() if held[0] >= floor)])
+    def start_after(self, series: bytes, seq: int, now: float) -> None:
+        """Let a newcomer begin a series after this number, without a notice."""
+        hole, floor = self.holes[series], self._log.floor or 0
+        wanted = (number for number, held in hole.held.items() if held.ltime >= floor)
+        seq = min([seq, *(number - 1 for number in wanted)])
         if seq > 0:
             for number in [number for number in hole.held if number <= seq]:
                 self._log.reserved -= _size(hole.held.pop(number))
-            self._runs.advance(run, hole.origin, seq, hole.last_at)
-            self._release(run, hole, now)
+            self._runs.advance(series, hole.origin, seq, hole.last_at)
+            self._deliver_held(series, hole, now)
 
-    def give_up(self, run: bytes, until: int, now: float) -> None:
+    def give_up(self, series: bytes, until: int, now: float) -> None:
         """Report the missing events up to a number, and deliver the held ones between them."""
-        hole = self.holes[run]
-        for held in [*sorted(seq for seq in hole.held if seq <= until), until + 1]:
-            if (first := self._runs.head(run) + 1) < held:
-                self._runs.advance(run, hole.origin, held - 1, hole.last_at)
-                self._node.stats["events_missed"] += held - first
-                self._node.notify(self._log.add_notice(hole.origin, run, first, held - 1, now), now)
-                self._release(run, hole, now)
+        hole = self.holes[series]
+        for seq in [*sorted(one for one in hole.held if one <= until), until + 1]:
+            if (first := self._runs.head(series) + 1) < seq:
+                self._runs.advance(series, hole.origin, seq - 1, hole.last_at)
+                self._node.stats["events_missed"] += seq - first
+                notice = self._log.add_notice(hole.origin, series, first, seq - 1, now)
+                self._node.notify(notice, now)
+                self._deliver_held(series, hole, now)
 
     def _advance(self, event: UserEvent, stamp: Stamp, last_at: float, now: float) -> None:
-        run, seq, _, origin = stamp
-        self._runs.advance(run, origin, seq, last_at)
+        series, seq, _, origin = stamp
+        self._runs.advance(series, origin, seq, last_at)
         self._deliver(event, now)
 
-    def _release(self, run: bytes, hole: Hole, now: float) -> None:
+    def _deliver_held(self, series: bytes, hole: Hole, now: float) -> None:
         """Deliver the held events that follow the head, and close the hole if none is missing."""
-        head = self._runs.head(run)
+        head = self._runs.head(series)
         while held := hole.held.pop(head + 1, None):
             head += 1
             self._log.reserved -= _size(held)
-            stamp = run, head, held[4], hole.origin
-            self._advance(stamped(*held[:4], stamp, large=held[5]), stamp, hole.last_at, now)
+            stamp = Stamp(series, head, held.fired_at, hole.origin)
+            self._advance(_event(held, stamp), stamp, hole.last_at, now)
         if head >= hole.known:
-            self.holes.pop(run, None)
+            self.holes.pop(series, None)
         else:
             hole.passed(head)
 
 
 def _size(held: Held) -> int:
-    return OVERHEAD + len(held[1]) + len(held[2])
+    return OVERHEAD + len(held.name) + len(held.payload)
 
 
-def _event(run: bytes, seq: int, origin: str, held: Held) -> UserEvent:
-    return stamped(*held[:4], (run, seq, held[4], origin), large=held[5])
+def _event(held: Held, stamp: Stamp) -> UserEvent:
+    return stamped(held.ltime, held.name, held.payload, held.coalesce, stamp, large=held.large)

@@ -3,8 +3,9 @@
 A pull has one of these causes:
 
 * A member shows a digest that we do not know. We ask that member.
-* A run has a hole, or a stripped event waits for its twin. We ask random members, then the origin.
-* We are a newcomer, and need to know where our runs start.
+* A series has a hole, or an event without a stamp waits for its twin. We ask random members,
+  then the origin.
+* We are a newcomer, and need to know where our series start.
 
 An idle pool has none of them, and this module then has no timer.
 """
@@ -48,8 +49,8 @@ QUIET = 1.0
 BUSY_INTERVAL = 5.0
 """While events flow, digests differ all the time. An ack then causes a pull only this often, or
 after `QUIET` seconds without an event."""
-RUNS_PER_SECOND = 500
-"""`BUSY_INTERVAL` grows by a second for this many runs, because a request lists them all."""
+SERIES_PER_SECOND = 500
+"""`BUSY_INTERVAL` grows by a second for this many series, because a request lists them all."""
 SETTLE_TIMEOUT = 60.0
 """Seconds that a newcomer waits for the answer of a settled member."""
 MAX_SOURCES = 16
@@ -84,7 +85,7 @@ class Pulls:
     # Causes
 
     def look_soon(self, now: float) -> None:
-        """Check for missing events once gossip has had its time."""
+        """Check for missing events after `PATIENCE`, in which gossip may still bring them."""
         self._schedule(now + PATIENCE)
 
     def see_ack(self, member: str, digest: int, now: float) -> None:
@@ -94,11 +95,11 @@ class Pulls:
             self._node.membership.timers.call_at(now + PATIENCE, check)
 
     def _check_ack(self, member: str, digest: int, now: float) -> None:
-        interval = BUSY_INTERVAL + len(self._log.runs) / RUNS_PER_SECOND
+        interval = BUSY_INTERVAL + len(self._log.runs) / SERIES_PER_SECOND
         if now - self.event_at >= QUIET or now - self._started_at >= interval:
-            self.see(member, digest, now)
+            self.see_digest(member, digest, now)
 
-    def see(self, member: str, digest: int, now: float) -> None:
+    def see_digest(self, member: str, digest: int, now: float) -> None:
         """Pull from a member as soon as possible, if its digest shows something new."""
         is_useful = not self._log.settled or not self._log.runs.covers(digest)
         if is_useful and self._capable(member):
@@ -108,7 +109,7 @@ class Pulls:
             self._schedule(now)
 
     def settle(self, now: float) -> None:
-        """Have a newcomer ask where its runs start, also if it joined through other software."""
+        """Have a newcomer ask where its series start, also if it joined through other software."""
         log = self._log
         if log.floor and not log.settled and self._settling_since is None and self.has_peer():
             self._settling_since = now
@@ -172,7 +173,10 @@ class Pulls:
             self._timer = timers.call_at(at, self._look)
 
     def _look(self, now: float) -> None:
-        """Give up what is lost, start a pull if one is due, and schedule the next look."""
+        """Give up what is lost, start a pull if one is due, and schedule the next call.
+
+        Flight records store the names of this method and of `look_soon`.
+        """
         self._timer = None
         log = self._log
         if self._settling_since is not None and now - self._settling_since >= SETTLE_TIMEOUT:
@@ -190,7 +194,7 @@ class Pulls:
             self._schedule(due)
 
     def _free_at(self, now: float) -> float:
-        """Return the earliest time for another pull. The end of a pull causes a look anyway."""
+        """Return the earliest time for another pull. The end of a pull calls `_look` anyway."""
         if len(self._running) > 1:
             return inf
         if self._running:
@@ -210,17 +214,17 @@ class Pulls:
         interval = PATIENCE if is_eager else SLOW_INTERVAL
         return max(min(waiting) + PATIENCE, self._started_at + interval)
 
-    def _answered(self, run: bytes, hole: Hole) -> set[str]:
-        """Return the members that lack the first missing event of a run."""
-        head = self._log.runs.head(run)
+    def _answered(self, series: bytes, hole: Hole) -> set[str]:
+        """Return the members that lack the first missing event of a series."""
+        head = self._log.runs.head(series)
         return {name for name, upto in hole.answered.items() if upto > head}
 
     def _origin_to_ask(self) -> Hole | None:
         """Return a hole whose origin must answer next: the one that was asked longest ago."""
         holes = [
             hole
-            for run, hole in self._events.ordering.holes.items()
-            if len(answered := self._answered(run, hole)) >= ANSWERS - 1
+            for series, hole in self._events.ordering.holes.items()
+            if len(answered := self._answered(series, hole)) >= ANSWERS - 1
             and hole.origin not in answered
             and hole.origin != self._last_asked  # if it cannot answer, others get their turn
             and self._capable(hole.origin)
@@ -247,10 +251,10 @@ class Pulls:
             return
         peers = filter(self._is_capable, self._node.membership.table)
         needed = sum(1 for _ in zip(range(ANSWERS), peers, strict=False))
-        for run, hole in list(ordering.holes.items()):
+        for series, hole in list(ordering.holes.items()):
             until = hole.lost_until(needed, now, origin_lives=bool(self._capable(hole.origin)))
-            if until > self._log.runs.head(run):
-                ordering.give_up(run, until, now)
+            if until > self._log.runs.head(series):
+                ordering.give_up(series, until, now)
 
     # One pull
 
@@ -269,7 +273,7 @@ class Pulls:
         if not log.settled and self._settling_since is None:
             self._settling_since = now
         floor = 0 if log.settled else log.floor or 0
-        request = PullRequest(name, {ident: run.head for ident, run in log.runs}, floor)
+        request = PullRequest(name, {ident: state.head for ident, state in log.runs}, floor)
         exchange = RequestExchange(membership, record.info.address, request.encode(), now)
         exchange.on_done(partial(self._ended, name, floor, now))
         self._running.append(exchange)
@@ -304,7 +308,7 @@ class Pulls:
         heads = {state.run: log.runs.head(state.run) for state in answer.runs}
         last_at = {state.run: now - state.age / 1000 for state in answer.runs}
         for state in answer.runs:
-            ordering.hear(state.run, state.known)
+            ordering.check_own_series(state.run, state.known)
             hole = ordering.expect(state.run, state.origin, state.known, last_at[state.run], now)
             if hole is not None:
                 hole.expired = max(hole.expired, state.expired)
@@ -314,17 +318,17 @@ class Pulls:
         sent = {state.run: state.expired for state in answer.runs}
         dropped: dict[bytes, int] = {}
         for event in answer.events:
-            if (stamp := event.stamp) and (run := stamp[0]) in last_at:
-                sent[run] = max(sent[run], stamp[1])
-                if not self._events.receive_pulled(event, stamp, last_at[run], now):
-                    dropped.setdefault(run, stamp[1])
+            if (stamp := event.stamp) and (series := stamp.series) in last_at:
+                sent[series] = max(sent[series], stamp.seq)
+                if not self._events.receive_pulled(event, stamp, last_at[series], now):
+                    dropped.setdefault(series, stamp.seq)
         known = {state.run: state.known for state in answer.runs}
-        for run, hole in ordering.holes.items():
+        for series, hole in ordering.holes.items():
             # The answer says nothing about events that were fired after it was written.
-            whole = max(known.get(run, 0), hole.known_before(asked_at))
-            upto = sent[run] if answer.more and run in sent else whole
-            hole.note_answer(member, min(upto, dropped.get(run, upto + 1) - 1))
-            if log.runs.head(run) > heads.get(run, hole.known):
+            whole = max(known.get(series, 0), hole.known_before(asked_at))
+            upto = sent[series] if answer.more and series in sent else whole
+            hole.note_answer(member, min(upto, dropped.get(series, upto + 1) - 1))
+            if log.runs.head(series) > heads.get(series, hole.known):
                 hole.moved_at = now
         if not answer.more:
             log.runs.note_digest(answer.digest)

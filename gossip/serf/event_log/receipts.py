@@ -1,7 +1,7 @@
 """Asks every member what became of an event, and answers such questions.
 
-The sender asks in rounds, each for the members without a final state. Members never speak unasked,
-so the pace of the questions is that of the answers, and a lost answer needs no special case.
+The sender asks in rounds, each for the members without a final state. Members only send answers,
+so the sender controls the traffic, and the next round replaces a lost answer.
 """
 
 from __future__ import annotations
@@ -179,7 +179,7 @@ class ReceiptDesk:
             del tally.open[name]
 
     def _judge(self, tally: Tally) -> None:
-        """Settle the members that need no question: ourselves, and those that cannot answer."""
+        """Note the receipts that need no question: ourselves, and those that cannot answer."""
         node = self._node
         for name in list(tally.open):
             member = node.members.get(name)

@@ -1,12 +1,11 @@
-"""How far this member has come in each *run*, a series of numbered events from one process.
+"""How far this member has come in each series.
 
-A run's *head* is the highest number that was delivered or reported as missed. The *digest* sums up
-the heads, so that two members can compare them with 8 bytes (as in Scuttlebutt).
+The *digest* sums up the heads, so that two members can compare them in 8 bytes, as in Scuttlebutt.
 
-    advertised --ADVERTISED_FOR, or MAX_ADVERTISED younger runs--> remembered --as much again--> gone
+    advertised --ADVERTISED_FOR, or MAX_ADVERTISED younger series--> remembered --as much again--> gone
 
-Only advertised runs are in the digest and offered to others. They are remembered for twice as
-long, because a member that forgot a run would fetch it again from one that still advertises it.
+Only advertised series are in the digest and offered to others. They are remembered for twice as
+long, because a member that forgot a series would fetch it again from one that still advertises it.
 """
 
 from __future__ import annotations
@@ -21,20 +20,20 @@ if TYPE_CHECKING:
 __all__ = ["ADVERTISED_FOR", "MAX_ADVERTISED", "Run", "Runs"]
 
 ADVERTISED_FOR = 72 * 3600.0
-"""Seconds after a run's last event for which members are told that they missed it."""
+"""Seconds after a series' last event for which members are told that they missed it."""
 MAX_ADVERTISED = 8192
 LONG_STALL = 6 * 3600.0
-"""Seconds from which a stall counts towards the age of runs."""
+"""Seconds from which a stall counts towards the age of series."""
 KNOWN_DIGESTS = 1024
 """Digests kept that need no pull."""
 
 
 class Run(NamedTuple):
-    """The state of one run. It is a tuple because a flight record can hold only so many objects.
+    """The state of one series. It is a tuple because a flight record can hold only so many objects.
 
     Attributes:
-        expired: the highest number that the log has dropped.
-        last_at: the local time of the run's last event.
+        expired: the highest number that has expired.
+        last_at: the local time of the series' last event.
     """
 
     origin: str
@@ -44,12 +43,12 @@ class Run(NamedTuple):
 
 
 class Runs:
-    """The runs that this member knows, by their IDs.
+    """The series that this member knows, by their IDs.
 
     Attributes:
         advertised: read only.
-        changed: the runs that the log file lacks. It is cleared by whoever writes the file.
-        updates: counts the times that a run became younger.
+        changed: the series that the log file lacks. It is cleared by whoever writes the file.
+        updates: counts the times that a head has moved.
     """
 
     def __init__(self) -> None:
@@ -58,7 +57,8 @@ class Runs:
         self.digest = 0
         self.updates = 0
         self._remembered: dict[bytes, Run] = {}  # oldest first
-        self._by_age: list[tuple[float, bytes]] = []  # a heap; a run may be younger than its entry
+        # A heap. A series may be younger than its item there.
+        self._by_age: list[tuple[float, bytes]] = []
         self._known_digests: dict[int, None] = {}
 
     def __len__(self) -> int:
@@ -69,18 +69,18 @@ class Runs:
         yield from self.advertised.items()
 
     def get(self, ident: bytes) -> Run | None:
-        """Return a run, whether advertised or only remembered."""
+        """Return a series, whether advertised or only remembered."""
         return self.advertised.get(ident) or self._remembered.get(ident)
 
     def head(self, ident: bytes) -> int:
-        """Return a run's head, or 0."""
-        run = self.advertised.get(ident) or self._remembered.get(ident)
-        return run.head if run else 0
+        """Return a series' head, or 0."""
+        series = self.advertised.get(ident) or self._remembered.get(ident)
+        return series.head if series else 0
 
     def may_have_forgotten(self, ident: bytes, last_at: float) -> bool:
-        """Whether an unknown run is older than all remembered ones, and there is no room for more.
+        """Whether an unknown series is older than all remembered ones, and there is no room for more.
 
-        A member that was away while many runs began still advertises such runs.
+        A member that was away while many series began still advertises old ones.
         """
         return (
             len(self._remembered) >= MAX_ADVERTISED
@@ -89,15 +89,15 @@ class Runs:
         )
 
     def advance(self, ident: bytes, origin: str, head: int, last_at: float) -> None:
-        """Move a run's head. Call `trim` afterwards."""
+        """Move a series' head. Call `trim` afterwards."""
         expired = 0
-        if run := self.advertised.get(ident):
-            self.digest ^= _hash(ident, run.head)
+        if series := self.advertised.get(ident):
+            self.digest ^= _hash(ident, series.head)
         else:
-            run = self._remembered.pop(ident, None)
+            series = self._remembered.pop(ident, None)
             heappush(self._by_age, (last_at, ident))
-        if run:
-            origin, expired, last_at = run.origin, run.expired, max(last_at, run.last_at)
+        if series:
+            origin, expired, last_at = series.origin, series.expired, max(last_at, series.last_at)
         self.advertised[ident] = Run(origin, head, expired, last_at)
         self.changed[ident] = None
         self.updates += 1
@@ -105,43 +105,43 @@ class Runs:
         self.note_digest(self.digest)
 
     def expire(self, ident: bytes, seq: int) -> None:
-        """Note that the log has dropped an event."""
-        runs = self.advertised if ident in self.advertised else self._remembered
-        if (run := runs.get(ident)) and seq > run.expired:
-            runs[ident] = Run(run.origin, run.head, seq, run.last_at)
+        """Note that an event has expired."""
+        table = self.advertised if ident in self.advertised else self._remembered
+        if (series := table.get(ident)) and seq > series.expired:
+            table[ident] = Run(series.origin, series.head, seq, series.last_at)
             self.changed[ident] = None
 
     def stalled(self, seconds: float, now: float) -> None:
-        """Age all runs by a long stall, as by a downtime. Local time does not count it.
+        """Age all series by a long stall, as by a downtime. Local time does not count it.
 
-        We would otherwise advertise runs that the others have forgotten meanwhile.
+        We would otherwise advertise series that the others have forgotten meanwhile.
         """
         if seconds < LONG_STALL:
             return
         seconds = min(seconds, ADVERTISED_FOR)
-        for runs in (self.advertised, self._remembered):
-            for ident, run in runs.items():
-                runs[ident] = run._replace(last_at=run.last_at - seconds)
+        for table in (self.advertised, self._remembered):
+            for ident, series in table.items():
+                table[ident] = series._replace(last_at=series.last_at - seconds)
                 self.changed[ident] = None
-        self._by_age = sorted((run.last_at, ident) for ident, run in self.advertised.items())
+        self._by_age = sorted((series.last_at, ident) for ident, series in self.advertised.items())
         self.trim(now)
 
     def trim(self, now: float) -> None:
-        """Stop advertising old runs, and forget very old ones."""
+        """Stop advertising old series, and forget very old ones."""
         heap, oldest = self._by_age, now - ADVERTISED_FOR
         while heap and (heap[0][0] <= oldest or len(heap) > MAX_ADVERTISED):
             at, ident = heap[0]
-            run = self.advertised[ident]
-            if run.last_at > at:
-                heapreplace(heap, (run.last_at, ident))
+            series = self.advertised[ident]
+            if series.last_at > at:
+                heapreplace(heap, (series.last_at, ident))
                 continue
             heappop(heap)
             self._remembered[ident] = self.advertised.pop(ident)
-            self.digest ^= _hash(ident, run.head)
+            self.digest ^= _hash(ident, series.head)
             self.note_digest(self.digest)
         while self._remembered:
-            ident, run = next(iter(self._remembered.items()))
-            if run.last_at > oldest - ADVERTISED_FOR and len(self._remembered) <= MAX_ADVERTISED:
+            ident, series = next(iter(self._remembered.items()))
+            if series.last_at > oldest - ADVERTISED_FOR and len(self._remembered) <= MAX_ADVERTISED:
                 break
             del self._remembered[ident]
             self.changed.pop(ident, None)

@@ -45,8 +45,8 @@ FRAME_ENTRIES = 64
 """Entries per frame of a rewritten file."""
 SLACK = 128 * 1024
 """Bytes by which a file may exceed twice its useful content before it is rewritten."""
-BYTES_PER_RUN = 320
-"""The most that a run takes in the file."""
+BYTES_PER_SERIES = 320
+"""The most that a series takes in the file."""
 _HEADER = Struct(">II")
 
 
@@ -95,7 +95,7 @@ class StoredLog:
     def must_be_rewritten(self, size: int, retention: float, now: float) -> bool:
         """Whether a file of `size` bytes is mostly expired, or has kept expired entries too long."""
         entries = self.log.entries
-        if size > 2 * (entries.size + BYTES_PER_RUN * len(self.log.runs)) + SLACK:
+        if size > 2 * (entries.size + BYTES_PER_SERIES * len(self.log.runs)) + SLACK:
             return True
         if entries.appended - len(entries.retained) == self._expired:
             return False
@@ -106,21 +106,21 @@ class StoredLog:
         """Take the changes since the last call, to append them."""
         entries, runs = self.log.entries, self.log.runs
         new = list(islice(reversed(entries.retained), entries.appended - self._appended))[::-1]
-        changed = [(ident, run) for ident in runs.changed if (run := runs.get(ident))]
-        head, end = self._head(changed, now, wall), entries.end
-        return (_frame(head | {"entries": self._rows(part), "end": end}) for part in [new])
+        changed = [(ident, series) for ident in runs.changed if (series := runs.get(ident))]
+        summary, end = self._summary(changed, now, wall), entries.end
+        return (_frame(summary | {"entries": self._rows(part), "end": end}) for part in [new])
 
     def image(self, now: float, wall: float) -> Iterator[bytes]:
         """Take the whole log, to replace the file."""
         entries = self.log.entries
         retained, total = list(entries.retained), entries.end
-        head = self._head(self.log.runs, now, wall)
-        head |= {"version": VERSION, "starts": list(entries.starts.items()), "total": total}
+        summary = self._summary(self.log.runs, now, wall)
+        summary |= {"version": VERSION, "starts": list(entries.starts.items()), "total": total}
         self._expired, self._rewritten_at = entries.appended - len(retained), now
 
         def encode() -> Iterator[bytes]:
             end = total - sum(entry.cursor is not None for _, entry in retained)
-            yield MAGIC + _frame(head | {"end": end})
+            yield MAGIC + _frame(summary | {"end": end})
             for at in range(0, len(retained), FRAME_ENTRIES):
                 part = retained[at : at + FRAME_ENTRIES]
                 end += sum(entry.cursor is not None for _, entry in part)
@@ -128,12 +128,14 @@ class StoredLog:
 
         return encode()
 
-    def _head(self, runs: Iterable[tuple[bytes, Run]], now: float, wall: float) -> dict[str, Any]:
+    def _summary(
+        self, runs: Iterable[tuple[bytes, Run]], now: float, wall: float
+    ) -> dict[str, Any]:
         """Return the keys other than the entries, and mark everything as saved."""
         log = self.log
         self._state = log.floor, log.settled, log.highest
         self._appended = log.entries.appended
-        rows = [(ident, *run[:3], run.last_at - self._shift) for ident, run in runs]
+        rows = [(ident, s.origin, s.head, s.expired, s.last_at - self._shift) for ident, s in runs]
         log.runs.changed.clear()
         clock = now - self._shift, wall
         return {"start": log.entries.start, "clock": clock, "state": self._state, "runs": rows}
@@ -171,13 +173,13 @@ class StoredLog:
             log.runs.expire(ident, expired)
         starts = [(start, min(end, content.end)) for start, end in content.starts.items()]
         entries.starts = dict(starts[-MAX_STARTS:])
-        visible = sum(shown for _, _, shown in content.entries)
+        visible = sum(is_visible for _, _, is_visible in content.entries)
         entries.first = entries.end = content.end - visible
         issuers, start, end = iter(entries.starts.items()), "", -1
-        for at, entry, shown in content.entries:
-            while shown and end <= entries.end:  # an entry keeps the cursor that it had
+        for at, entry, is_visible in content.entries:
+            while is_visible and end <= entries.end:  # an entry keeps the cursor that it had
                 start, end = next(issuers, (entries.start, content.end))
-            cursor = f"{start}-{entries.end + 1}" if shown else None
+            cursor = f"{start}-{entries.end + 1}" if is_visible else None
             if isinstance(entry, UserEvent):
                 entry.cursor = cursor
                 entries.append(entry, at + shift)
@@ -206,7 +208,7 @@ class _Content:
         if self.clock is None and frame["version"] != VERSION:
             raise NewerFormatError(f"it has format {frame['version']!r:.20}, not {VERSION}")
         entries = [_entry(*row) for row in frame.get("entries", ())]
-        if frame["end"] - sum(shown for _, _, shown in entries) != self.end:
+        if frame["end"] - sum(is_visible for _, _, is_visible in entries) != self.end:
             self.dropped += len(self.entries)
             self.entries.clear()  # later ones expired before they were written
         self.entries += entries
@@ -249,7 +251,7 @@ def _row(entry: Entry, at: float) -> tuple[object, ...]:
 
 
 def _entry(kind: int, at: float, *values: Any) -> tuple[float, Entry, bool]:
-    """Return the time, the entry and whether readers see it."""
+    """Return the time, the entry and whether it is visible."""
     match kind:
         case _Kind.EVENT | _Kind.HIDDEN:
             large = len(values) > 5

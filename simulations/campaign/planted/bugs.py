@@ -101,7 +101,7 @@ from simulations.campaign.planted.mistakes import (
     plain_is_fine,
     replacing,
     same_incarnation,
-    same_runs,
+    same_series,
     same_version,
     second_row,
     sets_back,
@@ -302,7 +302,7 @@ PLANTED: tuple[Planted, ...] = (
     ),
     Planted(
         "a run is used again after a restart", "E1",
-        replacing(EventLog, __init__=same_runs), FORGETFUL,
+        replacing(EventLog, __init__=same_series), FORGETFUL,
     ),
     Planted("events are not held back", "E1", replacing(Ordering, offer=never_holds), LOSSY),
     Planted("digests are not compared", "E2", no_digest, OVERTAKEN),

@@ -245,8 +245,8 @@ def no_digest(stack: ExitStack) -> None:
     replacing(Runs, covers=lambda _self, _digest: True)(stack)
 
 
-def same_runs(self: EventLog, config: Config, nonce: bytes) -> None:
-    _init_log(self, config, b"")
+def same_series(self: EventLog, config: Config, nonce: bytes, **questions: Any) -> None:
+    _init_log(self, config, b"", **questions)
 
 
 def never_holds(
@@ -267,7 +267,7 @@ def from_the_beginning(self: Ordering, run: bytes, seq: int, now: float) -> None
 def gives_up_in_silence(self: Ordering, run: bytes, until: int, now: float) -> None:
     hole = self.holes[run]
     self._runs.advance(run, hole.origin, min([until + 1, *hole.held]) - 1, now)
-    self._release(run, hole, now)
+    self._deliver_held(run, hole, now)
 
 
 def any_cursor(self: Entries, cursor: str) -> int:

@@ -7,6 +7,8 @@ from unittest.mock import Mock
 import pytest
 
 from agent.events.recent import UserEvent
+from agent.events.screening import NEW_LEADER
+from gossip import UserEvent as SerfEvent
 from gossip import consul_events
 from gossip.consul_events import EVENT_PREFIX, encode_event
 from tests.support.agents import HASTY, eventually, running
@@ -51,6 +53,29 @@ async def test_a_listed_id_is_omitted_and_each_event_is_decoded_once(monkeypatch
         await agent.agent.user_events.sender.fire("b")
         await eventually(lambda: agent.agent.events.recent("b"))
         assert (ltimes(agent), decode.call_count) == ([1, 3], 2)
+
+
+@pytest.mark.parametrize("retention", [0.0, 60.0])
+async def test_a_repeat_is_found_within_one_input_and_asking_changes_nothing(retention):
+    async with running(pool={"event_retention": retention}) as agent:
+        cluster, name = agent.agent.cluster, EVENT_PREFIX + "a"
+        ours = encode_event(UserEvent(str(uuid.uuid4()), "a"))
+        foreign = encode_event(UserEvent(str(uuid.uuid4()), "a", node_filter="^other$"))
+        assert [cluster.feed.hides(SerfEvent(1, name, ours, False)) for _ in range(2)] == ["", ""]
+        for body in (ours, foreign, ours):
+            cluster.node.user_event(name, body, cluster.node.local_time)
+            cluster.node.user_event("plain", b"", cluster.node.local_time)
+        await cluster.fire("last")
+
+        assert [event.ltime for event in cluster.feed.read()] == [1, 2, 4, 6, 7]
+        assert cluster.feed.hides(SerfEvent(8, name, foreign, False)) == "repeat"
+
+
+async def test_a_new_leader_starts_a_comparison_with_the_catalog(monkeypatch):
+    async with running() as agent:
+        monkeypatch.setattr(agent.agent.sync, "compare_soon", compare := Mock())
+        await agent.agent.cluster.fire(NEW_LEADER, b"server")
+        await eventually(lambda: compare.called)
 
 
 async def test_events_that_leave_the_log_before_they_are_listed_are_counted():

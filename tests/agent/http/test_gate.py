@@ -339,7 +339,7 @@ async def test_h10_a_freed_place_can_be_taken_again() -> None:
                 client.writer.write(REQUEST)
                 assert b"200 OK" in await client.answer()
             await eventually(lambda: len(agent.http.gate) == 0)
-        assert internals.peers(internals.gate_places(agent.http.gate)) == {}
+        assert internals.peers(internals.gate_slots(agent.http.gate)) == {}
 
 
 async def test_h10_silent_connections_do_not_lock_out_their_own_address() -> None:

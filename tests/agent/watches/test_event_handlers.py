@@ -38,7 +38,8 @@ def _soon(monkeypatch: pytest.MonkeyPatch) -> None:
 @asynccontextmanager
 async def handling(one: TestAgent, *plans: Plan | str) -> AsyncIterator[Watches]:
     """Run an agent's watches with these plans or Serf handler entries."""
-    watches = Watches(one.http.ask, one.agent.user_events, one.agent.config.events_dir)
+    watches = Watches(one.http.ask, one.agent.cluster, one.agent.config.events_dir)
+    one.monitor.watches = watches
     await watches.open()
     watches.follow(
         [

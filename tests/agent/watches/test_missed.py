@@ -183,7 +183,7 @@ async def test_the_list_ends_with_an_event_that_overtook_the_missed_ones(
         return write(file, data)
 
     mended, write = threading.Event(), os.write
-    monkeypatch.setattr(user_events, "HOLD_TIMEOUT", 60)
+    monkeypatch.setattr(user_events, "MAX_DELAY", 60)
     async with running("two") as two:
         await fire(two, *["missed"] * 400)
         await receive_plain(one, await two.agent.cluster.fire("newest", coalesce=False), "newest")

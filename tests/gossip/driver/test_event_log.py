@@ -24,6 +24,7 @@ from gossip import (
     SyncCluster,
     UserEvent,
 )
+from gossip.api.event_feed import EventFeed
 from gossip.driver import event_log_file
 from gossip.serf.event_log import stored
 from gossip.system import locked_file
@@ -142,6 +143,20 @@ async def test_hidden_events_reach_other_members_but_no_reader():
         await until(lambda: len(other.feed.read()) == 3)
 
         assert shown(member.feed.read()) == [0, 2]
+
+
+async def test_a_hidden_event_is_reported_with_its_reason_after_the_input_of_the_node():
+    reported = []
+    feed = EventFeed(
+        hides=lambda event: "odd" * (int(event.name) % 2),
+        on_hidden=lambda event, reason: reported.append((event.name, reason)),
+    )
+    async with Cluster(config("member"), feed=feed) as member:
+        member.node.user_event("1", b"", member.node.local_time)
+        assert reported == []
+        await fire(member, [2, 3])
+
+        assert (shown(feed.read()), reported) == ([2], [("1", "odd"), ("3", "odd")])
 
 
 @pytest.mark.parametrize("cursor", ["7", "0123456789abcdef-", "0123456789abcdef-1\n", "é-1"])

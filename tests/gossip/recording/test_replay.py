@@ -83,7 +83,7 @@ async def turmoil(pool, own):
         cluster.node.event_log.judges = lambda *_: Receipt(ReceiptState.FAILED, 3, "é confidential")
     for cluster in (own, pool["node1"]):
         sent = await cluster.firing.send("hidden-event", b"", coalesce=False, large=False)
-        with cluster.firing.collect((sent.run, sent.seq, True), 10, ["node2"]) as collection:
+        with cluster.firing.collect((sent.series, sent.seq, True), 10, ["node2"]) as collection:
             await collection.wait()
         members = collection.receipts().members
         assert members["node1"].stderr == members["hidden-self"].stderr == "é confidential"

@@ -92,7 +92,7 @@ async def test_a_ping_waits_for_members_that_are_not_known(one: TestAgent) -> No
 
 
 async def test_the_handlers_of_this_node_are_waited_for(one: TestAgent) -> None:
-    watches = Watches(one.http.ask, one.agent.user_events)
+    watches = Watches(one.http.ask, one.agent.cluster)
     try:
         watches.follow(event_handler_plans("query:load=echo 1"))
         async with asyncio.timeout(20):
@@ -193,7 +193,7 @@ async def test_a_sender_that_does_not_ask_for_outcomes_gets_none(pool):
 
 @pytest.mark.parametrize("failing", ["exit 3", "sleep 0.2; exit 3"])
 async def test_of_two_handlers_one_may_answer_and_the_other_fail(one, failing):
-    watches = Watches(one.http.ask, one.agent.user_events)
+    watches = Watches(one.http.ask, one.agent.cluster)
     try:
         entries = (f"query={failing}", "query=sleep 0.1; echo 1")
         watches.follow([plan for entry in entries for plan in event_handler_plans(entry)])

@@ -1,0 +1,109 @@
+"""Decides which user events this agent hides, and what its receipts say.
+
+The core asks both questions in the middle of an input, so they only compute an answer. The agent
+acts on a hidden event afterwards, in `Screening._read_hidden`.
+"""
+
+from __future__ import annotations
+
+import logging
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from agent.events.ids import KnownIds
+from agent.logs.lines import Value
+from gossip.api.event_feed import EventFeed
+from gossip.consul_events import EVENT_PREFIX, INTERNAL_PREFIX, EventError, select_event
+from gossip.errors import WireError
+from gossip.wire.receipt import Receipt, ReceiptState
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from agent.model.entries import ServiceEntry
+    from gossip.events import UserEvent
+
+__all__ = ["NEW_LEADER", "Screening"]
+
+log = logging.getLogger(__name__)
+
+NEW_LEADER = "consul:new-leader"
+"""The event that a server fires when it becomes leader. The payload is its name."""
+_INTERNAL, _REPEAT, _FILTERED = "internal", "repeat", "filtered"
+
+
+class Screening:
+    """The agent's rules for user events.
+
+    Args:
+        node_name: matched against node filters.
+        services: returns the services that are matched against the other filters.
+        outcome_of: returns the outcome of the handlers for a logged event.
+        sends_stderr: whether receipts may include a failed handler's standard error.
+        on_new_leader: called when a server announces that it leads.
+
+    Attributes:
+        feed: applies these rules. Pass it to the cluster of the LAN pool.
+        ids: finds the events of that feed by ID.
+    """
+
+    def __init__(
+        self,
+        node_name: str,
+        services: Callable[[], Iterable[ServiceEntry]],
+        *,
+        outcome_of: Callable[[UserEvent], Receipt],
+        sends_stderr: Callable[[], bool],
+        on_new_leader: Callable[[], None],
+    ) -> None:
+        self._node_name = node_name
+        self._services = services
+        self._outcome_of = outcome_of
+        self._sends_stderr = sends_stderr
+        self._on_new_leader = on_new_leader
+        self.feed = EventFeed(
+            hides=self._reason_to_hide, judges=self._receipt, on_hidden=self._read_hidden
+        )
+        self.ids = KnownIds(self.feed)
+
+    def _reason_to_hide(self, event: UserEvent) -> str:
+        """Return one of the three reasons above, or the error of a damaged event, or nothing."""
+        if not event.name.startswith(INTERNAL_PREFIX):
+            return ""
+        if not event.name.startswith(EVENT_PREFIX):
+            return _INTERNAL
+        if self.ids.is_repeat(event):
+            return _REPEAT
+        try:
+            return "" if self._is_for_us(event) else _FILTERED
+        except (WireError, EventError) as error:
+            return str(error)
+
+    def _read_hidden(self, event: UserEvent, reason: str) -> None:
+        if event.name == NEW_LEADER:
+            self._on_new_leader()
+        elif reason == _INTERNAL:
+            log.warning("unknown internal event name=%s", Value(event.name))
+        elif reason not in {_REPEAT, _FILTERED}:
+            log.warning("event dropped name=%s error=%s", Value(event.name), Value(reason))
+
+    def _receipt(self, logged: UserEvent, handled: bool) -> Receipt:  # noqa: FBT001 - as `judges`
+        """Return this agent's receipt for an event. A repeat has the receipt of the first copy."""
+        visible: UserEvent | None = logged
+        if logged.cursor is None:
+            is_for_us = False
+            with suppress(WireError, EventError):
+                is_for_us = self._is_for_us(logged)
+            if not is_for_us:
+                return Receipt(ReceiptState.FILTERED)
+            visible = self.ids.visible_copy(logged)
+            if visible and self.feed.withholds(visible):
+                return Receipt(ReceiptState.PENDING)
+        if not handled:
+            return Receipt(ReceiptState.RECEIVED)
+        outcome = self._outcome_of(visible) if visible else Receipt(ReceiptState.FAILED)
+        # Our own clients get no standard error either, since they may be on another machine.
+        return outcome if self._sends_stderr() else Receipt(outcome.state, outcome.exit)
+
+    def _is_for_us(self, event: UserEvent) -> bool:
+        return select_event(event, self._node_name, self._services()) is not None

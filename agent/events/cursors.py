@@ -2,9 +2,9 @@
 
 Each has a file ``cursors/IDENTITY-NUMBER``. Its first line is a CRC-32 in eight hex digits, a space,
 and the JSON object that the checksum covers: ``version`` and the first fields of `Place`. A second
-line of the same form has the others. Release 0.3.0 neither writes nor reads that one. The file is
-overwritten without a sync, and whatever a kill leaves behind it is ignored. No older place
-is kept, because going back to one would repeat events.
+line of the same form has the others. Release 0.3.0 neither writes nor reads that one. The file itself is
+overwritten, without a sync, and whatever a kill leaves behind it is ignored. No older place is kept,
+because going back to one would repeat events.
 """
 
 from __future__ import annotations

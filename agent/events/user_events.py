@@ -66,7 +66,7 @@ class UserEvents:
     def _delays(self, event: UserEvent, received: SerfEvent) -> bool:
         """Delay an unstamped event whose Lamport time is over 256 ahead of the newest listed one.
 
-        Return whether it was delayed. Later unstamped events queue behind it.
+        Later unstamped events wait behind it. Return whether this event was delayed.
 
         After a partition, gossip may bring a new event before a push/pull brings the missed ones,
         which would push it out of the list. The log puts only stamped events in order.

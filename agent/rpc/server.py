@@ -166,7 +166,7 @@ class RpcServer:
         self.stats["rpc_events_missed"] += 1
 
     def _displace(self, connection: _Connection) -> None:
-        self.stats["rpc_connections_dishas_slot"] += 1
+        self.stats["rpc_connections_displaced"] += 1
         del self._connections[connection]
         connection.abort()
 

@@ -13,6 +13,7 @@ SERIES = b"a series"
 @pytest.mark.parametrize("form", [tuple, lambda named: named], ids=["0.3.0", "named"])
 def test_held_events_and_stamps_are_restored_from_plain_tuples_too(form):
     rig = NodeRig()
+    rig.quiet()
     rig.hear_serf(stamped(2, "second", b"", False, Stamp(SERIES, 2, 0.0, "ann")))
     held = rig.node.user_events.ordering.holes[SERIES].held
     held[2] = form(held[2])

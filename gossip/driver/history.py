@@ -31,11 +31,11 @@ _OUR_END = re.compile(rb"\n#crc32: [0-9a-f]{8}\n(#opened\n)?\Z")
 
 
 class JoinHistory:
-    """Whether a node has been in a pool. Call `resume` once, then `look` after its inputs.
+    """Whether a node has been in a pool. Call `resume` once, then `note_contact` after its inputs.
 
     Attributes:
         known: the node has history, so its joins deliver the events that it missed.
-        returned: it had history at the start of this run.
+        returned: it had history when this process started.
         damaged: the snapshot file was damaged. Its history is not trusted.
         unsaved: the header has changed, so the file must be rewritten with `image`.
     """
@@ -48,7 +48,7 @@ class JoinHistory:
         self._alone_since: int | None = None  # the event time at the last contact with the pool
 
     def read(self, data: bytes, snapshot: Snapshot) -> None:
-        """Load the previous run's history from a file and the snapshot replayed from it."""
+        """Load the previous start's history from a file and the snapshot replayed from it."""
         self._snapshot = snapshot
         header = _HEADER.match(data)
         lines, tail = data.count(b"\n"), data.rpartition(b"\n")[2]
@@ -79,7 +79,7 @@ class JoinHistory:
             if self._alone_since < self._snapshot.event_clock:
                 node.ring.min_time = min(node.ring.min_time, self._alone_since + 1)
 
-    def look(self, node: Node) -> None:
+    def note_contact(self, node: Node) -> None:
         """Note the node's contact with other members, and the events that it skipped."""
         stats = node.stats
         if not self.known and stats["states_merged"]:

@@ -1,4 +1,4 @@
-"""The user events of an agent: firing and screening them, keeping recent ones and cursors, and merging bursts.
+"""An agent's user events: firing, screening, the recent ones, cursors, and merged bursts.
 
 It does not know who reads them. `gossip.serf.event_log` defines the words.
 """

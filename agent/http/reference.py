@@ -100,7 +100,7 @@ def _row(route: Route) -> tuple[str, ...]:
         route.access.text,
         ", ".join(name for name, taken in takes.items() if taken),
         _FORWARDED[route.forwards],
-        "ours" if route.path in OURS else "Consul",
+        "gossip-agent" if route.path in OURS else "Consul",
     )
 
 

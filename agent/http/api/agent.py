@@ -62,7 +62,7 @@ def routes() -> tuple[Route, ...]:
 
 
 async def members(call: Call) -> Reply:
-    """List the members, or with ``?wan=1`` those of the WAN pool (none if we are outside it).
+    """List the members, or with ``?wan=1`` those of the WAN pool (none if this agent is outside it).
 
     ``Status`` is 1 alive, 2 leaving, 3 left or 4 failed. Unlike in Consul, the answer has an index
     and supports blocking queries.

@@ -200,7 +200,7 @@ def _check_mode(call: Call) -> None:
 
 
 async def datacenters(call: Call) -> Reply:
-    """List the datacenters that the servers know, ours first. No leader is needed."""
+    """List the datacenters that the servers know, this one first. No leader is needed."""
     return Reply(call.agent.datacenters())
 
 

@@ -67,7 +67,7 @@ async def _to_update(call: Call, _rights: Rights) -> list[Need]:
 
 
 async def datacenters(call: Call) -> Reply:
-    """List the servers of each datacenter, ours first."""
+    """List the servers of each datacenter, this one first."""
     return Reply(
         [
             {
@@ -81,7 +81,7 @@ async def datacenters(call: Call) -> Reply:
 
 
 async def nodes(call: Call) -> Reply:
-    """List the nodes of our datacenter, or of one segment with ``?segment=``."""
+    """List the nodes of this datacenter, or of one segment with ``?segment=``."""
     found, headers = await _query(call)
     segment = call.parameters.get("segment")
     return Reply(

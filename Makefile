@@ -14,7 +14,7 @@ RUNS    = $(VENV)/.runs
 READY   = $(VENV)/.ready
 BROWSER = $(VENV)/.browser
 CACHED  = $(VENV)/.cached
-TESTS   = $(VENV)/bin/pytest -n 4 --dist worksteal
+TESTS   = $(VENV)/bin/pytest --dist worksteal
 DATACENTERS ?= 1
 SERVERS ?= 1
 KEEP   ?= .run
@@ -56,10 +56,11 @@ check: lint  ## Lint, types and the core's tests, in half a minute
 
 test: $(READY)  ## Lint, types and the tests that are quick and need nothing special
 	@$(MAKE) --no-print-directory -j 2 lint $(CACHED)
-	$(TESTS) --tier=quick $(PYTEST)
+	$(TESTS) -n 4 --tier=quick $(PYTEST)
 
+# Many of these tests wait for a peer or a timeout, so more workers keep two cores busy.
 test-system: $(BROWSER) $(CACHED)  ## All other tests: the slow ones, and those with peers, a browser or namespaces
-	$(TESTS) --tier=system $(PYTEST)
+	$(TESTS) -n 6 --tier=system $(PYTEST)
 
 lowest: $(READY)  ## Test with the lowest allowed versions of the dependencies
 	@$(PY) .ci/lowest.py

@@ -69,9 +69,16 @@ def _is_long(item):
     return bool(timeout and timeout.args and timeout.args[0] >= 900)
 
 
+def _spread_long_tests(items, workers):
+    """Let each worker begin with a long test. xdist gives them equal, consecutive shares."""
+    total, long = len(items), [item for item in items if _is_long(item)]
+    items[:] = [item for item in items if not _is_long(item)]
+    for number, item in enumerate(long):
+        items.insert(number % workers * total // workers, item)
+
+
 @pytest.hookimpl(trylast=True)  # after -k, so that the count is of the tests that were asked for
 def pytest_collection_modifyitems(config, items):
-    items.sort(key=_is_long, reverse=True)  # long tests first, so that all workers end together
     if tier := config.getoption("tier"):
         left = [item for item in items if _tier(item) != tier]
         items[:] = [item for item in items if _tier(item) == tier]
@@ -79,6 +86,7 @@ def pytest_collection_modifyitems(config, items):
         config.stash[_LEFT] = len(left)
         if hasattr(config, "workeroutput"):  # with xdist, only the workers collect
             config.workeroutput["left"] = len(left)
+    _spread_long_tests(items, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")))
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -15,7 +15,7 @@ class PeerMissingError(FileNotFoundError):
 
 
 def find_peer(name: str) -> str:
-    """The executable of ``serf``, ``consul`` or ``etcd``.
+    """The executable of ``serf``, ``consul``, ``etcd`` or ``alertmanager``.
 
     Raises:
         PeerMissingError: no executable was found.

@@ -19,7 +19,7 @@ from tests.support.loopback_only import OWN_NETWORK
 
 SPECIAL_PROGRAMS = {
     *("chromium", "chromium-headless-shell", "consul", "dig", "dnsmasq", "etcd", "node"),
-    *("prometheus", "promtool", "serf"),
+    *("prometheus", "prometheus-alertmanager", "promtool", "serf"),
     *("ip", "mount", "nft", "nsenter", "sudo", "unshare"),
 }
 _SYSTEM = {"system", "interop", "as_root"}

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = ["fire_with_progress", "judge", "repeat_notes"]
 
-_GOOD = ("handled", "received", "filtered", "unsupported")
+_GOOD = ("handled", "superseded", "received", "filtered", "unsupported")
 _BAD = ("failed", "missed", "down", "running", "pending", "silent")
 _PARTS = {
     "Payload": "payload",

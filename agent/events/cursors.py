@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection
     from pathlib import Path
 
+    from gossip.serf.event_log.latest import StoredLatest
     from gossip.system.worker import Worker
 
 __all__ = ["Cursor", "Cursors", "Place"]
@@ -40,6 +41,8 @@ VERSION = 1
 MAX_LINE = 512
 """Bytes. The first line fits one disk sector, so a kill cannot tear it."""
 MAX_FILE = 8192
+BLOCK = 4096
+"""Bytes. A file that would be longer loses its oldest marks."""
 MAX_NAMES = 640
 """Bytes of stored names. With more, none is stored, so that a file never needs a second block."""
 MAX_WAIT = 0.25
@@ -67,6 +70,7 @@ class Place(NamedTuple):
         marks: identify the events that the handler has had; see `agent.watches.marks`.
         is_ahead: nothing was waiting when the reader ended, but writes of the log had failed. If
             the log now ends too early, the handler has lost nothing by that.
+        latest: the latest events of the names for which the handler wants no older one.
     """
 
     after: str
@@ -80,6 +84,7 @@ class Place(NamedTuple):
     names: tuple[str, ...] = ()
     marks: tuple[tuple[str, int], ...] = ()
     is_ahead: bool = False
+    latest: StoredLatest = ()
 
 
 _FIRST_LINE = Place._fields[: Place._fields.index("traits")]
@@ -264,7 +269,10 @@ def _encode(place: Place) -> bytes:
     fields = place._asdict()
     first = {"version": VERSION} | {name: fields.pop(name) for name in _FIRST_LINE}
     lines = (json.dumps(one).encode() for one in (first, fields))
-    return b"".join(b"%08x %b\n" % (zlib.crc32(data), data) for data in lines)
+    content = b"".join(b"%08x %b\n" % (zlib.crc32(data), data) for data in lines)
+    if len(content) > BLOCK and place.marks:
+        return _encode(place._replace(marks=place.marks[8:]))
+    return content
 
 
 def _fields(line: bytes) -> dict[str, Any]:
@@ -293,6 +301,7 @@ def _decode(content: bytes) -> Place:
             names=tuple(map(str, more["names"])),
             marks=tuple((str(key), int(number)) for key, number in more["marks"]),
             is_ahead=more["is_ahead"] is True,
+            latest=tuple((str(key), int(at), str(one)) for key, at, one in more.get("latest", ())),
         )
     except (ValueError, TypeError, KeyError):
         return Place(*values)

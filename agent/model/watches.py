@@ -1,8 +1,8 @@
 """Watch definitions: what to query, and which handler receives the results.
 
 Keys and error messages match Consul's. The types ``members`` (with its key ``wan``) and ``query``
-are extensions, as are the keys ``idempotent`` and ``timeout``. A plan with filters subscribes to pool
-events instead of querying an endpoint.
+are extensions, as are the keys ``idempotent``, ``latest`` and ``timeout``. A plan with filters
+subscribes to pool events instead of querying an endpoint.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from urllib.parse import quote, urlsplit
 
 from agent.decode import DecodeError
-from agent.model.event_filters import QUERY, Filter, FilterError, parse_filters
+from agent.model.event_filters import QUERY, Filter, FilterError, parse_handler_filters
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
@@ -93,6 +93,7 @@ class Plan:
         filters: the events or queries that a `POOL` or `QUERY` plan selects.
         handler: None if the caller handles the results itself.
         idempotent: the handler of an event watch may get an event again.
+        latest: the names of the user events of which the handler gets only the latest.
     """
 
     kind: str
@@ -102,6 +103,7 @@ class Plan:
     filters: tuple[Filter, ...] = ()
     handler: Handler | None = None
     idempotent: bool = False
+    latest: tuple[str, ...] = ()
 
 
 def watch_definition(body: Body) -> Plan:
@@ -146,6 +148,9 @@ def watch_plan(body: Body, handler: Handler | None = None) -> Plan:
     if kind in _STALE and body.truth("Stale"):
         query.append(("stale", ""))
     idempotent = kind == EVENT and body.truth("Idempotent")
+    latest = (dict(query).get("name", ""),) if body.truth("Latest") else ()
+    if "" in latest:
+        raise PlanError("'latest' needs a watch of the type 'event' with a 'name'")
     if unknown := body.unknown():
         raise PlanError(f"Invalid parameters: [{' '.join(unknown)}]")
     if not (token.isascii() and token.isprintable()):
@@ -157,6 +162,7 @@ def watch_plan(body: Body, handler: Handler | None = None) -> Plan:
         token=token,
         handler=handler,
         idempotent=idempotent,
+        latest=latest,
     )
 
 
@@ -287,15 +293,15 @@ def event_handler_plans(entry: str, timeout: float = 0.0) -> tuple[Plan, ...]:
     if "\0" in command:
         raise PlanError("a command cannot have a NUL character")
     try:
-        filters = parse_filters(expression)
+        filters, latest = parse_handler_filters(expression)
     except FilterError as error:
         raise PlanError(str(error)) from None
     handler = ScriptHandler(("/bin/sh", "-c", command), timeout or None)
     queries = tuple(Filter(QUERY, one.name) for one in filters if one.kind in {QUERY, "*"})
     others = tuple(one for one in filters if one.kind != QUERY)
-    plans = ((POOL, others), (QUERY, queries))
+    plans = ((POOL, others, latest), (QUERY, queries, ()))
     return tuple(
-        Plan(kind=kind, path="", filters=wanted, handler=handler)
-        for kind, wanted in plans
+        Plan(kind=kind, path="", filters=wanted, handler=handler, latest=names)
+        for kind, wanted, names in plans
         if wanted
     )

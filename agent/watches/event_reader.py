@@ -20,8 +20,9 @@ from agent.logs.lines import Value
 from agent.model.watches import POOL
 from agent.watches.arrivals import Arrivals
 from agent.watches.identity import describe, names_of, traits_of
+from agent.watches.lookahead import Lookahead
 from agent.watches.marks import is_marked, marked, unmarked_count
-from agent.watches.outcomes import FAILED, RECEIVED, RUNNING, Outcomes, failure
+from agent.watches.outcomes import FAILED, RECEIVED, RUNNING, SUPERSEDED, Outcomes, failure
 from agent.watches.script import NotStartedError
 from agent.watches.selection import Selection
 from gossip.consul_events import fired_event
@@ -88,8 +89,11 @@ class EventReader:
         self._outcomes = Outcomes(first)
         self._last: int | None = None  # see `stop_at_end`
         self._is_closed = False
+        self._ahead = Lookahead(cluster, runner, cursor.place, first)
         if cursor.place is not None:
             self._resume(cursor.place)
+            if self.again and runner.plan.latest:  # a newer event may overtake it
+                self._put_back(self.again)
             self._resume_outcomes()
         if self.again is None:
             cursor.save(self._place(), 0.0)
@@ -125,10 +129,13 @@ class EventReader:
         waiting = self.again or self._waiting()
         return self.wake.time_of(waiting[0].position) if waiting else None
 
-    async def take(self, until: int, *, past_losses: bool = True) -> Taken | None:
+    async def take(
+        self, until: int, *, past_losses: bool = True, may_skip: bool = True
+    ) -> Taken | None:
         """Return the plan's next event up to a position, and count the losses on the way.
 
         The events of one run must have no loss between them, because they may be put back.
+        With `may_skip`, superseded events are passed over.
         """
         feed = self._feed
         while self._position < until:
@@ -136,11 +143,17 @@ class EventReader:
                 await asyncio.sleep(0)
             (entry,) = feed.read(feed.cursor(self._position), 1)
             if isinstance(entry, UserEvent):
+                taken = self._selection.wanted(self._position + 1, entry)
+                if taken and may_skip and not await self._prepare(taken):
+                    continue
                 self._position += 1
-                if not (taken := self._selection.wanted(self._position, entry)):
+                if not taken:
                     continue
                 if self._old_marks and is_marked(self._old_marks, entry):
                     self._outcomes.forget(self._position)
+                    continue
+                if may_skip and self._ahead.skips(taken):
+                    self._repeats = 0 if past_losses else self._repeats  # they were this event's
                     continue
                 if self._coalesces(entry):
                     self._outcomes.delay(taken.event.name, taken.position)
@@ -151,6 +164,21 @@ class EventReader:
             self._position = feed.position(entry.cursor or "") or 0
             self._count_loss(entry)
         return None
+
+    async def take_delayed(self) -> Taken | None:
+        """Remove and return the oldest delayed event that is not superseded."""
+        while self.delayed:
+            if await self._prepare(self.delayed[0]):
+                if not self._ahead.skips(taken := self.delayed.pop(0)):
+                    return taken
+                self._note_outcome([taken], SUPERSEDED)
+        return None
+
+    async def _prepare(self, taken: Taken) -> bool:
+        """Return whether an event can be judged. If not, look again: an edit may have come."""
+        if taken.event.name not in self._runner.plan.latest:
+            return True
+        return await self._ahead.prepare(taken, self._selection, self.wake.time_of(taken.position))
 
     def put_back(self) -> None:
         """Undo the last `take`, which must have returned an event."""
@@ -171,6 +199,8 @@ class EventReader:
         if is_late or not self._selection.was_wanted(position, name):
             return RECEIVED
         found = self._outcomes.of(position, name, is_coalescable=self._coalesces(logged))
+        if found == RECEIVED and self._ahead.latest.supersedes(fired_event(logged)):
+            return SUPERSEDED
         return FAILED if found == RUNNING and self._is_closed else found
 
     # Runs
@@ -278,6 +308,7 @@ class EventReader:
             self._put_back(self.again)
         self._traits = traits_of(self._runner.plan)
         self._select(names_of(self._runner.plan), self.end)
+        self._ahead.rewind()
         if not self._is_attempting:  # else the place has passed events that may be put back
             self._cursor.save(self._place(), 0.0)
         self.wake.set()
@@ -311,6 +342,7 @@ class EventReader:
             traits=self._traits,
             names=self._selection.names,
             marks=self._marks,
+            latest=self._ahead.latest.stored(self._runner.plan.latest),
         )
 
     def _resume(self, place: Place) -> None:

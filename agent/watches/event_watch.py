@@ -63,7 +63,7 @@ async def watch_events(
             continue
         reader.wake.clear()
         if reader.again is None:
-            events, parts = await _next_run(reader, shows)
+            events, parts = await _next_run(reader, shows, may_skip=all(map(shows, plan.latest)))
         else:
             events = [taken for taken in reader.again if shows(taken.event.name)]
             parts = [_json(taken.event) for taken in events]
@@ -82,12 +82,19 @@ async def watch_events(
             await reader.wake.wait()
 
 
-async def _next_run(reader: EventReader, shows: Shows) -> tuple[list[Taken], list[bytes]]:
-    """Take the events of one run. Return them, and the JSON of each."""
+async def _next_run(
+    reader: EventReader, shows: Shows, *, may_skip: bool
+) -> tuple[list[Taken], list[bytes]]:
+    """Take the events of one run. Return them, and the JSON of each.
+
+    Events that the token may not read get no run, so they must not count as superseded.
+    """
     events: list[Taken] = []
     parts: list[bytes] = []
     size, end = len(b"[\n"), reader.end
-    while len(events) < MAX_EVENTS and (taken := await reader.take(end, past_losses=not events)):
+    while len(events) < MAX_EVENTS and (
+        taken := await reader.take(end, past_losses=not events, may_skip=may_skip)
+    ):
         if shows(taken.event.name):
             part = _json(taken.event)
             size += len(part) + 1

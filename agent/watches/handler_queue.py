@@ -141,8 +141,7 @@ class HandlerQueue:
         reader.rest()
 
     async def _flush(self, reader: EventReader) -> None:
-        while reader.delayed:
-            taken = reader.delayed.pop(0)
+        while taken := await reader.take_delayed():
             await reader.run([taken], partial(self._handle_event, taken))
 
     async def _handle_event(self, taken: Taken, missed: int, begin: Begin) -> Receipt:

@@ -35,7 +35,7 @@ def names_of(plan: Plan) -> tuple[str, ...]:
 def identity_of(plan: Plan) -> str | None:
     """Return the hash that names a plan's cursor, or None if the plan takes no user events.
 
-    It is part of the stored format. It leaves out token, timeout and ``idempotent``.
+    It is part of the stored format. It leaves out token, timeout, ``idempotent`` and ``latest``.
     """
     return _hash([*_selection(plan), *_handler(plan)]) if names_of(plan) else None
 

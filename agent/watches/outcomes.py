@@ -11,15 +11,16 @@ from gossip.wire.receipt import Receipt, ReceiptState
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-__all__ = ["FAILED", "HANDLED", "RECEIVED", "RUNNING", "Outcomes", "failure", "worst"]
+__all__ = ["FAILED", "HANDLED", "RECEIVED", "RUNNING", "SUPERSEDED", "Outcomes", "failure", "worst"]
 
 MAX_RUNS = 4096
 """Runs whose outcomes are kept. A failed one has up to 512 bytes of standard error."""
 
 RECEIVED, HANDLED = Receipt(ReceiptState.RECEIVED), Receipt(ReceiptState.HANDLED)
 RUNNING, FAILED = Receipt(ReceiptState.RUNNING), Receipt(ReceiptState.FAILED)
+SUPERSEDED = Receipt(ReceiptState.SUPERSEDED)
 _FORGOTTEN = Receipt(ReceiptState.FAILED, stderr="the outcome is unknown, as after a restart")
-_WORSE = [one.state for one in (RECEIVED, HANDLED, RUNNING, FAILED)]
+_WORSE = [one.state for one in (RECEIVED, HANDLED, SUPERSEDED, RUNNING, FAILED)]
 
 
 def failure(reason: str) -> Receipt:

@@ -27,12 +27,14 @@ _COLOR = re.compile(r"\x1b\[[0-9;]*[mK]")
 
 
 class ReceiptState(StrEnum):
-    """What became of an event at one member. The first four are good."""
+    """What became of an event at one member. The first five are good."""
 
     RECEIVED = "received"
     """It has the event. If handlers were asked for, none applies."""
     HANDLED = "handled"
     """All of its handlers for the event succeeded."""
+    SUPERSEDED = "superseded"
+    """A handler skipped it for a newer event of its name. Any other handlers succeeded."""
     FILTERED = "filtered"
     """The event's filters exclude it."""
     UNSUPPORTED = "unsupported"
@@ -61,7 +63,7 @@ class ReceiptState(StrEnum):
         return self not in _OPEN
 
 
-_GOOD = frozenset({"received", "handled", "filtered", "unsupported"})
+_GOOD = frozenset({"received", "handled", "superseded", "filtered", "unsupported"})
 _OPEN = frozenset({"running", "pending", "silent"})
 _CONCLUDED = frozenset({"unsupported", "down", "silent"})
 _ANSWERED = {state.value: state for state in ReceiptState if state not in _CONCLUDED}
@@ -135,6 +137,8 @@ class ReceiptAnswer:
     def encode(self) -> bytes:
         """Write the message with its Serf type byte."""
         receipt = {"State": self.receipt.state.value, "Exit": self.receipt.exit}
+        if self.receipt.state is ReceiptState.SUPERSEDED:  # release 0.3.0 refuses an unknown state
+            receipt |= {"State": ReceiptState.HANDLED.value, "Superseded": True}
         if self.receipt.stderr:
             receipt["Stderr"] = self.receipt.stderr
         return b"\x40\x04" + pack(_fields(self.sender, self.subject) | receipt)
@@ -154,6 +158,8 @@ def answer_from(f: Fields) -> ReceiptAnswer:
     """Read the map of an answer."""
     if (state := _ANSWERED.get(text(f, b"State"))) is None:
         raise FieldError(b"State", "it is no state that a member reports")
+    if state is ReceiptState.HANDLED and boolean(f, b"Superseded"):
+        state = ReceiptState.SUPERSEDED
     status = None if f.get(b"Exit") is None else int64(f, b"Exit")
     receipt = Receipt(state, status, text(f, b"Stderr"))
     return ReceiptAnswer(name(f, b"From"), _subject(f), receipt)

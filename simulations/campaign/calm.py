@@ -134,8 +134,8 @@ class Calm:
         left = max(healed_at + CATCH_UP + NO_PULLS - world.now, 0)
         if self._reach("E2", left, caught_up, "members differ in their events, or still pull"):
             self.times["E2"] = max([healed_at, *(host.pulled_at for host in hosts)]) - healed_at
-        if self._watch.deliveries is not None:
-            self._watch.deliveries.close(hosts)
+        for checker in filter(None, (self._watch.deliveries, self._watch.latest)):
+            checker.close(hosts)
 
     def _event(self) -> None:
         hosts = self._hosts()

@@ -151,6 +151,8 @@ class Watch:
         """The checker that begins with the calm phase, if there is one."""
         self.deliveries: Any = None
         """The checker that counts deliveries at the end, if there is one."""
+        self.latest: Any = None
+        """The checker that compares the handlers' last runs at the end, if there is one."""
         self._classes = [c for c in checkers if honest or not c.honest]
         self._audit_every = audit_every
         self._by_hook: dict[str, list[Any]] = {}

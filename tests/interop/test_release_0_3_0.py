@@ -21,10 +21,13 @@ async def test_events_receipts_and_queries_go_both_ways(release_0_3_0, ports, tm
         "-event-handler=user:bad=echo no disk >&2; exit 3",
         "-event-handler=query:who=printf $SERF_SELF_NAME",
     ]
+    # Its first run waits for the gate, so that the third event overtakes the second.
+    gate, latest = tmp_path / "gate", tmp_path / "latest"
+    only_new = f"-event-handler=latest:v=cat >>{latest}; until [ -e {gate} ]; do sleep 0.05; done"
     agents = old, new = [
         LocalAgent(
             name, command, http_port=ports.take(), gossip_port=ports.take(), folder=tmp_path / name,
-            arguments=handlers,
+            arguments=[*handlers, only_new] if name == "new" else handlers,
         )
         for name, command in (("old", release_0_3_0), ("new", DEFAULT_COMMAND))
     ]  # fmt: skip
@@ -54,6 +57,17 @@ async def test_events_receipts_and_queries_go_both_ways(release_0_3_0, ports, tm
             replies = (await put(agent, "/v1/agent/query/who?timeout=30s"))["Replies"]
             answers = {one["From"]: base64.b64decode(one["Payload"]) for one in replies}
             assert answers == {"old": b"old", "new": b"new"}
+
+        await old.fire("v", b"1")
+        await eventually(latest.exists, within=30)
+        skipped = "/v1/event/fire/v?id=00000000-0000-4000-8000-000000000002&wait=30s&receipts"
+        await put(old, skipped)
+        await put(new, "/v1/event/fire/v?wait=30s&receipts")
+        gate.touch()
+        for agent, state in ((old, "handled"), (new, "superseded")):
+            receipts = (await put(agent, f"{skipped}=handled"))["Receipts"]
+            assert (receipts["Members"]["new"]["State"], receipts["Complete"]) == (state, True)
+        assert latest.read_text() == "1\nnew\n"
 
     for agent in agents:
         assert (tmp_path / f"{agent.name}.ran").read_text() == "old\nnew\n"

@@ -18,6 +18,7 @@ const STATES = { // the worst first: [tone, explanation]
   unsupported: ["left", "Cannot confirm events, like Serf, Consul and older agents."],
   filtered: ["left", "The event's filters exclude it."],
   received: ["alive", "Got the event, and has no handler for it."],
+  superseded: ["alive", "Skipped the event for a newer one of its name."],
   handled: ["alive", "Got the event, and all its handlers succeeded."],
 };
 const isBad = (name) => ["failed", "suspect"].includes(STATES[name][0]);

@@ -28,6 +28,7 @@ The states of an event at one member, in order:
       visible    it has a position. It is *withheld* from readers while it is being written to
                  disk, and *released* to them afterwards
     delayed    a reader has it and passes it on later, to coalesce or to sort it
+    superseded a handler that wants only the latest event of a name skips it for a newer one
     retained   it is within the log's limits of age and size, so it is on disk and can be pulled
     expired    it is no longer retained. The newest expired entries are *lingering*: they stay in
                memory for local readers and receipts

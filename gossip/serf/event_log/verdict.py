@@ -33,7 +33,7 @@ def reason_for(states: Iterable[str], *, handled: bool) -> str:
     seen = set(states)
     if not seen <= _GOOD:
         return BAD_STATE
-    if ReceiptState.HANDLED in seen:
+    if ReceiptState.HANDLED in seen or ReceiptState.SUPERSEDED in seen:
         return ""
     if ReceiptState.RECEIVED in seen:
         return NO_HANDLER if handled else ""

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from simulations.campaign.checkers.clocks import LTimes
 from simulations.campaign.checkers.deliveries import Deliveries
 from simulations.campaign.checkers.event_log import Cursors, EventLimits
+from simulations.campaign.checkers.latest import LatestHandlers
 from simulations.campaign.checkers.limits import (
     BoundedAmplification,
     BoundedState,
@@ -51,6 +52,6 @@ CHECKERS: tuple[type[Checker], ...] = (
     NoForeignMessage,
     BoundedAmplification, NoPlaintextLeak, IndexMonotonic, EventsMatchTable, LeaveIsFinal,
     NoVerdictOnTheLiving, Deliveries, Cursors, EventLimits, TrueReceipts, ReceiptLimits,
-    LargeEventsArePulled,
+    LargeEventsArePulled, LatestHandlers,
 )  # fmt: skip
 """Every safety checker; S20 is the world's own."""

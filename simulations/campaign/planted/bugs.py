@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from gossip.api.seeking import Seeker
 from gossip.serf.delegate import SerfDelegate
+from gossip.serf.event_log import latest as latest_module
 from gossip.serf.event_log import pulls as pulls_module
 from gossip.serf.event_log import receipts as receipts_module
 from gossip.serf.event_log.entries import Entries
@@ -59,6 +60,7 @@ from simulations.campaign.planted.experiments import (
     RESTART,
     RETAGGED,
     REUSED,
+    RIVALS,
     SEED_NAME_LATE,
     SEED_NAME_SPLIT,
     SLANDERED,
@@ -349,6 +351,14 @@ PLANTED: tuple[Planted, ...] = (
     Planted(
         "missed events are not reported", "E7",
         replacing(Ordering, give_up=gives_up_in_silence), EXPIRED,
+    ),
+    Planted(
+        "the event that arrives last counts as the latest", "E8",
+        replacing(latest_module.Latest, supersedes=lambda _self, _event: False), RIVALS,
+    ),
+    Planted(
+        "equal Lamport times have no fixed order", "E8",
+        replacing(latest_module, _rank=lambda event: (event.ltime, "")), RIVALS,
     ),
 )  # fmt: skip
 """Every planted bug."""

@@ -35,6 +35,7 @@ __all__ = [
     "RESTART",
     "RETAGGED",
     "REUSED",
+    "RIVALS",
     "SEED_NAME_LATE",
     "SEED_NAME_SPLIT",
     "SLANDERED",
@@ -117,6 +118,15 @@ STRIPPED = Plan(
     ),
 )  # fmt: skip
 """A member gets events without their stamps, and later meets their sender."""
+RIVALS = Plan(
+    nodes=4, seconds=20,
+    steps=(
+        Step(at=8, do="partition", nodes="first:2", to="last:2", seconds=4),
+        Step(at=9, do="fire", nodes="first:1", payload="one", count=3),
+        Step(at=9, do="fire", nodes="last:1", payload="other", count=3),
+    ),
+)  # fmt: skip
+"""Both sides of a partition fire different events at the same Lamport times."""
 FORGETFUL = Plan(
     nodes=3, seconds=20,
     steps=(

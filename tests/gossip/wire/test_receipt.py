@@ -1,9 +1,9 @@
-"""A handler's standard error in a receipt."""
+"""A handler's outcome and standard error in a receipt."""
 
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gossip.wire.codec import pack
+from gossip.wire.codec import decode_fields, pack
 from gossip.wire.limits import LABEL_MAX, NAME_MAX
 from gossip.wire.receipt import MAX_STDERR, Receipt, ReceiptAnswer, ReceiptState
 from gossip.wire.serf import decode_serf
@@ -31,6 +31,17 @@ def test_what_arrives_is_bounded_printable_and_stays_the_same_when_sent_on(piece
 def test_only_the_end_of_a_failed_run_is_kept():
     assert arriving("é" * 600 + "\x1b[31mend\x1b[0m\r\n") == "é" * 254 + "end"
     assert arriving("noise", state="handled") == ""
+
+
+def test_superseded_is_sent_as_handled_with_a_field_that_older_senders_ignore():
+    answer = ReceiptAnswer("a", (bytes(8), 1, True), Receipt(ReceiptState.SUPERSEDED))
+
+    fields = decode_fields(answer.encode()[2:], "test")
+
+    assert (fields[b"State"], fields[b"Superseded"]) == (b"handled", True)
+    assert decode_serf(answer.encode()) == answer
+    assert ReceiptState.SUPERSEDED.is_good
+    assert ReceiptState.SUPERSEDED.is_final
 
 
 def test_the_largest_answer_fits_the_smallest_packet():

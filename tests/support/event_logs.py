@@ -1,13 +1,23 @@
 """Puts entries into an agent's event log that would otherwise need other members."""
 
 from gossip.events import UserEvent
+from gossip.wire.user_event import Stamp, stamped
 from tests.support import internals
 
 
 async def receive_plain(agent, ltime, name, payload=b""):
     """Receive an event without a stamp by gossip, as from Serf."""
-    cluster = agent.agent.cluster
-    event, node = UserEvent(ltime, name, payload, coalesce=False), cluster.node
+    await _receive(agent.agent.cluster, UserEvent(ltime, name, payload, coalesce=False))
+
+
+async def receive_stamped(agent, ltime, name, payload, fired_at):
+    """Receive the first event of a new series by gossip."""
+    stamp = Stamp(ltime.to_bytes(8), 1, fired_at, "other")
+    await _receive(agent.agent.cluster, stamped(ltime, name, payload, False, stamp))
+
+
+async def _receive(cluster, event):
+    node = cluster.node
     node.user_events.receive(event, event.encode(), None, node.enter(internals.clock(cluster)()))
     await _released(cluster)
 

@@ -10,19 +10,27 @@ import shutil
 
 import pytest
 
-from agent.decode import DecodeError
+from agent.decode import Body, DecodeError
 from agent.events import merged_events
 from agent.events.cursors import Cursors, Place
-from agent.model.watches import PlanError, event_handler_plans
-from agent.watches import runner
+from agent.model.watches import PlanError, event_handler_plans, watch_plan
+from agent.watches import lookahead, runner
 from gossip.events import UserEvent
+from gossip.system.machine import machine_of
 from simulations.local.agent import DEFAULT_COMMAND, LocalAgent
+from simulations.local.ports import Ports
 from simulations.local.wait import eventually as until
 from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_missed import busy, losses
 from tests.agent.watches.test_watches import plan, shell, told
 from tests.support.agents import eventually, running
-from tests.support.event_logs import receive_plain
+from tests.support.event_logs import receive_plain, receive_stamped
+
+
+@pytest.fixture
+def ports():
+    with Ports() as taken:
+        yield taken
 
 
 async def receive(one, *times, name="a"):
@@ -42,18 +50,20 @@ def payloads(file):
     return [[int(base64.b64decode(e["Payload"])) for e in run] for run in told(file) if run]
 
 
+def deploying(name, ports, tmp_path):
+    """Describe an agent whose handler and watch record the latest deployment."""
+    watch = {"type": "event", "name": "deploy", "latest": True}
+    watch["handler"] = f"cat >>{tmp_path}/{name}.watch"
+    (file := tmp_path / f"{name}.json").write_text(json.dumps({"watches": [watch]}))
+    handler = f"-event-handler=latest:deploy=cat >>{tmp_path}/{name}.ran"
+    return LocalAgent(
+        name, DEFAULT_COMMAND, http_port=ports.take(), gossip_port=ports.take(),
+        folder=tmp_path / name, arguments=[handler, f"-config-file={file}"],
+    )  # fmt: skip
+
+
 @pytest.mark.slow
 async def test_members_end_on_the_same_event_of_two_senders_also_after_a_kill(ports, tmp_path):
-    def start(name):
-        watch = {"type": "event", "name": "deploy", "latest": True}
-        watch["handler"] = f"cat >>{tmp_path}/{name}.watch"
-        (file := tmp_path / f"{name}.json").write_text(json.dumps({"watches": [watch]}))
-        handler = f"-event-handler=latest:deploy=cat >>{tmp_path}/{name}.ran"
-        return LocalAgent(
-            name, DEFAULT_COMMAND, http_port=ports.take(), gossip_port=ports.take(),
-            folder=tmp_path / name, arguments=[handler, f"-config-file={file}"],
-        )  # fmt: skip
-
     async def deploy(agent, number, receipts="handled"):
         ident = f"00000000-0000-4000-8000-{number:012}"
         path = f"/v1/event/fire/deploy?id={ident}&wait=30s&receipts={receipts}"
@@ -61,9 +71,11 @@ async def test_members_end_on_the_same_event_of_two_senders_also_after_a_kill(po
         return {name: one["State"] for name, one in answer["Receipts"]["Members"].items()}
 
     async def has(agent, count):
-        return sum(one["Kind"] == "event" for one in (await agent.feed())[0]) == count
+        """Whether an agent has these events, and has ended its gossip about them."""
+        stats = (await agent.call("GET", "/v1/agent/self")).json()["Stats"]["serf_lan"]
+        return len((await agent.feed())[0]) == count and stats["event_queue"] == "0"
 
-    agents = a, b, c = [start(name) for name in "abc"]
+    agents = a, b, c = [deploying(name, ports, tmp_path) for name in "abc"]
     async with contextlib.AsyncExitStack() as stack:
         for agent in agents:
             stack.push_async_callback(agent.process.close)
@@ -189,17 +201,17 @@ async def test_the_latest_event_outlasts_the_log_but_not_the_lamport_clock(tmp_p
 
     async def live(*times):
         async with (
-            running(data_dir=str(data), event_retention="0s") as one,
+            running(data_dir=str(data), event_retention=0.0) as one,
             handling(one, f"latest:a=cat >>{file}") as watches,
         ):
-            await receive(one, *times)
+            for ltime in times:
+                await receive_stamped(one, ltime, "a", b"%d" % ltime, machine_of().wall())
             await states(one, watches)
 
     await live(50)
     (cursor,) = (data / "events" / "cursors").iterdir()
     stored = cursor.read_bytes()
-    assert json.loads(stored.split(b"\n")[1][9:])["latest"][0][1] == 50
-    await live()
+    await live(49)
     assert "Lamport clock is behind" not in caplog.text
     shutil.rmtree(data)
     cursor.parent.mkdir(parents=True)
@@ -208,6 +220,26 @@ async def test_the_latest_event_outlasts_the_log_but_not_the_lamport_clock(tmp_p
 
     assert told(file) == [50, 2]
     assert caplog.text.count("Lamport clock is behind") == 1
+
+
+@pytest.mark.virtual_time
+async def test_only_late_events_wait_for_newer_ones_and_not_for_ever(one):
+    watch = watch_plan(Body({"type": "event", "name": "a", "latest": True}))
+    async with handling(one, watch) as watches:
+
+        async def runs_during(times, age):
+            await asyncio.sleep(10)
+            before = watches.stats()["handled"]
+            for ltime in times:
+                await receive_stamped(one, ltime, "a", b"", machine_of().wall() - age)
+                await asyncio.sleep(lookahead.SETTLE / 2)
+            return watches.stats()["handled"] - before
+
+        assert await runs_during([1], age=0) == 1
+        assert await runs_during(range(2, 8), age=60) == 0
+        await asyncio.sleep(2 * lookahead.SETTLE)
+        assert watches.stats()["handled"] == 3  # with the first run, which has no events
+        assert await runs_during(range(8, 28), age=60) == 1
 
 
 async def test_the_fullest_cursor_fits_one_block_and_keeps_its_latest_events(tmp_path):

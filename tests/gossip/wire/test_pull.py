@@ -84,6 +84,8 @@ def test_receipts_and_large_events_are_described():
 
     assert described(ReceiptQuestion("a", subject)) == ["receiptQuestion", body]
     assert described(answer) == ["receiptAnswer", body | {"State": "failed", "Exit": -9}]
+    answer.receipt = Receipt(ReceiptState.SUPERSEDED)
+    assert described(answer) == ["receiptAnswer", body | {"State": "superseded", "Exit": None}]
     assert described(PullAnswer(events=[large]))[1]["Events"][0]["Large"] is True
 
 

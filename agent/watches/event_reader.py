@@ -92,8 +92,6 @@ class EventReader:
         self._ahead = Lookahead(cluster, runner, cursor.place, first)
         if cursor.place is not None:
             self._resume(cursor.place)
-            if self.again and runner.plan.latest:  # a newer event may overtake it
-                self._put_back(self.again)
             self._resume_outcomes()
         if self.again is None:
             cursor.save(self._place(), 0.0)
@@ -369,6 +367,8 @@ class EventReader:
             self._repeats = place.repeats + 1
             self.again = list(self._selection.between(place.running_after, position))
             self._lose(place.running - len(self.again), "they expired while the agent was down")
+            if self.again and self._runner.plan.latest:  # a newer event may overtake it
+                self._put_back(self.again)
         else:
             self.missed -= place.missed if place.repeats else 0  # they were reported already
             self._lose(place.running, "the handler was interrupted")

@@ -51,7 +51,7 @@ class LatestHandlers(Checker):
         self._ended: dict[object, _Handler] = {}  # by disk
 
     def started(self, host: Host) -> None:
-        handler = self._handlers[host] = self._ended.pop(host.disk, None) or _Handler()
+        handler = self._handlers[host] = self._ended.pop(host.disk, _Handler())
         handler.latest = Latest(handler.latest.stored({event.name for event in handler.got}))
 
     def stopped(self, host: Host) -> None:

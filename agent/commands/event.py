@@ -23,6 +23,7 @@ __all__ = ["COMMAND"]
 WAIT = "10s"
 INCOMPLETE = 2
 """The exit status if the event was fired, but not everything that was asked for is confirmed."""
+TOO_OLD_FOR_TAGS = "nothing was fired: only a gossip-agent from 0.4.0 on selects members by tag"
 
 
 def run(context: Context) -> int:
@@ -34,19 +35,32 @@ def run(context: Context) -> int:
     if len(args) > 1:
         raise UsageError(["too many arguments: after the name there is one payload"])
     query = _delivery(flags) | _query(flags)
+    if "batch" in flags.values:
+        from agent.commands.rollout import roll_out  # noqa: PLC0415 - most events have no batches
+
+        return roll_out(context, name, _payload(context, args), query)
+    if alone := [flag for flag in ("dry-run", "max-failures") if flag in flags.values]:
+        raise UsageError(f"flag -{flag} needs -batch; nothing was fired" for flag in alone)
     with heading("Error firing event"):
         event = _fire(context, name, query, _payload(context, args))
+    return _report(context, query, event)
+
+
+def _report(context: Context, query: dict[str, object], event: dict[str, Any]) -> int:
+    """Print the agent's answer, and return the exit status."""
     if query.get("id", event["ID"]) != event["ID"]:
         context.note("This agent ignores -id, so a retry fires the event again.")
     has_receipts = "receipts" in query
     lines, is_good = [f"Event ID: {event['ID']}"], True
-    if has_receipts or "Datacenters" in event or "AlreadyFired" in event:
+    if has_receipts or event.keys() & {"Datacenters", "AlreadyFired", "Selection"}:
         from agent.commands.receipts import judge, repeat_notes  # noqa: PLC0415 - most events have none
 
         try:
             for note in repeat_notes(event):
                 context.note(note)
-            results, is_good = judge(event, receipts=has_receipts, handled=flags.on("handled"))
+            results, is_good = judge(
+                event, receipts=has_receipts, handled=context.flags.on("handled")
+            )
         except (KeyError, TypeError, AttributeError):
             raise CommandError("The event was fired, but its receipts are malformed.") from None
         if has_receipts and not context.json:
@@ -72,6 +86,10 @@ def _payload(context: Context, args: list[str]) -> bytes:
 def _fire(context: Context, name: str, query: dict[str, object], payload: bytes) -> dict[str, Any]:
     client, path = context.client(), f"/v1/event/fire/{segment(name)}"
     seconds = parse_duration(str(query.get("wait", WAIT)))
+    if "member-tag" in query:
+        from agent.events.selectors import REFUSED_BY_OLDER  # noqa: PLC0415 - as in `_filter`
+
+        query = query | {"node": [REFUSED_BY_OLDER, *filter(None, [query.get("node")])]}
     shows_progress = "receipts" in query and not context.json and sys.stderr.isatty()
     try:
         if shows_progress and "dc" not in query:
@@ -85,6 +103,8 @@ def _fire(context: Context, name: str, query: dict[str, object], payload: bytes)
             timeout = DEFAULT_TIMEOUT + min(seconds, 3600)
             response = client.request("PUT", path, query, body=payload, timeout=timeout, accept=502)
     except ApiError as error:
+        if "member-tag" in query and REFUSED_BY_OLDER in str(error):
+            raise ApiError(TOO_OLD_FOR_TAGS, status=error.status) from None
         if "?large" in str(error):
             raise ApiError(str(error).replace("?large", "-large"), status=error.status) from None
         if error.sent and not error.status:
@@ -100,7 +120,7 @@ def _fire(context: Context, name: str, query: dict[str, object], payload: bytes)
 def _delivery(flags: ParsedFlags) -> dict[str, object]:
     """Build the query parameters for receipts, retries and size."""
     query: dict[str, object] = {}
-    if "wait" in flags.values or flags.on("handled"):
+    if flags.values.keys() & {"wait", "batch"} or flags.on("handled"):
         wait = flags.text("wait", WAIT)
         try:
             is_positive = parse_duration(wait) > 0
@@ -125,10 +145,12 @@ def _query(flags: ParsedFlags) -> dict[str, object]:
     """Build the query parameters for the event's filters and format."""
     query: dict[str, object] = {}
     for key in ("node", "service", "tag"):
-        if any(patterns := _given(flags, key)):
-            query[key] = _filter(key, patterns)
-    if "tag" in query and "service" not in query:
-        raise CommandError("Cannot provide tag filter without service filter.")
+        if not any(values := _given(flags, key)):
+            continue
+        if key == "tag" and "service" not in query:
+            query["member-tag"] = _member_tags(values)
+        else:
+            query[key] = _filter(key, values)
     if flags.on("serf") and query:
         raise CommandError("A Serf event reaches every member: it cannot have filters.")
     for key in ("serf", "coalesce"):
@@ -141,6 +163,20 @@ def _query(flags: ParsedFlags) -> dict[str, object]:
 
 def _given(flags: ParsedFlags, key: str) -> list[str]:
     return [value for name, value in flags.given if name == key]
+
+
+def _member_tags(tags: list[str]) -> list[str]:
+    from agent.events.selectors import Selector, SelectorError  # noqa: PLC0415 - as in `_filter`
+
+    if not any("=" in tag for tag in tags):
+        raise CommandError(
+            "Cannot provide tag filter without service filter. For a member's tag, write KEY=PATTERN."
+        )
+    try:
+        Selector(tags)
+    except SelectorError as error:
+        raise CommandError(str(error)) from None
+    return tags
 
 
 def _filter(key: str, patterns: list[str]) -> str:
@@ -177,9 +213,24 @@ COMMAND = Command(
         Flag("service", "Only for nodes with a matching service.", value="regexp", many=True),
         Flag(
             "tag",
-            "Only for nodes whose matching service has a matching tag; needs -service.",
-            value="regexp",
+            "Only for members whose tags match every -tag at the moment of firing. With -service: "
+            "one regexp for the tags of that service.",
+            value="name=regexp",
+            many=True,
         ),
+        Flag(
+            "batch",
+            "Fire at this many members at a time, or at a share such as 25%, in the order of their "
+            "names. Implies -handled; -wait is for each batch.",
+            value="size",
+        ),
+        Flag(
+            "max-failures",
+            "With -batch, stop after more than this many bad states (default 0).",
+            value="count",
+            integer=True,
+        ),
+        Flag("dry-run", "With -batch, print the batches and fire nothing."),
         Flag("serf", "Fire a plain Serf event; -serf=false fires a Consul event."),
         Flag(
             "coalesce",
@@ -198,7 +249,10 @@ COMMAND = Command(
             "Also wait for the handlers, and fail if no member has one (default -wait=10s).",
         ),
         Flag(
-            "id", "The event's ID. With it, a retry does not deliver the event again.", value="uuid"
+            "id",
+            "The event's ID. With it, a retry does not deliver the event again, and a rollout in "
+            "batches goes on where it stopped.",
+            value="uuid",
         ),
         Flag("large", "Permit a payload of up to 1 MiB, which Serf and Consul agents do not get."),
         Flag(
@@ -210,6 +264,7 @@ COMMAND = Command(
     examples=(
         ("gossip event deploy 1609030", "Fire an event with a payload."),
         ("gossip event -wait=30s -handled deploy v2", "Learn whose handler failed."),
+        ("gossip event -tag=role=web -batch=2 deploy v2", "Two at a time, until one fails."),
         ("gossip event -service=web -tag=canary restart", "Address some of the nodes."),
         ("gossip event -serf deploy 1609030", "Run the handlers of Serf agents."),
         ("gossip event -name=level -- -3", "A payload that begins with a dash follows --."),

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from agent.commands.support.client import Client
 
-__all__ = ["fire_with_progress", "judge", "repeat_notes"]
+__all__ = ["ending_of", "fire_with_progress", "judge", "repeat_notes", "show_progress"]
 
 _GOOD = ("handled", "received", "filtered", "unsupported")
 _BAD = ("failed", "missed", "down", "running", "pending", "silent")
@@ -41,17 +41,18 @@ def fire_with_progress(
             path, {**query, "progress": ""}, body=payload, timeout=75, max_line=MAX_BODY
         ):
             if line.startswith(_PROGRESS):
-                _show(f"Waiting: {_counts(json.loads(line)['Progress'])}")
+                show_progress(f"Waiting: {_counts(json.loads(line)['Progress'])}")
             else:
                 answer.append(line)
     except (ValueError, AttributeError):
         raise ApiError(f"the answer of {client.address} is not an event", sent=True) from None
     finally:
-        _show("")
+        show_progress("")
     return "\n".join(answer).encode()
 
 
-def _show(text: str) -> None:
+def show_progress(text: str) -> None:
+    """Replace the terminal's last line."""
     width = os.get_terminal_size(sys.stderr.fileno()).columns or 80
     sys.stderr.write(f"\r\x1b[K{text[: width - 1]}")
     sys.stderr.flush()
@@ -60,7 +61,7 @@ def _show(text: str) -> None:
 def judge(answer: Mapping[str, Any], *, receipts: bool, handled: bool) -> tuple[list[str], bool]:
     """Return the lines that describe an answer, and whether the event did what was asked."""
     results = answer.get("Datacenters") or ({"": answer} if receipts else {})
-    lines = []
+    lines = list(_selection(answer["Selection"])) if "Selection" in answer else []
     for datacenter, result in results.items():
         found, error = result.get("Receipts"), result.get("Error")
         if error:
@@ -77,6 +78,8 @@ def judge(answer: Mapping[str, Any], *, receipts: bool, handled: bool) -> tuple[
             summary = _counts({state: seen.count(state) for state in _GOOD + _BAD})
         lines.append(f"{datacenter}: {summary}" if datacenter else summary)
         lines += _bad_members(found) if found else ()
+        if datacenter and "Selection" in result:
+            lines += (f"  {line}" for line in _selection(result["Selection"]))
     if receipts:
         reason = reason_of(answer, handled=handled)
         if reason in NO_EVIDENCE:  # the lines above already show the other reasons
@@ -84,6 +87,11 @@ def judge(answer: Mapping[str, Any], *, receipts: bool, handled: bool) -> tuple[
         is_good = not reason
     else:
         is_good = not any(result.get("Error") for result in results.values())
+        if chosen := [
+            one["Selection"] for one in (answer, *results.values()) if "Selection" in one
+        ]:
+            is_good &= any(one["Members"] for one in chosen)
+            is_good &= not any(one["Unreachable"] for one in chosen)
     return [printable(line) for line in lines], is_good
 
 
@@ -103,14 +111,25 @@ def _counts(counts: Mapping[str, int]) -> str:
     return ", ".join(parts) or "no member that the token may read"
 
 
+def ending_of(receipt: Mapping[str, Any]) -> str:
+    """Return how a failed handler ended, as in ", exit 3". Empty if that is unknown."""
+    status = receipt.get("Exit")
+    return "" if not status else f", exit {status}" if status > 0 else f", signal {-status}"
+
+
+def _selection(selection: Mapping[str, Any]) -> Iterator[str]:
+    count = selection["Members"]
+    yield f"{count or 'No'} member{'s are' if count > 1 else ' is'} selected."
+    for name, reason in selection["Unreachable"].items():
+        yield f"  {name} does not get the event: {reason}"
+
+
 def _bad_members(receipts: Mapping[str, Any]) -> Iterator[str]:
     members = receipts["Members"].items()
     bad = [(name, one) for state in _BAD for name, one in members if one["State"] == state]
     width = max((len(name) for name, _ in bad), default=0)
     for name, one in bad:
-        status = one.get("Exit")
-        how = "" if not status else f", exit {status}" if status > 0 else f", signal {-status}"
-        yield f"  {name:{width}}  {one['State']}{how}"
+        yield f"  {name:{width}}  {one['State']}{ending_of(one)}"
         if stderr := one.get("Stderr"):  # the bar keeps it from passing for a line of ours
             yield from (f"    | {line.expandtabs()}" for line in stderr.split("\n"))
     if not bad and not receipts["Complete"] and receipts.get("Reason") not in NO_EVIDENCE:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 from contextlib import contextmanager
 from dataclasses import replace
+from itertools import count, takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
+from agent.events.parts import part_id
 from agent.events.recent import check_size, new_event
 from agent.overload import BusyError
 from gossip.consul_events import (
@@ -21,7 +23,7 @@ from gossip.errors import LimitError
 from gossip.patterns import PatternError, compile_pattern, searches
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from agent.events.ids import KnownIds
     from gossip.aio import Cluster
@@ -42,12 +44,14 @@ class Fired(NamedTuple):
     """An event with its series and number. They are None if an agent without receipts fired it first.
 
     `repeat` is the event that was not fired, because `event` already had its name and ID.
+    `parts` are the further events of a selection; see `agent.events.parts`.
     """
 
     event: FiredEvent
     series: bytes | None
     seq: int | None
     repeat: FiredEvent | None = None
+    parts: tuple[Fired, ...] = ()
 
 
 class EventSender:
@@ -70,10 +74,12 @@ class EventSender:
         *,
         ident: str = "",
         large: bool = False,
+        more_nodes: Sequence[str] = (),
         **filters: str,
     ) -> Fired:
         """Fire a Consul event, unless the log has one with this name and the ID `ident`.
 
+        Each node filter of `more_nodes` gives a further part.
         The result has no Lamport time. Raise `EventError` if the name or a filter is invalid.
         """
         event = new_event(name, payload, ident=ident, **filters)
@@ -84,12 +90,26 @@ class EventSender:
                 await earlier.wait()
             if ident and (found := self._logged(name, event.id)):
                 await self._cluster.firing.stored()  # it may have arrived just now
-                return found._replace(repeat=event)
+                logged = (self._logged(name, part_id(ident, str(n))) for n in count(1))
+                return found._replace(
+                    repeat=event, parts=tuple(filter(None, takewhile(bool, logged)))
+                )
             self._named[key] = asyncio.Event()
             try:
                 sent = await self._send(name, body, coalesce=False, large=large)
+                parts = [
+                    await self._fire_part(event, number, node, large=large)
+                    for number, node in enumerate(more_nodes, 1)
+                ]
             finally:
                 self._named.pop(key).set()
+        return Fired(event, sent.series, sent.seq, parts=tuple(parts))
+
+    async def _fire_part(self, first: FiredEvent, number: int, node: str, *, large: bool) -> Fired:
+        event = replace(first, id=part_id(first.id, str(number)), node_filter=node)
+        sent = await self._send(
+            EVENT_PREFIX + event.name, encode_event(event), coalesce=False, large=large
+        )
         return Fired(event, sent.series, sent.seq)
 
     async def fire_serf(
@@ -111,10 +131,10 @@ class EventSender:
         except PatternError:  # a logged event of another sender; the members decide
             return []
         names = []
-        for count, member in enumerate(self._cluster.members(), 1):
+        for number, member in enumerate(self._cluster.members(), 1):
             if not searches(pattern, member.name):
                 names.append(member.name)
-            if count % NAMES_PER_TURN == 0:
+            if number % NAMES_PER_TURN == 0:
                 await asyncio.sleep(0)
         return names
 

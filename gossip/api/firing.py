@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import contextmanager, suppress
+from functools import cached_property
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
     from gossip.serf.event_log.receipts import Receipts
     from gossip.serf.node import Node
     from gossip.system.machine import Machine
-    from gossip.wire.receipt import Subject
+    from gossip.wire.receipt import Receipt, Subject
 
 __all__ = ["Collection", "Firing", "Sent"]
 
@@ -45,6 +46,7 @@ class Collection:
         self._node = node
         self._clock = clock
         self._done = asyncio.Event()
+        self._excluded = excluded
         self._tally = node.ask_receipts(
             subject, seconds, clock(), on_done=self._end, excluded=excluded
         )
@@ -69,6 +71,15 @@ class Collection:
     def receipts(self) -> Receipts:
         """Return the states so far."""
         return self._tally.receipts()
+
+    def not_excluded(self) -> dict[str, Receipt]:
+        """Return the states so far of the members that are asked. This is quick in a large pool."""
+        members = self._tally.members
+        return {name: members[name] for name in self._asked if name in members}
+
+    @cached_property
+    def _asked(self) -> set[str]:
+        return self._tally.members.keys() - self._excluded
 
 
 class Firing:

@@ -73,9 +73,9 @@ async def enter(page, selector, text):
 
 
 @asynccontextmanager
-async def handling(name, command):
+async def handling(name, command, **settings):
     """An agent that runs a command for each user event."""
-    async with running(name, event_handlers=(f"user={command}",)) as one:
+    async with running(name, event_handlers=(f"user={command}",), **settings) as one:
         watches = one.monitor.watches = Watches(one.http.ask, one.agent.cluster)
         try:
             await watches.open()
@@ -238,6 +238,16 @@ async def test_an_event_that_is_too_large_for_gossip_is_offered_as_a_large_one(p
         await page.evaluate("document.getElementById('event-payload').value = 'x'.repeat(2**20+1)")
         await page.click("#fire-form button")
         await shows(page, "#fire-error", "1,048,577 bytes. The limit is 1,048,576")
+
+
+async def test_the_form_selects_members_by_their_tags(page):
+    async with running() as agent, handling("web", "true", tags={"app": "web"}) as web:
+        await join(agent, web)
+        await open_events(page, url_of(agent))
+        await page.fill("#event-tags", " app=web  dc=dc1")
+        await fire(page, "deploy")
+        await shows(page, card(1), "The tags selected 1 member.")
+        await shows(page, card(1), re.compile("Complete.*1 filtered.*one.*1 handled.*web"))
 
 
 async def test_a_failure_at_a_member_that_the_token_may_not_read_is_reported(page):

@@ -8,6 +8,7 @@ from unittest.mock import patch
 from gossip.swim.evidence import Probe, State
 from gossip.swim.journal import Case
 from gossip.swim.members import Record
+from gossip.wire.values import encode_tags
 from tests.support.agents import running
 
 CALM = {"probe_interval": 600, "probe_timeout": 300, "query_timeout_mult": 500}
@@ -20,9 +21,9 @@ class Invented:
     def __init__(self, agent):
         self.node = agent.agent.cluster.node
 
-    def join(self, *names):
+    def join(self, *names, tags=None):
         for name in names:
-            self.node.members.joined(*self._record(name))
+            self.node.members.joined(*self._record(name, encode_tags(tags) if tags else b""))
 
     def fail(self, *names, tcp=None, by=()):
         for name in names:
@@ -46,9 +47,9 @@ class Invented:
             journal.record(name, State.LEAVING, time.monotonic() - seconds)
             journal.record(name, State.ALIVE, time.monotonic() - seconds)
 
-    def _record(self, name):
+    def _record(self, name, meta=b""):
         now = self.node.enter(time.monotonic())
-        return Record(replace(self.node.membership.own.info, name=name, meta=b""), now), now
+        return Record(replace(self.node.membership.own.info, name=name, meta=meta), now), now
 
 
 @asynccontextmanager

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from agent.events.answers import reason_of, repeat_fields
+from agent.events.joint_receipts import JointCollection
 from agent.events.recent import SIZE_LIMIT, new_event
 from agent.events.rendering import render_event
 from agent.events.selectors import FILTERS
@@ -17,7 +18,8 @@ from agent.forward.forwarder import NO_SERVERS
 from agent.forward.messages import TOKEN_HEADER
 from agent.http.access import in_path, writes
 from agent.http.answers import to_json
-from agent.http.api.fire_options import fire_options, prepare_fire
+from agent.http.api.fire_options import MEMBER_TAG, fire_options, prepare_fire
+from agent.http.api.fire_selection import Selection, select
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.query import token_of
@@ -33,7 +35,6 @@ if TYPE_CHECKING:
     from agent.events.sending import Fired
     from agent.forward.messages import Answer
     from agent.http.api.fire_options import FireOptions
-    from gossip.api.firing import Collection
     from gossip.wire.receipt import Receipt
 
 __all__ = ["routes"]
@@ -44,6 +45,7 @@ REMOTE_SHARE = 0.9
 PROGRESS_INTERVAL = 0.2
 MAX_ERROR = 500
 """Bytes of a datacenter's error that are shown."""
+_SELECTED = ("Selection", "AlreadyFired", "Differs")
 
 
 def routes() -> tuple[Route, ...]:
@@ -68,6 +70,7 @@ async def fire(call: Call) -> Reply:
     """Fire an event with the body as its payload, and return it.
 
     ``?node=``, ``?service=`` and ``?tag=`` select its receivers; several nodes or services add up.
+    Each ``?member-tag=key=expression`` must match a member's tags at the moment of firing.
     A Consul event is returned without its Lamport time. ``?serf`` fires a plain Serf event and
     ``?serf=false`` a Consul event. ``?coalesce`` applies to Serf events only, and is their default
     without ``?receipts``.
@@ -79,29 +82,29 @@ async def fire(call: Call) -> Reply:
     options = fire_options(call)
     if options.everywhere:
         return await _fire_everywhere(call, options)
-    if not options.receipts:
-        return Reply(_render(await _fire_here(call, options)))
-    firing = call.agent.cluster.firing
-    with ExitStack() as stack:
-        try:
-            stack.enter_context(firing.receipt_slot())
-        except LimitError as error:
-            raise BusyError(str(error)) from None
-        except GossipError as error:
-            raise HttpError(400, str(error)) from None
-        fired = await _fire_here(call, options)
-        if fired.series is None or fired.seq is None:
-            return Reply(_render(fired) | {"Receipts": None})
-        excluded = await call.agent.user_events.sender.excluded(fired.event)
-        collection = firing.collect(
-            (fired.series, fired.seq, options.handled), options.wait, excluded
-        )
+    with ExitStack() as slots:
+        if options.large:
+            slots.enter_context(call.agent.user_events.sender.large_slot())
+        with _refusals(large=options.large):
+            payload = await _payload(call)
+            selection = await select(call, payload, large=options.large)
+        if options.receipts:
+            _reserve_receipts(call, slots, len(selection.filters) if selection else 1)
+        fired = await _fire_here(call, options, payload, selection)
+        if selection and fired.repeat:
+            selection = selection.without(await _excluded(call, fired))
+        body = _render(fired) | ({"Selection": selection.render(fired)} if selection else {})
+        if not options.receipts:
+            return Reply(body)
+        collection = await _collect(call, options, fired, selection)
+    if collection is None:
+        return Reply(body | {"Receipts": None})
     if options.progress:
-        lines = _progress(call, fired, collection)
+        lines = _progress(call, body, collection)
         return Reply(headers={"Content-Type": "application/x-ndjson"}, lines=lines)
     with collection:
         await collection.wait()
-    return Reply(_with_receipts(call, fired, collection))
+    return Reply(_with_receipts(call, body, collection))
 
 
 async def _payload(call: Call) -> bytes:
@@ -116,17 +119,21 @@ async def _payload(call: Call) -> bytes:
     return payload
 
 
-async def _fire_here(call: Call, options: FireOptions) -> Fired:
-    sender, large = call.agent.user_events.sender, options.large
-    with _refusals(large=large), sender.large_slot() if large else ExitStack():
-        payload = await _payload(call)
+async def _fire_here(
+    call: Call, options: FireOptions, payload: bytes, selection: Selection | None
+) -> Fired:
+    sender, large, filters = call.agent.user_events.sender, options.large, _filters(call)
+    with _refusals(large=large):
         if options.serf:
             return await sender.fire_serf(
                 call.rest, payload, coalesce=options.coalesce, large=large
             )
-        return await sender.fire(
-            call.rest, payload, ident=options.ident, large=large, **_filters(call)
+        filters["node"], *more = selection.filters if selection else [filters["node"]]
+        firing = sender.fire(
+            call.rest, payload, ident=options.ident, large=large, more_nodes=more, **filters
         )
+        # All parts are fired, also if the client stops waiting.
+        return await (asyncio.shield(firing) if more else firing)
 
 
 def _filters(call: Call) -> dict[str, str]:
@@ -150,10 +157,41 @@ def _refusals(*, large: bool) -> Iterator[None]:
 # Receipts
 
 
-def _with_receipts(call: Call, fired: Fired, collection: Collection) -> dict[str, Any]:
+def _reserve_receipts(call: Call, slots: ExitStack, count: int) -> None:
+    try:
+        for _ in range(count):
+            slots.enter_context(call.agent.cluster.firing.receipt_slot())
+    except LimitError as error:
+        raise BusyError(str(error)) from None
+    except GossipError as error:
+        raise HttpError(400, str(error)) from None
+
+
+async def _excluded(call: Call, fired: Fired) -> list[list[str]]:
+    """Return for each part the members that its node filter excludes."""
+    sender = call.agent.user_events.sender
+    return [await sender.excluded(part.event) for part in (fired, *fired.parts)]
+
+
+async def _collect(
+    call: Call, options: FireOptions, fired: Fired, selection: Selection | None
+) -> JointCollection | None:
+    """Begin to collect receipts. Return None if an agent without receipts fired the event first."""
+    if fired.series is None:
+        return None
+    collect, wait, handled = call.agent.cluster.firing.collect, options.wait, options.handled
+    parts = zip((fired, *fired.parts), await _excluded(call, fired), strict=True)
+    return JointCollection(
+        [collect((one.series or b"", one.seq or 0, handled), wait, names) for one, names in parts],
+        selection.unreachable if selection else (),
+        handled=handled,
+    )
+
+
+def _with_receipts(call: Call, body: dict[str, Any], collection: JointCollection) -> dict[str, Any]:
     receipts = collection.receipts()
     members = {name: _member(one) for name, one in receipts.members.items() if _may_see(call, name)}
-    return _render(fired) | {"Receipts": _verdict(receipts.reason) | {"Members": members}}
+    return body | {"Receipts": _verdict(receipts.reason) | {"Members": members}}
 
 
 def _verdict(reason: str) -> dict[str, Any]:
@@ -169,14 +207,16 @@ def _may_see(call: Call, member: str) -> bool:
     return call.rights is None or call.rights.reads("node", member)
 
 
-async def _progress(call: Call, fired: Fired, collection: Collection) -> AsyncGenerator[str]:
+async def _progress(
+    call: Call, body: dict[str, Any], collection: JointCollection
+) -> AsyncGenerator[str]:
     """Yield the counts by state from time to time, and then the answer."""
     with collection:
         while not await collection.wait(PROGRESS_INTERVAL):
             members = collection.receipts().members.items()
             counts = Counter(one.state.value for name, one in members if _may_see(call, name))
             yield json.dumps({"Progress": counts})
-    yield to_json(_with_receipts(call, fired, collection), pretty=False).decode().rstrip()
+    yield to_json(_with_receipts(call, body, collection), pretty=False).decode().rstrip()
 
 
 # All datacenters
@@ -193,10 +233,13 @@ async def _fire_everywhere(call: Call, options: FireOptions) -> Reply:
     kept = {key: call.get(key) for key in ("large", "receipts") if call.has(key)}
     query = kept | _filters(call) | {"id": event.id, "serf": "false", "wait": f"{wait:.3f}s"}
 
+    tags = {MEMBER_TAG: call.all(MEMBER_TAG)}
     body = render_event(event)
 
     async def fire_in(datacenter: str) -> dict[str, Any]:
-        parameters = urlencode(query | {"dc": datacenter}, errors="surrogateescape")
+        parameters = urlencode(
+            query | tags | {"dc": datacenter}, doseq=True, errors="surrogateescape"
+        )
         try:
             async with asyncio.timeout_at(deadline):
                 answer = await _again(call, "PUT", f"{call.target.partition('?')[0]}?{parameters}")
@@ -257,6 +300,8 @@ def _result_of(answer: Answer, asked: dict[str, Any]) -> dict[str, Any]:
         reason_of(result, handled=True)  # raises if the receipts are malformed
     except (ValueError, TypeError, KeyError, AttributeError):
         return _result("the answer is not an event")
+    if "Selection" in fired:  # its node filter is made from ours, so only it can compare them
+        return result | {key: fired[key] for key in _SELECTED if key in fired}
     return result | repeat_fields(fired, asked) if fired.get("AlreadyFired") else result
 
 

@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 
 from agent.durations import parse_duration
 from agent.events.recent import UserEvent, check_event
-from agent.events.selectors import FILTERS, SelectorError, one_filter
+from agent.events.selectors import FILTERS, REFUSED_BY_OLDER, Selector, SelectorError, one_filter
 from agent.http.endpoint import EVERY_DATACENTER
 from agent.http.error_responses import HttpError, refuse_controls
 from agent.http.query import MAX_WAIT, parse_truth, unquote
@@ -16,11 +16,12 @@ from agent.http.query import MAX_WAIT, parse_truth, unquote
 if TYPE_CHECKING:
     from agent.http.endpoint import Call
 
-__all__ = ["FireOptions", "fire_options", "prepare_fire"]
+__all__ = ["MEMBER_TAG", "FireOptions", "fire_options", "prepare_fire", "selector_of"]
 
 WAIT = 10.0
 """Seconds for receipts and for other datacenters, unless ``?wait=`` is given."""
 HANDLED = "handled"
+MEMBER_TAG = "member-tag"
 _UUID = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE | re.ASCII)
 
 
@@ -46,9 +47,7 @@ def prepare_fire(call: Call) -> None:
     if not call.parameters:
         return
     try:
-        _rewrite(
-            call, {key: one_filter(key, call.all(key)) for key in FILTERS if len(call.all(key)) > 1}
-        )
+        _combine_filters(call)
     except SelectorError as error:
         raise HttpError(400, str(error)) from None
     node, service, tag = map(call.get, FILTERS)
@@ -56,7 +55,7 @@ def prepare_fire(call: Call) -> None:
     options = fire_options(call)
     is_here = call.get("dc") in {"", call.agent.config.datacenter} and not call.hops
     for is_wrong, cause in (
-        (options.serf and (node or service), "A Serf event reaches every member: it cannot have filters"),
+        (options.serf and (node or service or call.has(MEMBER_TAG)), "A Serf event reaches every member: it cannot have filters"),
         (options.serf and options.ident, "A Serf event has no ID: ?id cannot be combined with ?serf"),
         (options.serf and options.everywhere, "A Serf event has no ID: ?dc=* cannot be combined with ?serf"),
         (options.coalesce and call.has("coalesce") and not options.serf, "Only Serf events are coalesced: add ?serf"),
@@ -68,6 +67,23 @@ def prepare_fire(call: Call) -> None:
             raise HttpError(400, cause)
     if options.receipts and not call.has("coalesce"):
         _rewrite(call, {"coalesce": "false"})
+
+
+def selector_of(call: Call) -> Selector | None:
+    """Return what ``?member-tag=`` and ``?node=`` select, if the former is given."""
+    return Selector(call.all(MEMBER_TAG), call.get("node")) if call.has(MEMBER_TAG) else None
+
+
+def _combine_filters(call: Call) -> None:
+    """Leave one value for each filter. Raise `SelectorError`."""
+    by_tag, given = call.has(MEMBER_TAG), {key: call.all(key) for key in FILTERS}
+    if by_tag:
+        given["node"] = [value for value in given["node"] if value != REFUSED_BY_OLDER]
+    several = [key for key in FILTERS if len(given[key]) > 1 or (by_tag and key == "node")]
+    _rewrite(call, {key: one_filter(key, given[key]) for key in several})
+    if selector_of(call):
+        guard = urlencode({"node": REFUSED_BY_OLDER})
+        call.target = call.target.replace("?", f"?{guard}&", 1)
 
 
 def _rewrite(call: Call, values: dict[str, str]) -> None:
@@ -88,7 +104,8 @@ def fire_options(call: Call) -> FireOptions:
         raise HttpError(400, "Invalid id: it has to be a UUID, as from uuidgen")
     handled, everywhere = call.get("receipts") == HANDLED, call.get("dc") == EVERY_DATACENTER
     receipts = handled or _truth(call, "receipts", default=False, also=f", or {HANDLED}")
-    needs_consul = call.get("node") or call.get("service") or call.has("id") or everywhere
+    has_filter = call.get("node") or call.get("service") or call.has(MEMBER_TAG)
+    needs_consul = has_filter or call.has("id") or everywhere
     return FireOptions(
         serf=_truth(call, "serf", default=serf_events and not needs_consul),
         coalesce=_truth(call, "coalesce", default=not receipts),

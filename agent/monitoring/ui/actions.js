@@ -38,6 +38,7 @@ function confirmThen(verb, name, consequence, write) {
 async function fire(event, wait) {
   const query = new URLSearchParams(wait && { receipts: "handled", progress: "", wait });
   if (event.isLarge) query.set("large", "");
+  for (const tag of event.tags) query.append("member-tag", tag);
   const path = `event/fire/${encodeURIComponent(event.name)}?${query}`;
   const options = { method: "PUT", body: event.payload };
   const controller = new AbortController();
@@ -49,7 +50,8 @@ async function fire(event, wait) {
 }
 
 function confirmEvent(event) {
-  const members = `Every member of ${state.overview.Datacenter}`;
+  const tags = event.tags.length ? ` with tags that match ${event.tags.join(" and ")}` : "";
+  const members = `Every member of ${state.overview.Datacenter}${tags}`;
   const text = event.isLarge
     ? `This event is too large for gossip, and has not been fired. ${members} that supports large ` +
       "events can fetch it and run its handlers. Serf, Consul and older agents will not get it, " +
@@ -67,10 +69,11 @@ function confirmEvent(event) {
 
 export function fireEvent() {
   const [name, payload] = [$("event-name").value, $("event-payload").value];
+  const tags = $("event-tags").value.split(/\s+/).filter(Boolean);
   const { size } = new Blob([payload]);
   const refusal = `The payload has ${number(size)} bytes. The limit is ${number(LARGE_MAX)} (1 MiB).`;
   fill($("fire-error"), size > LARGE_MAX && refusal);
-  if (size <= LARGE_MAX) confirmEvent({ name, payload, isLarge: size > GOSSIP_MAX });
+  if (size <= LARGE_MAX) confirmEvent({ name, payload, tags, isLarge: size > GOSSIP_MAX });
 }
 
 export function forgetMember() {

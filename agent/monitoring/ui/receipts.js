@@ -68,6 +68,12 @@ function result({ Complete, Reason, Members }) {
   return [title, isLong && tally("In all:", counts), ...states.map((name) => group(name, groups.get(name)))];
 }
 
+function selection({ Members, Unreachable }) {
+  const unreachable = Object.entries(Unreachable).slice(0, FIRST_SHOWN).map(([name, reason]) =>
+    html("p", {}, bdi(short(name)), muted(` does not get the event: ${reason}.`)));
+  return [html("p", {}, `The tags selected ${plural(Members, "member")}.`), ...unreachable];
+}
+
 function tally(label, counts) {
   const states = Object.keys(STATES).filter((name) => counts[name]);
   return html("p", { class: "bar" }, muted(label), states.map((name) => counted(name, counts[name])));
@@ -93,8 +99,11 @@ export async function showReceipts(event, lines, controller) {
   fill(body, tally("Waiting:", counts));
   try {
     for await (const line of lines) {
-      const { Progress, Receipts } = JSON.parse(line);
-      if (!Progress) return fill(body, Receipts ? result(Receipts) : "Fired without receipts.");
+      const { Progress, Receipts, Selection } = JSON.parse(line);
+      if (!Progress) {
+        const outcome = Receipts ? result(Receipts) : "Fired without receipts.";
+        return fill(body, Selection && selection(Selection), outcome);
+      }
       counts = Progress;
       fill(body, tally("Waiting:", counts));
     }

@@ -1,0 +1,94 @@
+"""Names selected members in node filters, which every agent understands.
+
+An event has about 400 bytes for filter and payload. A selection that needs more becomes several
+events, its *parts*, and each member is named in one of them.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from os.path import commonprefix
+from typing import TYPE_CHECKING
+from uuid import UUID, uuid5
+
+from gossip.consul_events import EVENT_PREFIX, encode_event
+from gossip.events import UserEvent
+from gossip.patterns import MAX_PATTERN
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from gossip.consul_events import FiredEvent
+
+__all__ = [
+    "filter_for",
+    "filter_room",
+    "name_order",
+    "node_filters",
+    "part_id",
+    "why_unnameable",
+]
+
+_NOBODY = "^$"
+_SPECIAL = re.compile(r"[\\.+*?()|\[\]{}^$]")
+_LONGEST_TIME = 2**63 - 1
+
+
+def name_order(name: str) -> tuple[list[str | int], str]:
+    """The key that sorts names with their numbers by value: web-2 comes before web-10."""
+    pieces = re.split("([0-9]{1,18})", name)
+    return [int(piece) if index % 2 else piece for index, piece in enumerate(pieces)], name
+
+
+def part_id(ident: str, part: str) -> str:
+    """Derive the ID of a part. A retry, also by a later release, must get the same one."""
+    return str(uuid5(UUID(ident), part))
+
+
+def filter_room(event: FiredEvent, limit: int) -> int:
+    """Return the bytes that this event's node filter may have, if `limit` holds for all of it."""
+    body = encode_event(replace(event, node_filter="x" * MAX_PATTERN))
+    size = len(UserEvent(_LONGEST_TIME, EVENT_PREFIX + event.name, body, coalesce=False).encode())
+    return min(limit - size + MAX_PATTERN, MAX_PATTERN)
+
+
+def why_unnameable(name: str, room: int) -> str:
+    """Say why no filter of `room` bytes can name this member. Empty if one can."""
+    try:
+        is_long = len(filter_for([name]).encode()) > room
+    except UnicodeEncodeError:
+        return "its name is not UTF-8, so no filter matches it"
+    return "its name and the payload do not fit in one event" if is_long else ""
+
+
+def filter_for(names: Sequence[str]) -> str:
+    """Return a pattern for exactly these names. Their common start and end stand in it once."""
+    if len(names) < 2:
+        return f"^{_quoted(names[0])}$" if names else _NOBODY
+    start = commonprefix(list(names))  # noqa: RUF071 - these are no paths
+    end = commonprefix([name[len(start) :][::-1] for name in names])[::-1]  # noqa: RUF071 - as above
+    middles = "|".join(_quoted(name[len(start) : len(name) - len(end)]) for name in names)
+    return f"^{_quoted(start)}(?:{middles}){_quoted(end)}$"
+
+
+def node_filters(names: Sequence[str], room: int) -> Iterator[str]:
+    """Yield patterns of at most `room` bytes that match each name once. Each name must fit."""
+    if not names:
+        yield _NOBODY
+    first = 0
+    while first < len(names):
+        fitting, too_many = 1, min(len(names) - first, room) + 1
+        while too_many - fitting > 1:
+            count = (fitting + too_many) // 2
+            if len(filter_for(names[first : first + count]).encode()) <= room:
+                fitting = count
+            else:
+                too_many = count
+        yield filter_for(names[first : first + fitting])
+        first += fitting
+
+
+def _quoted(text: str) -> str:
+    """Escape what is special in Go's patterns. `re.escape` would also spend a byte on each dash."""
+    return _SPECIAL.sub(r"\\\g<0>", text)

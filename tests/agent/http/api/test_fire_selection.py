@@ -1,0 +1,158 @@
+"""`?member-tag=` of /v1/event/fire."""
+
+import json
+import uuid
+from collections import Counter
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from agent.events.parts import node_filters, part_id
+from agent.http.api.fire_options import prepare_fire
+from agent.http.endpoint import Call
+from agent.http.query import parse_parameters
+from gossip.consul_events import fired_event
+from gossip.patterns import PatternError, compile_pattern, searches
+from tests.agent.http.api.test_fire import ID, fire, logged, states
+from tests.agent.watches.test_event_handlers import handling
+from tests.support.agents import eventually, running
+from tests.support.forwarding import SERVER, two_datacenters
+from tests.support.invented import invented
+
+WEB = {"app": "web", "vsn": "2"}  # as of a Consul agent
+
+
+def matches(patterns, names):
+    """Count for each name the patterns that match it."""
+    compiled = [compile_pattern(pattern) for pattern in patterns]
+    return Counter(name for name in names for one in compiled if searches(one, name))
+
+
+def fired_filters(agent):
+    return [fired_event(event).node_filter for event in agent.agent.cluster.feed.events()]
+
+
+@given(st.lists(st.text("ab.|$^\\(-\né", min_size=1, max_size=6), unique=True, max_size=40))
+def test_filters_match_each_selected_name_once_and_no_other(names):
+    selected = names[::2]
+    patterns = list(node_filters(selected, 30))
+
+    assert matches(patterns, names) == dict.fromkeys(selected, 1)
+    assert max(len(pattern.encode()) for pattern in patterns) <= 30
+
+
+def test_the_ids_of_parts_stay_the_same_in_every_release():
+    assert part_id(ID, "web-1") == "4b96febc-b07b-561c-8371-476e32254318"
+
+
+@pytest.mark.slow
+async def test_a_thousand_members_are_selected_and_have_one_receipt_each():
+    names = [str(uuid.uuid5(uuid.NAMESPACE_DNS, str(number))) for number in range(1100)]
+    async with invented(tags={"app": "web"}) as (agent, others), handling(agent, "user=true"):
+        others.join(*names[:999], tags=WEB)
+        others.join(*names[999:], tags=WEB | {"app": "db"})
+        target = f"deploy?member-tag=app=web&receipts=handled&wait=1m&id={ID}"
+        answer = await fire(agent, target, b"v2")
+        others.join("late", tags=WEB)
+        retry = await fire(agent, target, b"v2")
+
+        assert matches(fired_filters(agent), [*names, "one", "late"]) == dict.fromkeys(
+            [*names[:999], "one"], 1
+        )
+        assert len(await logged(agent)) == 1
+
+    assert answer["Selection"] == {
+        "Members": 1000,
+        "Events": retry["Selection"]["Events"],
+        "Unreachable": {},
+    }
+    assert answer["Receipts"]["Complete"]
+    assert Counter(states(answer).values()) == {
+        ("handled", 0): 1, ("unsupported", None): 999, ("filtered", None): 101,
+    }  # fmt: skip
+    assert states(retry) == states(answer) | {"late": ("missed", None)}
+    assert list(retry["Selection"]["Unreachable"]) == ["late"]
+
+
+async def test_all_tags_and_one_of_the_nodes_must_match():
+    async with invented() as (agent, others):
+        others.join("a", "b", "c", tags=WEB | {"zone": "1"})
+        others.join("aa", tags=WEB)
+        answer = await fire(agent, "x?member-tag=app=we&member-tag=zone=1&node=a&node=b")
+        nobody = await fire(agent, "x?member-tag=app=none&receipts")
+
+    assert list(matches([answer["NodeFilter"]], ["a", "b", "c", "aa", "one"])) == ["a", "b"]
+    assert nobody["Selection"]["Members"] == 0
+    assert nobody["Receipts"]["Reason"] == "no member matches the filters"
+
+
+async def test_members_that_no_filter_reaches_are_named():
+    async with invented(tags={"app": "web"}) as (agent, others):
+        others.join("serf", tags={"app": "web"})
+        others.join("n" * 120, "\udcff", tags=WEB)
+        answer = await fire(agent, "x?member-tag=app=web&receipts", b"p" * 330)
+
+    assert answer["Selection"]["Unreachable"].keys() == {"serf", "n" * 120, "\ufffd"}
+    assert Counter(states(answer).values()) == {("received", None): 1, ("missed", None): 3}
+    assert not answer["Receipts"]["Complete"]
+
+
+@pytest.mark.parametrize(
+    ("query", "size", "status", "cause"),
+    [
+        ("member-tag=app", 0, 400, "is not KEY=PATTERN"),
+        ("member-tag=", 0, 400, "is not KEY=PATTERN"),
+        ("member-tag=app=(", 0, 400, "Invalid member tag"),
+        ("member-tag=app=web&serf", 0, 400, "cannot have filters"),
+        ("member-tag=app=web", 350, 400, "need more than 256 events"),
+        ("member-tag=app=web", 400, 500, "no room for the name"),
+    ],
+)
+async def test_a_refusal_fires_nothing(query, size, status, cause):
+    async with invented() as (agent, others):
+        others.join(*(uuid.uuid5(uuid.NAMESPACE_DNS, str(n)).hex for n in range(300)), tags=WEB)
+        answer = await agent.put(f"/v1/event/fire/x?{query}", b"p" * size)
+
+        assert (answer.status, cause in answer.text) == (status, True), answer.text
+        assert fired_filters(agent) == []
+
+
+async def test_the_token_must_be_able_to_read_the_selected_members():
+    acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "root"}
+    token = {
+        "ID": "secret",
+        "Rules": 'node "one" { policy = "read" } event "" { policy = "write" }',
+    }
+    async with running(bootstrap=True, **SERVER, **acl) as agent, running("concealed") as other:
+        await other.agent.join(agent.gossip)
+        await eventually(lambda: agent.agent.cluster.member("concealed"))
+        await agent.put("/v1/acl/create?token=root", json.dumps(token).encode())
+        refused = await agent.put("/v1/event/fire/x?member-tag=dc=dc1&token=secret")
+        await fire(agent, "x?member-tag=dc=dc1&node=one&token=secret")
+
+    assert refused.status == 403
+    assert "concealed" not in refused.text
+
+
+async def test_each_datacenter_selects_among_its_own_members():
+    async with two_datacenters() as (client, *_):
+        everywhere = await fire(client, "x?dc=*&member-tag=dc=dc2&node=.&receipts")
+        forwarded = await fire(client, "y?dc=dc2&member-tag=dc=dc2&node=web")
+
+    results = everywhere["Datacenters"]
+    assert everywhere["Receipts"]["Complete"]
+    assert {dc: one["Selection"]["Members"] for dc, one in results.items()} == {"dc1": 0, "dc2": 2}
+    assert forwarded["NodeFilter"] == "^web-2$"
+
+
+async def test_a_forwarded_request_is_invalid_for_a_server_that_ignores_member_tags():
+    query = "dc=dc2&node=a&member-tag=app=web"
+    async with running() as one:
+        call = Call(
+            one.agent, "PUT", f"/v1/event/fire/x?{query}", {}, None, "x", parse_parameters(query)
+        )
+        prepare_fire(call)
+
+    with pytest.raises(PatternError):
+        compile_pattern(parse_parameters(call.target.partition("?")[2])["node"])

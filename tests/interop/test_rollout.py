@@ -1,0 +1,173 @@
+"""Runs the rollout of docs/receipts.md on real agents, one of them of release 0.3.0."""
+
+import asyncio
+import contextlib
+import json
+import os
+import re
+import shlex
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from gossip.wire.address import join_host_port
+from simulations.cluster.cluster import all_see
+from simulations.local.agent import DEFAULT_COMMAND, our_agent
+from simulations.local.wait import eventually
+from tests.support.pages import blocks, section
+
+pytestmark = pytest.mark.interop
+
+WITHIN = 45
+UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f-]{27}")
+# It notes each version. It fails if NAME.broken exists, and does not end while NAME.slow does.
+HANDLER = (
+    "cd {folder}; cat >>$SERF_SELF_NAME.ran; while [ -e $SERF_SELF_NAME.slow ]; do sleep .05; done; "
+    "[ ! -e $SERF_SELF_NAME.broken ] || {{ echo no space left on device >&2; exit 3; }}"
+)
+
+
+class Pool:
+    def __init__(self, folder, ports, stack):
+        self.folder, self.ports, self.stack, self.agents = folder, ports, stack, {}
+
+    async def add(self, name, app="web", command=DEFAULT_COMMAND):
+        kind = "latest" if command == DEFAULT_COMMAND else "user"
+        handler = f"-event-handler={kind}:deploy={HANDLER.format(folder=self.folder)}"
+        (self.folder / f"{name}.ran").touch()
+        agent = self.agents[name] = our_agent(
+            name, ports=self.ports, folder=self.folder / name, server=False, command=command,
+            arguments=[f"-tag=app={app}", handler],
+        )  # fmt: skip
+        self.stack.push_async_callback(agent.process.close)
+        await agent.restart(WITHIN)
+
+    async def join(self):
+        first, *others = agents = list(self.agents.values())
+        for agent in others:
+            await agent.join([first.gossip])
+        await all_see(agents, set(self.agents), within=WITHIN)
+
+    def ran(self):
+        return {name: (self.folder / f"{name}.ran").read_text().split() for name in self.agents}
+
+    async def start(self, command, at):
+        return await asyncio.create_subprocess_exec(
+            sys.executable, "-m", "agent", *shlex.split(command)[1:],
+            env=os.environ | {"CONSUL_HTTP_ADDR": join_host_port(*self.agents[at].http)},
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        )  # fmt: skip
+
+    async def run(self, command, at="web-1"):
+        return await result(await self.start(command, at))
+
+
+async def result(process):
+    output, _ = await process.communicate()
+    return process.returncode, output.decode()
+
+
+def going_on(output):
+    return output.partition("To go on: ")[2].strip()
+
+
+@pytest.fixture
+async def pool(tmp_path, ports, release_0_3_0):
+    async with contextlib.AsyncExitStack() as stack:
+        pool = Pool(tmp_path, ports, stack)
+        await asyncio.gather(
+            *(pool.add(name) for name in ("web-1", "web-2", "web-4", "web-10")),
+            pool.add("web-3", command=release_0_3_0),
+            pool.add("db", app="db", command=release_0_3_0),
+        )
+        await pool.join()
+        yield pool
+
+
+async def test_a_rollout_stops_at_a_failure_and_goes_on_at_any_agent(pool):
+    (shown,) = blocks("text", section("receipts", "Roll out in batches"))
+    command, expected = shown.removeprefix("$ ").split("\n", 1)
+    (pool.folder / "web-4.broken").touch()
+
+    status, output = await pool.run(command.replace("-batch=2", "-batch=45% -dry-run"))
+    assert (status, output.splitlines()[2:]) == (0, ["batch 3 of 3  web-10", "Nothing was fired."])
+
+    # A busy machine needs more than the default wait.
+    status, output = await pool.run(command.replace(" deploy", " -wait=45s deploy"))
+    assert (status, UUID.sub("ID", output.replace(" -wait=45s", ""))) == (
+        2,
+        UUID.sub("ID", expected),
+    )
+    assert pool.ran() == {f"web-{n}": ["v2"] for n in (1, 2, 3, 4)} | {"web-10": [], "db": []}
+
+    # The newcomer shifts the batches, and has none of the earlier events.
+    await pool.add("web-0")
+    await pool.join()
+    again = going_on(output)
+    for at, words in (
+        ("web-0", again),
+        ("db", again),
+        ("web-2", again.replace("-max-failures=1", "")),
+    ):
+        status, output = await pool.run(words, at)
+        assert (status, output.splitlines()[-1]) == (2, "Incomplete: 5 handled, 1 failed."), output
+    assert pool.ran() == {name: ["v2"] * (name != "db") for name in pool.agents}
+
+    status, output = await pool.run(again.replace(" v2", " v3"))
+    assert (status, "got another payload under this ID" in output) == (1, True), output
+
+
+async def test_a_rollout_stops_at_a_paused_member_and_at_ctrl_c(pool):
+    pool.agents["web-2"].process.pause()
+    status, output = await pool.run("gossip event -tag=app=web -batch=1 -wait=45s deploy v2")
+    assert (status, "web-2 down" in output) == (2, True), output
+    assert "Stopped: 1 handled, 1 down, 3 not started." in output
+
+    status, plan = await pool.run("gossip event -tag=app=web -batch=9 -dry-run deploy v2")
+    assert plan.startswith("Down, which counts as a failure: web-2\n")
+
+    pool.agents["web-2"].process.resume()
+    await pool.join()
+    (pool.folder / "web-4.slow").touch()
+    running = await pool.start(going_on(output), "web-10")
+    await eventually(lambda: pool.ran()["web-4"], within=WITHIN)
+    running.send_signal(signal.SIGINT)
+    status, output = await result(running)
+    assert status == 130, output
+    assert pool.ran()["web-10"] == []
+
+    (pool.folder / "web-4.slow").unlink()
+    status, output = await pool.run(going_on(output).replace("event", "event -format=json", 1))
+    report = json.loads(output[output.index("{\n") :])
+    assert (status, report["Complete"], report["Resume"]) == (0, True, None)
+    assert pool.ran() == {name: ["v2"] * (name != "db") for name in pool.agents}
+
+
+async def test_only_selected_members_run_an_event_and_an_older_agent_fires_nothing(
+    pool, start_consul
+):
+    consul = await start_consul("consul")
+    await consul.join([pool.agents["web-1"].gossip])
+    await all_see([pool.agents["web-1"]], {*pool.agents, "consul"}, within=WITHIN)
+
+    status, output = await pool.run("gossip event -tag=app=web deploy v1", at="db")
+    assert (status, "nothing was fired" in output) == (1, True), output
+
+    status, output = await pool.run("gossip event -tag=app=web -handled -wait=45s deploy v2")
+    assert (status, output.splitlines()[-2:]) == (
+        0,
+        ["5 members are selected.", "5 handled, 2 filtered"],
+    )
+    assert pool.ran() == {name: ["v2"] * (name != "db") for name in pool.agents}
+
+    status, output = await pool.run("gossip event -tag=vsn=. -tag=app=^$ deploy v3")
+    assert (status, output.splitlines()[-1]) == (0, "1 member is selected."), output
+
+    async def at_consul():
+        return [event["Payload"] for event in (await consul.events())[0]]
+
+    assert await eventually(at_consul, within=WITHIN) == [b"v3"]
+    status, output = await pool.run("gossip event -tag=app=none deploy v4")
+    assert (status, output.splitlines()[-1]) == (2, "No member is selected.")

@@ -501,7 +501,8 @@ class AgentSettings:
     event_handlers: tuple[str, ...] = setting(
         (),
         "Program to run for events and queries, as in `serf agent`: `user:deploy=./deploy.sh`,"
-        " `query:load=...`, `member-join,member-leave=...`.",
+        " `query:load=...`, `member-join,member-leave=...`."
+        " `latest:deploy=...` runs only the newest event of that name.",
         flag="event-handler",
         value="filters=command",
         reloadable=True,

@@ -1,4 +1,4 @@
-"""The order of the whole suite, its Hypothesis profile, its network guard and its skips."""
+"""The whole suite's Hypothesis profile, its network guard and its skips."""
 
 import gc
 import os
@@ -20,11 +20,6 @@ settings.register_profile(
     "busy", settings(), deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )
 settings.load_profile("busy")
-
-
-def pytest_collection_modifyitems(items):
-    """Start tests with a timeout of their own first. At the end, they would leave workers idle."""
-    items.sort(key=lambda item: item.get_closest_marker("timeout") is None)
 
 
 def pytest_collection_finish():

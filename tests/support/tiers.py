@@ -64,17 +64,21 @@ def pytest_configure(config):
     sys.addaudithook(_audit)
 
 
-def _is_long(item):
-    timeout = item.get_closest_marker("timeout")
-    return bool(timeout and timeout.args and timeout.args[0] >= 900)
+def _timeout(item):
+    marker = item.get_closest_marker("timeout")
+    return marker.args[0] if marker and marker.args else 0
 
 
 def _spread_long_tests(items, workers):
-    """Let each worker begin with a long test. xdist gives them equal, consecutive shares."""
-    total, long = len(items), [item for item in items if _is_long(item)]
-    items[:] = [item for item in items if not _is_long(item)]
-    for number, item in enumerate(long):
-        items.insert(number % workers * total // workers, item)
+    """Deal out the tests with a timeout of their own, so that each worker begins with some.
+
+    At the end they would leave workers idle. xdist gives the workers equal, consecutive shares.
+    """
+    total, long = len(items), sorted(filter(_timeout, items), key=_timeout, reverse=True)
+    items[:] = [item for item in items if not _timeout(item)]
+    for worker in range(workers):
+        start = worker * total // workers
+        items[start:start] = long[worker::workers]
 
 
 @pytest.hookimpl(trylast=True)  # after -k, so that the count is of the tests that were asked for

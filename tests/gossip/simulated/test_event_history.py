@@ -6,7 +6,7 @@ import pytest
 
 from gossip.events import Gap, UserEvent
 from gossip.serf.event_log.runs import MAX_ADVERTISED
-from gossip.wire.user_event import stamped
+from gossip.wire.user_event import Stamp, stamped
 from simulations.world.network import Rejection
 from tests.support.event_pools import EventPool, Host, missed, numbers, payloads
 
@@ -147,7 +147,7 @@ def hear_of_runs(pool: EventPool, host: Host, count: int) -> None:
     """Give a member one event of each of many short-lived senders, without gossip."""
     events, clock = host.node.user_events, host.node.event_clock
     for number in range(count):
-        stamp = number.to_bytes(8), 1, 0.0, "job"
+        stamp = Stamp(number.to_bytes(8), 1, 0.0, "job")
         event = stamped(clock.time, "job", b"%d" % number, False, stamp)
         events.receive_pulled(event, stamp, pool.now + (number - count) * 1e-5, pool.now)
     pool.drain(host)

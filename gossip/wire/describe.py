@@ -9,7 +9,8 @@ Text fields are strings, the binary ones (`BINARY_FIELDS`) lower-case hex, nil i
 has the keys that were on the wire. Beside the body may stand ``tags`` of a meta,
 ``payload_decoded`` of an ack, query or response, ``filters_decoded`` of a query, ``serf_type`` and
 ``serf_name`` of a user message; a push/pull has ``header``, ``nodes`` and ``user_state`` instead of
-a body. Keys of the encryption queries are shown as they are: this is a debugging tool.
+a body. On a stream, user data that is not Serf's has ``bytes``, and the reason in ``not_serf``.
+Keys of the encryption queries are shown as they are: this is a debugging tool.
 """
 
 from __future__ import annotations
@@ -154,12 +155,20 @@ def _stream_message(data: bytes) -> dict[str, Any]:
         return described | {"body": _plain(header)}
     described["header"] = _plain(header)
     if kind == MessageType.USER:
-        return described | _serf(maps.rest()[: header.get(b"UserMsgLen") or 0])
+        return described | _user_data(maps.rest()[: header.get(b"UserMsgLen") or 0])
     described["nodes"] = [_plain(maps.next() or {}) for _ in range(header.get(b"Nodes") or 0)]
     user_state = maps.rest()[: header.get(b"UserStateLen") or 0]
     if user_state:
-        described["user_state"] = _serf(user_state)
+        described["user_state"] = _user_data(user_state)
     return described
+
+
+def _user_data(data: bytes) -> dict[str, Any]:
+    """Describe what a stream carries for the layer above, which need not be Serf."""
+    try:
+        return _serf(data)
+    except WireError as error:
+        return {"bytes": data.hex(), "not_serf": str(error)}
 
 
 def _serf(data: bytes) -> dict[str, Any]:

@@ -159,3 +159,12 @@ def test_bad_stream_is_refused_with_layer_and_offset() -> None:
         with pytest.raises(WireError) as refusal:
             describe_stream(data, keys=[KEY])
         assert refusal.value.layer == layer
+
+
+@pytest.mark.parametrize("data", [b"\x0a\x05\x0a\x03nfl", b"\x02other", b"{}"])
+def test_user_data_on_a_plain_memberlist_stream_is_shown_as_bytes(data: bytes) -> None:
+    (state,) = describe_stream(PushPull(False, [], data).encode())["messages"]
+    (message,) = describe_stream(UserMessage(data).encode_stream())["messages"]
+    for described in (state["user_state"], message):
+        assert described["bytes"] == data.hex()
+        assert described["not_serf"]

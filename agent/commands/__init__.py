@@ -17,6 +17,7 @@ COMMANDS = {
     "force-leave": "Put a failed member into the left state",
     "health": "Show the checks of a datacenter, or the instances of a service",
     "info": "Show counters of the agent",
+    "inspect": "Examine any gossip pool without joining it",
     "join": "Make the agent join other members",
     "keygen": "Generate a gossip key",
     "keyring": "List, change or rotate the gossip keys of the whole cluster",

@@ -7,12 +7,10 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from agent.commands.support.base import FORMAT, Command, CommandError
+from agent.commands.support.keys import POOL_FLAGS, read_keys
 from agent.flags import Flag, UsageError
-from agent.secrets.in_flags import file_flag, read_secret_file
 from gossip.errors import WireError
 from gossip.wire.describe import describe_packet, describe_stream
-from gossip.wire.keyring import KeyringError, decode_key
-from gossip.wire.limits import KEY_SIZES
 
 if TYPE_CHECKING:
     from agent.commands.support.base import Context
@@ -22,8 +20,6 @@ __all__ = ["COMMAND"]
 _MAX_INPUT = 64 * 1024 * 1024  # bytes; more than any stream that a member accepts
 _HEX = frozenset(b"0123456789abcdefABCDEF")
 _SEPARATORS = b" \t\r\n:"
-_KEY = Flag("key", "Gossip key, in base64 or hex.", value="key", many=True, secret=True)
-_KEY_FILE = file_flag(_KEY)
 
 
 def run(context: Context) -> int:
@@ -34,9 +30,7 @@ def run(context: Context) -> int:
     data = _read_stdin() if text == "-" else _from_hex(text.encode("utf-8", "replace"))
     if not data:
         raise CommandError("there is nothing to decode")
-    keys = [_key(key, _KEY) for key in context.flags.list(_KEY.name)]
-    paths = context.flags.list(_KEY_FILE.name)
-    keys += (_key(read_secret_file(_KEY_FILE.name, path), _KEY_FILE) for path in paths)
+    keys = read_keys(context)
     describe = describe_stream if context.flags.on("stream") else describe_packet
     try:
         described = describe(data, keys=keys, label=context.flags.text("label"))
@@ -72,17 +66,6 @@ def _digits(text: bytes) -> bytes | None:
     return digits if _HEX.issuperset(digits) else None
 
 
-def _key(text: str, flag: Flag) -> bytes:
-    """Decode a hex or base64 key. Hex wins, because real base64 almost never looks like hex."""
-    if len(text) in {2 * size for size in KEY_SIZES} and _HEX.issuperset(text.encode()):
-        return bytes.fromhex(text)
-    try:
-        return decode_key(text.strip())
-    except KeyringError:
-        expected = "base64 or hex of 16, 24 or 32 bytes"
-        raise UsageError([f"flag -{flag.name}: the key is not {expected}"]) from None
-
-
 def _finite(value: Any) -> Any:
     """Replace NaN and infinity, which JSON lacks but a forged message may contain."""
     if isinstance(value, dict):
@@ -103,9 +86,7 @@ COMMAND = Command(
     "Bytes that do not decode are reported on stderr with their layer and the offset in it; "
     "the exit code is then 1.",
     flags=(
-        _KEY,
-        _KEY_FILE,
-        Flag("label", "Label of the cluster.", value="text"),
+        *POOL_FLAGS,
         Flag("stream", "The input is a TCP stream."),
         FORMAT,
     ),

@@ -268,6 +268,12 @@ before_long 60 at_least 2 127.0.0.1:8500
         shows={"gossip query": "(?s)web-3.*42", "gossip reachability": "all live nodes"},
     ),
     HowTo(
+        "inspect",
+        "Check a pool",
+        before=ENCRYPTED + "# on 10.0.0.3\n",
+        shows={"gossip inspect": r"(?s)two +10.0.0.2:8301 +alive +yes +yes.*All is well"},
+    ),
+    HowTo(
         "deployment",
         "Reload the configuration",
         shows={"gossip members -detailed": "tier=cache"},

@@ -54,6 +54,7 @@ WITH_AN_AGENT = [
     "acl destroy @app",
     "join {peer}",
     "members",
+    "inspect -key-file=key -timeout=30s {peer}",
     "explain peer",
     "rtt one one",
     "reachability",
@@ -110,6 +111,7 @@ ELSEWHERE = {
 def project(tmp_path):
     add_own_modules(tmp_path)
     (tmp_path / "plan.json").write_text(json.dumps(PLAN))
+    (tmp_path / "key").write_bytes(b64encode(KEY))
     shutil.copy(ROOT / "tests/data/records-0.2.0/server.rec", tmp_path / "old.rec")
     return tmp_path
 

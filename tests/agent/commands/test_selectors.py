@@ -8,7 +8,7 @@ from agent.flags import SELECTORS
 from tests.agent.commands.test_commands import member
 
 SETTINGS = {
-    "address", "ca-file", "cert-file", "explain", "flags", "key-file", "label", "log-level",
+    "address", "ca-file", "cert-file", "explain", "flags", "key-file", "label", "limit", "log-level",
     "monitor-retry", "n", "password-file", "payload-file", "port", "reason", "relay-factor", "rules",
     "timeout", "ttl", "until", "user", "wait",
 }  # fmt: skip

@@ -1,0 +1,174 @@
+"""``gossip inspect``: read a pool without joining it, and say what is wrong.
+
+It knows no agent and runs no node: it speaks to gossip ports through `gossip.wire` alone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from agent.commands.inspect.problems import Problem, may_pass, problems_of
+from agent.commands.inspect.questions import Questions
+from agent.commands.inspect.survey import DEFAULT_PORT, Survey
+from agent.commands.support.base import FORMAT, Command, CommandError, columns, printable
+from agent.commands.support.keys import POOL_FLAGS, read_keys
+from agent.durations import parse_duration
+from agent.flags import Flag, UsageError
+from gossip.errors import ConfigError, WireError
+from gossip.wire.address import parse_seed
+from gossip.wire.values import decode_tags
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from agent.commands.inspect.views import Record
+    from agent.commands.support.base import Context
+
+__all__ = ["COMMAND", "inspect"]
+
+LIMIT = 64
+TIMEOUT = "5s"
+PAUSE = 2.0
+"""Seconds before the second look, in which gossip reaches every member of a LAN."""
+_NOT_WELL = 2
+_PROGRESS_WIDTH = 60
+
+
+def run(context: Context) -> int:
+    """Inspect the pool. Return 0 if all is well, and 2 otherwise."""
+    questions, limit = _settings(context)
+    shows_progress = sys.stderr.isatty() and not context.json
+
+    def progress(text: str) -> None:
+        if shows_progress:
+            sys.stderr.write(f"\r{text.ljust(_PROGRESS_WIDTH)}\r")
+            sys.stderr.flush()
+
+    try:
+        survey, problems = asyncio.run(inspect(context.args, questions, limit, progress))
+    finally:
+        progress("")
+    if not survey.pools:
+        raise CommandError("\n".join(survey.failures))
+    report = _report(survey, problems)
+    if context.json:
+        context.print_json(report)
+    else:
+        _print(context, report)
+    return _NOT_WELL if problems else 0
+
+
+async def inspect(
+    seeds: Sequence[str], questions: Questions, limit: int, progress: Callable[[str], None]
+) -> tuple[Survey, list[Problem]]:
+    """Look at a pool, and once more if what is wrong may pass."""
+    survey = Survey(questions, limit, progress)
+    await survey.run(seeds)
+    problems = problems_of(survey)
+    if not any(map(may_pass, problems)):
+        return survey, problems
+    progress("waiting to look again")
+    await asyncio.sleep(PAUSE)
+    again = Survey(questions, limit, lambda text: progress(f"second look: {text}"))
+    await again.run(seeds)
+    if not again.pools:
+        return survey, problems_of(again) + problems
+    return again, problems_of(again, problems)
+
+
+def _settings(context: Context) -> tuple[Questions, int]:
+    if not context.args:
+        raise UsageError(["expects the gossip address of at least one member"])
+    if (limit := int(context.flags.values.get("limit", LIMIT))) < 1:
+        raise UsageError(["flag -limit: must be at least 1"])
+    try:
+        timeout = parse_duration(context.flags.text("timeout", TIMEOUT))
+    except ValueError as error:
+        raise UsageError([f"flag -timeout: {error}"]) from None
+    if timeout <= 0:
+        raise UsageError(["flag -timeout: must be above 0"])
+    try:
+        for seed in context.args:
+            parse_seed(seed, DEFAULT_PORT)
+        return Questions(read_keys(context), context.flags.text("label"), timeout), limit
+    except ConfigError as error:
+        raise UsageError([str(error)]) from None
+    except UnicodeEncodeError:
+        raise UsageError(["flag -label: is not valid UTF-8"]) from None
+
+
+def _report(survey: Survey, problems: list[Problem]) -> dict[str, Any]:
+    pools = [
+        {
+            "Members": [_member(member, survey) for member in pool.members],
+            "Views": [view.owner for view in pool.views],
+        }
+        for pool in survey.pools
+    ]
+    return {
+        "OK": not problems,
+        "Pools": pools,
+        "Problems": [{"Kind": p.kind, "Members": p.members, "Text": p.text} for p in problems],
+    }
+
+
+def _member(member: Record, survey: Survey) -> dict[str, Any]:
+    contact = survey.contacts.get(member.identity) if member.live else None
+    tags = None
+    if member.meta.startswith(b"\xff"):  # Serf's mark for tags
+        with suppress(WireError):
+            tags = decode_tags(member.meta)
+    return {
+        "Name": member.name,
+        "Address": member.where,
+        "Status": member.status,
+        "UDP": contact and contact.udp,
+        "TCP": contact and contact.tcp_error is None,
+        "Tags": tags or {},
+        "Meta": member.meta.hex() if tags is None else "",
+    }
+
+
+def _print(context: Context, report: dict[str, Any]) -> None:
+    pools, answers = report["Pools"], {True: "yes", False: "no", None: "-"}
+    for number, pool in enumerate(pools, 1):
+        rows = [["Node", "Address", "Status", "UDP", "TCP", "Tags"]]
+        for one in pool["Members"]:
+            tags = ",".join(f"{key}={value}" for key, value in sorted(one["Tags"].items()))
+            pings = answers[one["UDP"]], answers[one["TCP"]]
+            meta = f"0x{one['Meta']}" if one["Meta"] else tags
+            rows.append([one["Name"], one["Address"] or "-", one["Status"], *pings, meta])
+        heading = f"Pool {number}\n" if len(pools) > 1 else ""
+        context.print(f"{heading}{columns(rows)}\n")
+    for problem in report["Problems"]:
+        context.print(printable(problem["Text"]))
+    if report["OK"]:
+        context.print(
+            "All is well: every live member answers over UDP and TCP, and the views agree."
+        )
+
+
+COMMAND = Command(
+    "inspect",
+    "[options] address...",
+    "Reads a pool without joining it and without an agent: ours, Serf's, Consul's or a plain "
+    f"memberlist pool. Each address is a member's gossip port (default {DEFAULT_PORT}). It lists "
+    "the members, asks the live ones for their views, pings them over UDP and TCP, and says what "
+    "is wrong.\n\n"
+    "Exits with 0 if all is well, 2 if not or if some members were not asked, and 1 if no address "
+    "could be read.",
+    flags=(
+        *POOL_FLAGS,
+        Flag("limit", f"Most members to ask (default {LIMIT}).", value="number", integer=True),
+        Flag("timeout", f"Time to wait for each answer (default {TIMEOUT}).", value="duration"),
+        FORMAT,
+    ),
+    examples=(
+        ("gossip inspect 10.0.0.1 10.0.0.2", "Check that two agents are in one healthy pool."),
+        ("gossip inspect -key-file=key 10.0.0.1:7946", "Inspect an encrypted Serf pool."),
+    ),
+    run=run,
+)

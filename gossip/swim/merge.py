@@ -52,6 +52,8 @@ class Merge:
         membership, state, job = self._membership, self._state, self._job
         if state.skipped:
             membership.stats["records_skipped"] += state.skipped
+        if not (self._dialed or state.nodes or state.user_state):
+            return  # a tool only asked for our state: we have not met a member
         self._former = membership.comeback.find(state.nodes)
         if problem := version_problem(state.nodes, membership.table):
             self._refuse(problem)

@@ -78,6 +78,23 @@ async def test_a_serf_agent_that_advertises_a_wrong_address(start_serf, gossip, 
     )
 
 
+async def test_a_serf_agent_behind_a_forwarder_for_tcp_only(start_serf, gossip, ports):
+    port = ports.take()
+    await start_serf("a", port=port, arguments=[f"-advertise=127.0.0.2:{port}"])
+
+    async def forward(reader, writer):
+        answer, question = await asyncio.open_connection("127.0.0.1", port)
+        question.write(await reader.read(1000))
+        writer.write(await answer.read())
+        question.close()
+        writer.close()
+
+    async with await asyncio.start_server(forward, "127.0.0.2", port):
+        code, report = await gossip("inspect", f"127.0.0.2:{port}")
+
+    assert (code, [problem["Kind"] for problem in report["Problems"]]) == (2, ["tcp only"])
+
+
 async def test_consuls_lan_and_wan_pools(start_consul, inspect):
     server = await start_consul("server", encrypt=KEY)
     client = await start_consul("client", server=False, encrypt=KEY)

@@ -154,8 +154,8 @@ def _print(context: Context, report: dict[str, Any]) -> None:
 COMMAND = Command(
     "inspect",
     "[options] address...",
-    "Reads a pool without joining it and without an agent: ours, Serf's, Consul's or a plain "
-    f"memberlist pool. Each address is a member's gossip port (default {DEFAULT_PORT}). It lists "
+    "Reads a pool without joining it and without an agent: one of gossip-agent, Serf, Consul or plain "
+    f"memberlist. Each address is a member's gossip port (default {DEFAULT_PORT}). It lists "
     "the members, asks the live ones for their views, pings them over UDP and TCP, and says what "
     "is wrong.\n\n"
     "Exits with 0 if all is well, 2 if not or if some members were not asked, and 1 if no address "

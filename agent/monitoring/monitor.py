@@ -6,6 +6,7 @@ import logging
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+from agent.monitoring.incidents.tracker import Tracker
 from agent.monitoring.metrics.measurements import Measurements
 from gossip.system.tasks import Tasks
 
@@ -28,6 +29,7 @@ class Monitor:
     """Observes an agent and the parts that run beside it. Its listeners share one monitor.
 
     Attributes:
+        incidents: the history. It is empty until its `start` is called.
         member_texts: the JSON of members, by the pool's name and whether it is indented.
         connections: the counters of each listener, by its name.
         http_port: updated by the HTTP server if the system chose the port.
@@ -39,6 +41,7 @@ class Monitor:
         self.agent = agent
         self._tasks = Tasks(log)
         self.metrics = Measurements(self._tasks, lambda: self.watches)
+        self.incidents = Tracker(agent, self._tasks)
         self.member_texts: dict[tuple[str, bool], MemberTexts] = {}
         self.connections: dict[str, Callable[[], Mapping[str, int]]] = {}
         self.http_port = agent.config.ports.http

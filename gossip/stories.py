@@ -23,6 +23,7 @@ __all__ = [
     "TCP",
     "Story",
     "blame",
+    "brief_cause",
     "duration",
     "flapping",
     "listing",
@@ -130,6 +131,14 @@ def tell(change: Change, *, wan: bool = False) -> Story:
         return Story(f"{name} {_routine(change)}.")
     options = ("-wan " if wan else "") + ("-- " if name.startswith("-") else "")
     return Story(text, step.format(name=name, argument=options + quote(name)))
+
+
+def brief_cause(change: Change) -> str:
+    """Say in a few words why a member failed."""
+    cause = _cause(change)
+    if cause in {_Cause.ENDED, _Cause.ENDED_EARLY}:
+        return "its process ended"
+    return "it stopped answering" if cause is _Cause.UNKNOWN else cause.value[0].split(" (")[0]
 
 
 def blame(accuser: str, mistakes: int) -> Story:

@@ -16,6 +16,7 @@ COMMANDS = {
     "explain": "Tell why a member has its status, and what to do next",
     "force-leave": "Put a failed member into the left state",
     "health": "Show the checks of a datacenter, or the instances of a service",
+    "history": "List the incidents of the last hours or days",
     "info": "Show counters of the agent",
     "join": "Make the agent join other members",
     "keygen": "Generate a gossip key",

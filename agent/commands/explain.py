@@ -8,7 +8,7 @@ import textwrap
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
 from agent.commands.support.client import ApiError, segment
-from agent.commands.support.moments import local_moment
+from agent.commands.support.moments import length_of, local_moment
 from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag, UsageError
 
@@ -62,6 +62,9 @@ def _lines(found: dict[str, Any]) -> Iterator[str]:
         f"{found['Member']} is {str(found['State']).upper()} since {local_moment(found['Since'])}, "
         f"for {found['For']}, as {found['Observer'] or 'this agent'} sees it.",
     )
+    for entry in found.get("Past", ()):  # older agents report none
+        lead = f"  {local_moment(entry['Start'])}  "
+        yield _line(lead, f"{entry['Text']} ({length_of(entry)}). {entry['Reason']}".rstrip())
     if found["Earlier"]:
         yield _line("  ", f"(earlier changes left out: {found['Earlier']})")
     for change in found["Changes"]:
@@ -87,7 +90,7 @@ COMMAND = Command(
     "explain",
     "[options] name",
     "Tells why a member has its status: who suspected it, on what evidence, and what to do next. "
-    "The answer is one agent's view since its start. Times are local, and UTC in JSON.",
+    "The answer is one agent's view. Times are local, and UTC in JSON.",
     flags=(
         Flag("ask", "Also ask the accusers, and the member if it is back, for their evidence."),
         Flag("wan", "Look at the WAN pool, where names are node.datacenter."),

@@ -129,6 +129,11 @@ class UncheckedConfig(AgentSettings):
         """The folder of the event log and its readers' cursors, if they are stored."""
         return None if self.dev or not self.data_dir else Path(self.data_dir) / "events"
 
+    @property
+    def history_path(self) -> Path | None:
+        """The file of the history, if it is stored."""
+        return None if self.dev or not self.data_dir else Path(self.data_dir) / "history.log"
+
     def keyring_path(self, pool: str) -> Path | None:
         """Return the keyring file of pool ``local`` (LAN) or ``remote`` (WAN), if it has one.
 

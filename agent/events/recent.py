@@ -23,7 +23,7 @@ from gossip.system.waiters import Waiters
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from gossip.events import EventsMissed, Gap
     from gossip.serf.event_log.entries import Entry
@@ -118,6 +118,7 @@ class EventBuffer:
         noted: the number of notices ever added.
         logged: the log's entries for the listed events, by ID.
         listeners: set by each new event or notice.
+        on_event: called with the name of each new event.
     """
 
     def __init__(self, size: int = RING_SIZE) -> None:
@@ -127,6 +128,7 @@ class EventBuffer:
         self.count = self.noted = 0
         self.logged: dict[str, Logged] = {}
         self.listeners: set[asyncio.Event] = set()
+        self.on_event: Callable[[str], None] = lambda _name: None
 
     def __len__(self) -> int:
         return len(self._ring)
@@ -146,6 +148,7 @@ class EventBuffer:
         if entry is not None:
             self.logged[event.id] = Logged(entry, event)
         self.count += 1
+        self.on_event(event.name)
         self._wake(event.name, "")
 
     def skip(self, count: int) -> None:

@@ -23,6 +23,7 @@ OURS = frozenset(
         "/ui/",
         "/v1/agent/agreement",
         "/v1/agent/changes",
+        "/v1/agent/history",
         "/v1/agent/members/",
         "/v1/agent/members/stream",
         "/v1/agent/overview",

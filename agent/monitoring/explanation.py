@@ -6,6 +6,7 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from agent.monitoring.incidents.listing import render, timestamp
 from agent.monitoring.outages import check_story
 from agent.pools import witnesses
 from agent.pools.beginnings import is_refutation
@@ -27,12 +28,13 @@ from gossip.wire.address import join_host_port
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
+    from agent.monitoring.incidents.incident import Incident
     from agent.monitoring.outages import Outages
     from agent.pools.pool import Pool
     from agent.pools.witnesses import Testimony
     from gossip.swim.evidence import Change
 
-__all__ = ["explain"]
+__all__ = ["explain", "explain_unlisted"]
 
 MAX_CHANGES = 12
 """Changes shown. The member's history has the earlier ones."""
@@ -88,6 +90,31 @@ async def explain(
         "Flaps": episode.count if episode else 0,
         "Problems": problems,
         "Next": step or ("Run `gossip top` for the problems of the cluster." if problems else ""),
+    }
+
+
+def explain_unlisted(
+    pool: Pool,
+    name: str,
+    visible: Callable[[str], bool] | None,
+    past: Sequence[Incident],
+    now: float,
+) -> dict[str, Any]:
+    """Return the explanation of a member that only the history knows. `past` is not empty."""
+    since, own = max(one.end or one.start for one in past), pool.cluster.config.name
+    return {
+        "Member": name,
+        "Observer": own if _shows(visible, own) else "",
+        "State": State.FORGOTTEN.value,
+        "Since": timestamp(since),
+        "For": duration(max(now - since, 0)),
+        "Earlier": 0,
+        "Changes": [],
+        "Notes": ["It is not in the member list. The time is that of its last entry."],
+        "Flaps": 0,
+        "Problems": [],
+        "Next": "",
+        "Past": [render(one) for one in past],
     }
 
 

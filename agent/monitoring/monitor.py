@@ -72,5 +72,6 @@ class Monitor:
         return {pool.name: Feed(self.agent, pool, self.holdups) for pool in self.agent.pools}
 
     async def close(self) -> None:
-        """Stop the background work of surveys and metrics. Idempotent."""
+        """Stop the background work, and store the history. Idempotent."""
         await self._tasks.cancel()
+        await self.incidents.close()

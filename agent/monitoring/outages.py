@@ -9,6 +9,12 @@ from agent.acl.needs import may_read
 from agent.acl.rights import Need
 from agent.acl.rules import Policy
 from agent.model.entries import Status, folded
+from agent.monitoring.conclusions import (
+    DATACENTER_PROBLEMS,
+    MAX_NAMED,
+    datacenter_texts,
+    leaderless_texts,
+)
 from agent.monitoring.critical import is_maintenance, subject_of
 from agent.pools.phrases import counted, roughly, shorten, some_names
 from gossip.stories import listing
@@ -26,29 +32,10 @@ if TYPE_CHECKING:
 
 __all__ = ["MAX_NAMED", "Finding", "Outages", "check_story"]
 
-MAX_NAMED = 10
-"""Services, datacenters or members that a finding names. A headline names fewer."""
 MAX_QUOTED = 120
 """Characters of a check's output in a sentence."""
 _ALL_SERVICES = Need("service", Policy.READ, tree=True)
 _ALL_EVENTS = Need("event", Policy.READ, tree=True)
-_DATACENTERS = {
-    "lost": (
-        ("is lost", "are lost"),
-        "All servers of {names} have failed in the WAN pool, so no request gets there.",
-        "Check the servers of {first} and the network to them; see `gossip members -wan`.",
-    ),
-    "unreachable": (
-        ("cannot be reached", "cannot be reached"),
-        "A server here got no answer from {names}. The servers there are down, cut off or Consul's.",
-        "On a server, run `gossip members -wan`.",
-    ),
-    "leaderless": (
-        ("has no leader", "have no leader"),
-        "The catalog and keys of {names} are down.",
-        "Look at the overview of a server in {first}.",
-    ),
-}
 
 
 class Finding(NamedTuple):
@@ -128,23 +115,9 @@ class Outages:
             yield "Only services that the token may read count."
 
     def _leaderless(self) -> Iterator[Finding]:
-        if not self._is_leaderless:
-            return
-        if self._agent.servers.of(self._own):
-            cause = "Servers are alive, but none of them leads."
-            step = (
-                "Read the servers' logs. One must run with -bootstrap, or they must reach etcd; "
-                "Consul's need a majority. If the last leader is gone for good, force-leave it."
-            )
-        else:
-            cause = "No server is alive."
-            step = "Start a server. If the pool is to stay without one, restart this agent."
-        yield Finding(
-            "leaderless",
-            f"{self._own} has no leader: catalog and keys are down",
-            f"{cause} Gossip and events still work. The checks of other nodes are unknown.",
-            step,
-        )
+        if self._is_leaderless:
+            has_servers = bool(self._agent.servers.of(self._own))
+            yield Finding("leaderless", *leaderless_texts(self._own, has_servers=has_servers))
 
     def _disk(self) -> Iterator[Finding]:
         if problem := self._report.catalog.disk_problem:
@@ -157,14 +130,9 @@ class Outages:
 
     def _datacenters(self) -> Iterator[Finding]:
         federation = self._report.federation
-        for state, ((singular, plural), reason, step) in _DATACENTERS.items():
+        for state in DATACENTER_PROBLEMS:
             if names := [one.name for one in federation.datacenters if one.state == state]:
-                named = some_names(names, MAX_NAMED)
-                several = f"Datacenters {named} {plural}"
-                headline = several if names[1:] else f"Datacenter {named} {singular}"
-                yield Finding(
-                    "datacenter", headline, reason.format(names=named), step.format(first=names[0])
-                )
+                yield Finding("datacenter", *datacenter_texts(state, names))
         if federation.is_cut_off and not self._pool.history.wan:
             yield Finding(
                 "datacenter",

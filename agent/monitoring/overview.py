@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import time
-from bisect import bisect_right
 from functools import cached_property
 from math import ceil, isfinite
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from agent.monitoring.conclusions import cut_off, machine_answers, partition_story
 from agent.monitoring.critical import render_check
 from agent.monitoring.outages import MAX_NAMED, Finding, Outages
 from agent.pools.phrases import counted, members_that, roughly, some_names
 from gossip.serf.coordinates import distance
 from gossip.stories import blame
-from gossip.swim.evidence import Path, State, Tcp
+from gossip.swim.evidence import Path, State
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
@@ -33,10 +33,6 @@ Shows: TypeAlias = "Callable[[str], bool] | None"
 
 SCORE_DELAY = 10.0
 """Seconds before a health score is shown. Packet loss gives healthy members a brief one."""
-PARTITION_WINDOW = 60.0
-"""Failures within this many seconds may have one cause."""
-PARTITION_SHARE = 0.1
-"""The smallest share of the pool that is called a part."""
 _COUNTED = (State.ALIVE, State.SUSPECT, State.LEAVING, State.LEFT, State.FAILED)
 
 
@@ -132,19 +128,8 @@ class Overview:
 
     @cached_property
     def _parts(self) -> list[list[str]]:
-        """Our side and the lost side, if many members vanished together; otherwise empty.
-
-        The other side cannot be observed. A machine that answered our TCP probe is not cut off,
-        and if most did, the processes have ended.
-        """
-        failed = [one for one in self._changes_to(State.FAILED) if not one.is_old_failure]
-        times = [change.at for change in failed]
-        spans = (range(n, bisect_right(times, at + PARTITION_WINDOW)) for n, at in enumerate(times))
-        burst = [failed[n] for n in max(spans, key=len, default=range(0))]
-        lost = [change for change in burst if not _machine_answers(change)]
-        unreachable = sum(change.probe is not None for change in lost)
-        enough = max(2 if unreachable else 3, PARTITION_SHARE * self._size)
-        if len(lost) < enough or unreachable < len(burst) - len(lost):
+        """Our side and the lost side, if many members vanished together; otherwise empty."""
+        if not (lost := cut_off(self._changes_to(State.FAILED), self._size)):
             return []
         here = self._changes_to(State.ALIVE, State.SUSPECT, State.LEAVING)
         return [sorted(change.member for change in side) for side in (here, lost)] if here else []
@@ -153,7 +138,7 @@ class Overview:
 
     def _isolated(self) -> Finding | None:
         seeds, failed = self._pool.seeds, self._changes_to(State.FAILED)
-        if not seeds.isolated or (len(failed) == 1 and _machine_answers(failed[0])):
+        if not seeds.isolated or (len(failed) == 1 and machine_answers(failed[0])):
             return None
         loss = f"has lost {counted(len(failed), 'member')}" if failed else "cannot reach its pool"
         trying = f" Trying {counted(len(seeds.addresses), 'seed')}." if seeds.addresses else ""
@@ -171,9 +156,7 @@ class Overview:
         return Finding(
             "partition",
             f"The pool is in 2 parts: {len(here)} and {len(lost)} members",
-            f"{some_names(min(lost, here, key=len))} lost contact with the rest at once. "
-            "The network is cut, or the machines on the far side are down.",
-            f"Check the network between {self._own} and {lost[0]}. The parts rejoin by themselves.",
+            *partition_story(min(lost, here, key=len), self._own, lost[0]),
         )
 
     def _failed(self) -> Finding | None:
@@ -282,8 +265,3 @@ class Overview:
         if (newest := self._census.newest_at) is not None:
             reasons.append(f"Last change {roughly(time.monotonic() - newest)} ago.")
         return Finding("well", headline, " ".join(reasons))
-
-
-def _machine_answers(change: Change) -> bool:
-    tcp = change.probe.tcp if change.probe else Tcp.UNTRIED
-    return change.heard or change.early or tcp in {Tcp.REFUSED, Tcp.SILENT, Tcp.CLOSED}

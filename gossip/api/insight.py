@@ -66,6 +66,15 @@ class PoolInsight(PoolView):
         """Return how a member answered our last probe, or None before the first."""
         return self.node.journal.paths.get(name)
 
+    def stalls(self) -> list[tuple[float, float]]:
+        """Return the monotonic end and the seconds of this process's last stalls, oldest first."""
+        return self.node.journal.stalls()
+
+    def failed_incarnation(self, name: str) -> int:
+        """Return the incarnation at which a member failed, even unwitnessed; 0 if it is unknown."""
+        entry = self.node.failures.table.get(name)
+        return entry.version.incarnation if entry else 0
+
     def case_of(self, name: str) -> Case | None:
         """Return the evidence collected against a member since it was last well, if any."""
         return self.node.journal.cases.get(name)

@@ -95,6 +95,10 @@ class Journal:
         """Return a member's present state."""
         return self.latest[name].after if name in self.latest else State.NONE
 
+    def stalls(self) -> list[tuple[float, float]]:
+        """Return the end and the length of the last stall, and of those in the minute before."""
+        return list(self._stalls)
+
     def stalled_before(self, at: float) -> float:
         """Return the seconds lost to stalls that ended in the last minute."""
         return plain_sum(late for end, late in self._stalls if at - end <= STALL_WINDOW)

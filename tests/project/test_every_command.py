@@ -55,6 +55,7 @@ WITH_AN_AGENT = [
     "join {peer}",
     "members",
     "explain peer",
+    "history",
     "rtt one one",
     "reachability",
     "query -timeout=30s load",

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-__all__ = ["local_moment"]
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+__all__ = ["length_of", "local_moment"]
 
 
 def local_moment(stamp: object) -> str:
@@ -18,3 +22,25 @@ def local_moment(stamp: object) -> str:
         return "-"
     is_today = moment.date() == datetime.now().astimezone().date()
     return f"{moment:%H:%M:%S}" if is_today else f"{moment:%Y-%m-%dT%H:%M:%S}"
+
+
+def length_of(entry: Mapping[str, object]) -> str:
+    """Return how long an entry of the history lasted, in two units at most; ``-`` if malformed."""
+    from datetime import datetime  # noqa: PLC0415 - it slows the start of a command
+
+    if entry["End"] is None:
+        return "ongoing"
+    try:
+        start, end = (
+            datetime.fromisoformat(str(entry[key])).timestamp() for key in ("Start", "End")
+        )
+    except (ValueError, OverflowError, OSError):
+        return "-"
+    minutes, seconds = divmod(round(end - start), 60)
+    hours, minutes = divmod(minutes, 60)
+    days, hours = divmod(hours, 24)
+    if days:
+        return f"{days} d {hours} h"
+    if hours:
+        return f"{hours} h {minutes} m"
+    return f"{minutes} m {seconds} s" if minutes else f"{seconds} s"

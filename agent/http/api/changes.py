@@ -12,7 +12,8 @@ from agent.http.api.overview import report_for
 from agent.http.endpoint import Call, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking
-from agent.monitoring.explanation import explain
+from agent.monitoring.explanation import explain, explain_unlisted
+from agent.monitoring.incidents.listing import past_of, render
 from agent.monitoring.outages import Outages
 
 if TYPE_CHECKING:
@@ -65,14 +66,23 @@ async def member(call: Call) -> Reply:
     if view not in {"history", "explain"}:
         raise HttpError(404, "Invalid URL path: not a recognized HTTP API endpoint")
     pool = _pool(call)
-    if pool is None or not call.visible([name]) or not (found := pool.history.of(name)):
+    if pool is None or not call.visible([name]):
         raise HttpError(404, "Unknown member")
+    found = pool.history.of(name)
+    past = (
+        await past_of(call.monitor.incidents, pool, name, call.shows) if view == "explain" else []
+    )
+    if not found and not past:
+        raise HttpError(404, "Unknown member")
+    if not found:
+        return Reply(explain_unlisted(pool, name, call.shows, past, call.monitor.incidents.now()))
     if view == "history":
         return Reply(_rows(call, pool, found))
     outages = Outages(call.agent, pool, await report_for(call), call.monitor.holdups())
     found = pool.history.of(name) or found  # it may have changed during the wait
     with call.agent.asking() if call.has("ask") else nullcontext():
-        return Reply(await explain(pool, found, call.shows, outages, ask=call.has("ask")))
+        explained = await explain(pool, found, call.shows, outages, ask=call.has("ask"))
+    return Reply(explained | {"Past": [render(one) for one in past]})
 
 
 def _pool(call: Call) -> Pool | None:

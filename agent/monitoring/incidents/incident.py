@@ -34,7 +34,7 @@ class Incident:
     Attributes:
         id: the same at all agents that saw the same beginning. It never changes.
         pool: ``lan`` or ``wan``; empty for `Kind.NOT_SEEN`.
-        members: sorted names. A lost datacenter and a missing leader have none.
+        members: sorted names. A lost datacenter has its servers; a missing leader has none.
         end: None while it lasts.
         text: one line. Like `reason` and `next`, it contains names, which are untrusted text.
     """

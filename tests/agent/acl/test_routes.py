@@ -57,6 +57,7 @@ CASES = [
     Case("GET agent/self", "agent:read"),
     Case("HEAD agent/monitor", "agent:read"),
     Case("GET agent/overview", "agent:read"),
+    Case("GET agent/history", "agent:read"),
     *(Case(f"GET internal/overview/{part}", "known") for part in ("catalog", "wan")),
     Case("GET agent/agreement", "agent:read"),
     Case("HEAD agent/stream?of=overview", "agent:read"),

@@ -1,0 +1,64 @@
+"""``gossip history``: list the incidents that an agent has seen, and the times that it missed."""
+
+from __future__ import annotations
+
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, columns, no_args
+from agent.commands.support.client import ApiError
+from agent.commands.support.moments import length_of, local_moment
+from agent.commands.support.requests import heading
+from agent.flags import Flag
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from agent.commands.support.base import Context
+
+__all__ = ["COMMAND"]
+
+
+def run(context: Context) -> int:
+    """Print one line per entry, oldest first."""
+    no_args(context)
+    query = {key: value for key in ("since", "member") if (value := context.flags.text(key))}
+    with heading("Error reading the history"):
+        try:
+            found = context.client().get("/v1/agent/history", query).json()
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            raise CommandError("this agent keeps no history; it is Consul, or older") from None
+    try:
+        rows = [
+            (local_moment(one["Start"]), length_of(one), str(one["Kind"]), str(one["Text"]))
+            for one in found["Entries"]
+        ]
+        since = local_moment(found["Since"])
+    except (KeyError, TypeError):
+        raise CommandError("Error reading the history: the answer is not a history") from None
+    if context.json:
+        context.print_json(found)
+    elif rows:
+        context.print(columns(rows))
+    else:
+        context.note(f"The agent has run since {since}, and has no entry to show for that time.")
+    return 0
+
+
+COMMAND = Command(
+    "history",
+    "[options]",
+    "Lists failures, partitions, flapping, lost datacenters and missing leaders as one agent saw "
+    "them, with joins, leaves and the times that it did not see. An agent with a data directory "
+    "keeps 30 days. Times are local, and UTC in JSON, which also has reasons and next steps.",
+    flags=(
+        Flag(
+            "since", "How far to look back, such as 90m, 12h or 7d. Default: 24h.", value="duration"
+        ),
+        Flag("member", "Only the entries of this member, and the times not seen.", value="name"),
+        *HTTP_FLAGS,
+    ),
+    examples=(
+        ("gossip history -since=12h", "Read what happened last night."),
+        ("gossip history -since=30d -member=db-2", "Find out how often db-2 has failed."),
+    ),
+    run=run,
+)

@@ -1,0 +1,61 @@
+"""``/v1/agent/history``: incidents, routine changes and user events of the last 30 days."""
+
+from __future__ import annotations
+
+import re
+
+from agent.durations import parse_duration
+from agent.http.access import own_node, reads
+from agent.http.api.overview import visible_members
+from agent.http.endpoint import Call, Methods, Reply, Route
+from agent.http.error_responses import HttpError
+from agent.monitoring.incidents.ledger import RETENTION
+from agent.monitoring.incidents.listing import listed, render, timestamp
+
+__all__ = ["routes"]
+
+_DAYS = re.compile(r"([0-9]{1,5})d")
+
+
+def routes() -> tuple[Route, ...]:
+    """Return the route. Consul does not have it."""
+    return (Route("/v1/agent/history", Methods.READ, history, reads("agent", own_node)),)
+
+
+async def history(call: Call) -> Reply:
+    """List what happened within ``?since=`` (24h), oldest first. ``?member=`` selects a member.
+
+    Members and events that the token may not read are neither named nor counted.
+    """
+    tracker, rights = call.monitor.incidents, call.rights
+    seconds = min(_seconds(call.get("since") or "24h"), RETENTION)
+    tracker.refresh()
+    now = tracker.now()
+    since = now - seconds
+    entries = await listed(tracker, since, visible_members(call), call.get("member"))
+    events = [
+        {"Name": name, "Time": timestamp(at), "Count": count}
+        for name, at, count in sorted(tracker.ledger.marks.values(), key=lambda mark: mark.at)
+        if at // 60 >= since // 60
+        if rights is None or rights.management or rights.reads("event", name)
+    ]
+    return Reply(
+        {
+            "Node": call.agent.config.node_name,
+            "Now": timestamp(now),
+            "Since": timestamp(since),
+            "Entries": [render(one) for one in entries],
+            "Events": events,
+            "EventsSince": timestamp(max(since, tracker.ledger.horizon.marks)),
+        }
+    )
+
+
+def _seconds(text: str) -> float:
+    try:
+        seconds = int(days[1]) * 86400 if (days := _DAYS.fullmatch(text)) else parse_duration(text)
+    except ValueError:
+        seconds = 0
+    if seconds <= 0:
+        raise HttpError(400, "Invalid since: give a positive duration, such as 90m, 12h or 7d")
+    return seconds

@@ -1,0 +1,107 @@
+"""The conclusions that the overview draws about the present, and the history about the past."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from typing import TYPE_CHECKING
+
+from agent.pools.phrases import some_names
+from gossip.stories import Story
+from gossip.swim.evidence import Tcp
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from gossip.swim.evidence import Change
+
+__all__ = [
+    "DATACENTER_PROBLEMS",
+    "MAX_NAMED",
+    "PARTITION_WINDOW",
+    "cut_off",
+    "datacenter_texts",
+    "leaderless_texts",
+    "machine_answers",
+    "partition_story",
+]
+
+MAX_NAMED = 10
+"""Services, datacenters or members that a finding names. A headline names fewer."""
+PARTITION_WINDOW = 60.0
+"""Failures within this many seconds may have one cause."""
+PARTITION_SHARE = 0.1
+"""The smallest share of the pool that is called a part."""
+DATACENTER_PROBLEMS = {
+    "lost": (
+        ("is lost", "are lost"),
+        "All servers of {names} have failed in the WAN pool, so no request gets there.",
+        "Check the servers of {first} and the network to them; see `gossip members -wan`.",
+    ),
+    "unreachable": (
+        ("cannot be reached", "cannot be reached"),
+        "A server here got no answer from {names}. The servers there are down, cut off or Consul's.",
+        "On a server, run `gossip members -wan`.",
+    ),
+    "leaderless": (
+        ("has no leader", "have no leader"),
+        "The catalog and keys of {names} are down.",
+        "Look at the overview of a server in {first}.",
+    ),
+}
+
+
+def machine_answers(change: Change) -> bool:
+    """Tell whether the machine of a failed member could still be reached."""
+    tcp = change.probe.tcp if change.probe else Tcp.UNTRIED
+    return change.heard or change.early or tcp in {Tcp.REFUSED, Tcp.SILENT, Tcp.CLOSED}
+
+
+def cut_off(failures: Iterable[Change], size: int) -> list[Change]:
+    """Return those `failures`, oldest first, that look like a partition of `size` members.
+
+    The other side cannot be observed. A machine that answered our TCP probe is not cut off,
+    and if most did, the processes have ended.
+    """
+    failed = [one for one in failures if not one.is_old_failure]
+    times = [change.at for change in failed]
+    spans = (range(n, bisect_right(times, at + PARTITION_WINDOW)) for n, at in enumerate(times))
+    burst = [failed[n] for n in max(spans, key=len, default=range(0))]
+    lost = [change for change in burst if not machine_answers(change)]
+    unreachable = sum(change.probe is not None for change in lost)
+    enough = max(2 if unreachable else 3, PARTITION_SHARE * size)
+    return [] if len(lost) < enough or unreachable < len(burst) - len(lost) else lost
+
+
+def partition_story(side: list[str], own: str, far: str) -> Story:
+    """Explain that the members of one `side` are cut off. `far` is one that `own` has lost."""
+    return Story(
+        f"{some_names(side)} lost contact with the rest at once. "
+        "The network is cut, or the machines on the far side are down.",
+        f"Check the network between {own} and {far}. The parts rejoin by themselves.",
+    )
+
+
+def leaderless_texts(datacenter: str, *, has_servers: bool) -> tuple[str, str, str]:
+    """Return the headline, the reason and the next step for a missing leader."""
+    if has_servers:
+        cause = "Servers are alive, but none of them leads."
+        step = (
+            "Read the servers' logs. One must run with -bootstrap, or they must reach etcd; "
+            "Consul's need a majority. If the last leader is gone for good, force-leave it."
+        )
+    else:
+        cause = "No server is alive."
+        step = "Start a server. If the pool is to stay without one, restart this agent."
+    return (
+        f"{datacenter} has no leader: catalog and keys are down",
+        f"{cause} Gossip and events still work. The checks of other nodes are unknown.",
+        step,
+    )
+
+
+def datacenter_texts(state: str, names: list[str]) -> tuple[str, str, str]:
+    """Return the headline, the reason and the next step for other datacenters in this state."""
+    (singular, plural), reason, step = DATACENTER_PROBLEMS[state]
+    named = some_names(names, MAX_NAMED)
+    headline = f"Datacenters {named} {plural}" if names[1:] else f"Datacenter {named} {singular}"
+    return headline, reason.format(names=named), step.format(first=names[0])

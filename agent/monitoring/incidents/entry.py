@@ -1,0 +1,85 @@
+"""An entry of the history as facts. Its text is made for each reader, who may not see all names."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import StrEnum, auto
+from hashlib import sha256
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from agent.monitoring.incidents.incident import Kind
+    from gossip.swim.evidence import Change
+
+__all__ = ["MAX_MEMBERS", "Entry", "Gap", "Horizon", "Mark", "identify"]
+
+MAX_MEMBERS = 16384
+"""Names in an entry, after which it takes no more."""
+
+
+class Gap(StrEnum):
+    """Why a time is not seen."""
+
+    NEW = auto()
+    STOPPED = auto()
+    KILLED = auto()
+    STALLED = auto()
+    CLOCK_AHEAD = auto()
+    CLOCK_BACK = auto()
+    OVERRUN = auto()
+    FULL = auto()
+    DAMAGED = auto()
+    UNREADABLE = auto()
+    UNWRITTEN = auto()
+
+
+class Horizon(NamedTuple):
+    """Entries are complete from `entries` on, for the reason `why`, and marks from `marks` on."""
+
+    entries: float
+    why: Gap
+    marks: float
+
+
+class Mark(NamedTuple):
+    """The user events of one name and minute. `at` is the time when the first arrived."""
+
+    name: str
+    at: float
+    events: int
+
+
+@dataclass(slots=True, eq=False)
+class Entry:
+    """One entry. Times are Unix times.
+
+    Attributes:
+        members: each member with the time at which it became part of the entry.
+        down: the members for which the incident is not over.
+        evidence: the failures of the first few members.
+        subject: the datacenter, or the `Gap`.
+        count: the members on our side of a partition, the returns of a flapping member, or the live
+            servers while there is no leader.
+        is_covered: a partition, flapping or a lost datacenter includes it, so it is not listed.
+        is_end_unseen: it was open when the agent stopped, and over when the agent was back.
+        number: its key in the ledger. An `id` repeats if a member starts again at its incarnation.
+    """
+
+    id: str
+    kind: Kind
+    pool: str
+    start: float
+    end: float | None = None
+    members: dict[str, float] = field(default_factory=dict)
+    down: set[str] = field(default_factory=set)
+    evidence: list[Change] = field(default_factory=list)
+    subject: str = ""
+    count: int = 0
+    is_covered: bool = False
+    is_end_unseen: bool = False
+    number: int = 0
+
+
+def identify(kind: Kind, *facts: object) -> str:
+    """Return an ID that depends only on these strings and numbers."""
+    return sha256(ascii((kind.value, *facts)).encode()).hexdigest()[:16]

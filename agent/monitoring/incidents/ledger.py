@@ -1,0 +1,259 @@
+"""Keeps the entries and the marks of user events within fixed sizes, and their file up to date."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING
+
+from agent.logs.lines import Value
+from agent.monitoring.incidents.entry import Entry, Gap, Horizon, Mark, identify
+from agent.monitoring.incidents.incident import Kind
+from agent.monitoring.incidents.stored import (
+    HEADER,
+    MAX_FILE_BYTES,
+    Stored,
+    append,
+    entry_line,
+    line,
+)
+from gossip.system.files import write_private
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from pathlib import Path
+
+    from gossip.system.machine import Machine
+    from gossip.system.worker import Worker
+
+__all__ = ["RETENTION", "Ledger"]
+
+log = logging.getLogger(__name__)
+
+RETENTION = 30 * 86400.0
+"""Seconds for which an entry is kept after its end."""
+MAX_ENTRY_BYTES = 2 << 20
+"""The size of all entries as they are stored. Beyond it, the oldest quarter is dropped."""
+MAX_MARK_BYTES = 512 << 10
+"""The same for marks. They have their own bound, so that events never displace incidents."""
+MIN_REWRITE_BYTES = 32 << 10
+"""The file is rewritten when it exceeds twice its useful content by this much."""
+CLOSE_TIMEOUT = 2.0
+"""Seconds that a stopping agent waits for the last write."""
+
+
+class Ledger:
+    """The history in memory. With a `path`, `save` also writes it, on a thread.
+
+    Attributes:
+        entries: by their number, in the order in which they were first recorded.
+        marks: by name and minute, oldest first.
+        has_past: the file told of an earlier run.
+    """
+
+    def __init__(self, path: Path | None, machine: Machine) -> None:
+        self.entries: dict[int, Entry] = {}
+        self.marks: dict[tuple[str, float], Mark] = {}
+        self.horizon = Horizon(now := machine.wall(), Gap.NEW, now)
+        self.has_past = False
+        self._path, self._machine = path, machine
+        self._worker: Worker | None = None
+        self._lines: dict[int, bytes] = {}
+        self._unsaved: dict[int, Entry] = {}
+        self._unsaved_marks: dict[tuple[str, float], Mark] = {}
+        self._number = self._entry_bytes = self._mark_bytes = 0
+        self._file_bytes = 0  # 0 if the file must be rewritten
+        self._writing: asyncio.Future[OSError | None] | None = None
+        self._unwritten: Entry | None = None
+
+    # Recording
+
+    def put(self, entry: Entry) -> None:
+        """Add an entry, or note that it has changed."""
+        if not entry.number:
+            entry.number = self._number = self._number + 1
+        self.entries[entry.number] = self._unsaved[entry.number] = entry
+
+    def gap(self, why: Gap, start: float, end: float | None) -> Entry:
+        """Add a time that is not seen."""
+        key = identify(Kind.NOT_SEEN, why.value, start)
+        self.put(entry := Entry(key, Kind.NOT_SEEN, "", start, end, subject=why))
+        return entry
+
+    def mark(self, name: str) -> None:
+        """Count a user event that arrives now."""
+        at = self._machine.wall()
+        key = name, at // 60
+        if old := self.marks.get(key):
+            self.marks[key] = self._unsaved_marks[key] = Mark(name, old.at, old.events + 1)
+            return
+        self.marks[key] = self._unsaved_marks[key] = Mark(name, at, 1)
+        self._mark_bytes += _mark_size(name)
+        if self._mark_bytes > MAX_MARK_BYTES:
+            if self.horizon.marks <= self.horizon.entries:
+                log.warning("the history drops its oldest event marks bytes=%d", MAX_MARK_BYTES)
+            while self._mark_bytes > MAX_MARK_BYTES * 0.75:
+                self._drop_mark(next(iter(self.marks)))
+
+    def expire(self) -> None:
+        """Drop what is older than `RETENTION`."""
+        oldest = self._machine.wall() - RETENTION
+        for entry in [one for one in self.entries.values() if (one.end or oldest) < oldest]:
+            self._drop(entry, Gap.NEW)
+        for key in [key for key, mark in self.marks.items() if mark.at < oldest]:
+            self._drop_mark(key)
+
+    def _drop(self, entry: Entry, why: Gap | None = None) -> None:
+        del self.entries[entry.number]
+        self._unsaved.pop(entry.number, None)
+        self._entry_bytes -= len(self._lines.pop(entry.number, b""))
+        if why is not None:
+            until = max(self.horizon.entries, entry.end or self._machine.wall())
+            self.horizon, self._file_bytes = self.horizon._replace(entries=until, why=why), 0
+
+    def _drop_mark(self, key: tuple[str, float]) -> None:
+        mark = self.marks.pop(key)
+        self._unsaved_marks.pop(key, None)
+        self._mark_bytes -= _mark_size(mark.name)
+        self.horizon, self._file_bytes = self.horizon._replace(marks=mark.at), 0
+
+    def _keep(self, entry: Entry, text: bytes) -> None:
+        self._entry_bytes += len(text) - len(self._lines.get(entry.number, b""))
+        self.entries[entry.number], self._lines[entry.number] = entry, text
+        if entry.kind is Kind.LEFT and not entry.members:  # all of them have restarted
+            self._drop(entry)
+
+    def _trim(self) -> None:
+        if self._entry_bytes <= MAX_ENTRY_BYTES:
+            return
+        log.warning("the history is full; dropping its oldest entries bytes=%d", MAX_ENTRY_BYTES)
+        for entry in sorted(self.entries.values(), key=lambda one: (one.end is None, one.end or 0)):
+            if self._entry_bytes > MAX_ENTRY_BYTES * 0.75:
+                self._drop(entry, Gap.FULL)
+
+    # The file
+
+    async def load(self) -> None:
+        """Read the file, and add the time since its last record as a gap."""
+        if (path := self._path) is None:
+            return
+        self._worker, stored = self._machine.worker("history"), Stored()
+        error = await self._submit(partial(stored.read, path))
+        if isinstance(error, FileNotFoundError):
+            return
+        if error is not None:
+            await self._set_aside(path, error)
+            return
+        now = self._machine.wall()
+        self.has_past, self._number = True, max(stored.entries, default=0)
+        self.horizon = stored.horizon or Horizon(now, Gap.DAMAGED, now)
+        for entry, text in stored.entries.values():
+            self._keep(entry, text)
+        self.marks = {(mark.name, mark.at // 60): mark for mark in stored.marks}
+        self._mark_bytes = sum(_mark_size(name) for name, _ in self.marks)
+        if stored.damaged or stored.ending is Gap.DAMAGED:
+            log.warning("the history is damaged; the loss is marked path=%s", Value(path))
+        else:
+            self._file_bytes = stored.size
+        for start, end in stored.damaged:
+            self.gap(Gap.DAMAGED, start, max(start, end))
+        if stored.seen is not None:
+            self.gap(stored.ending, min(stored.seen, now), now)
+            if stored.seen > now:
+                self.gap(Gap.CLOCK_BACK, now, now)
+
+    async def _set_aside(self, path: Path, error: OSError) -> None:
+        """Keep a file that a later release, or the operator, may be able to read."""
+        self.horizon = self.horizon._replace(why=Gap.UNREADABLE)
+        aside = path.with_suffix(".unread")
+        if await self._submit(partial(path.replace, aside)):
+            self._path, outcome = None, "keeping a new one in memory only"
+        else:
+            outcome = f"moved to {aside.name}"
+        log.warning(
+            "cannot read the history; %s path=%s error=%s", outcome, *map(Value, (path, error))
+        )
+
+    def save(self, seen: float, ending: str = "seen") -> None:
+        """Write the changes, and that they are complete up to `seen`. It never waits.
+
+        Nothing queues up behind a slow disk: the next call writes what this one could not.
+        """
+        if self._writing and not self._writing.done() and ending == "seen":
+            self._file_bytes = 0
+            self._encode()
+            return
+        has_entries, data = bool(self._unsaved), self._encode() + line(ending, seen)
+        if self._path is None or self._worker is None:
+            return
+        limit = min(2 * (self._entry_bytes + self._mark_bytes) + MIN_REWRITE_BYTES, MAX_FILE_BYTES)
+        if self._file_bytes and self._file_bytes + len(data) <= limit:
+            work = partial(append, self._path, data, self._file_bytes, sync=has_entries)
+            self._file_bytes += len(data)
+        else:
+            marks = (line("mark", mark) for mark in self.marks.values())
+            head = HEADER, line("horizon", self.horizon)
+            data = b"".join((*head, *self._lines.values(), *marks, line(ending, seen)))
+            work, self._file_bytes = partial(write_private, self._path, data), len(data)
+        self._writing = self._submit(work)
+        self._writing.add_done_callback(lambda done: self._written(done.result()))
+
+    async def close(self, seen: float) -> None:
+        """Write the last changes, and end the thread. Idempotent."""
+        if (worker := self._worker) is None:
+            return
+        if self._writing:
+            await asyncio.wait([self._writing], timeout=CLOSE_TIMEOUT / 2)
+        self.save(seen, "stopped")
+        self._worker = None
+        worker.end(lambda: None)
+        if self._writing and (await asyncio.wait([self._writing], timeout=CLOSE_TIMEOUT / 2))[1]:
+            log.warning("not waiting for the last write of the history path=%s", Value(self._path))
+
+    def _encode(self) -> bytes:
+        """Return the lines of what has changed, and enforce the size."""
+        lines = [line("mark", mark) for mark in self._unsaved_marks.values()]
+        for entry in list(self._unsaved.values()):
+            lines.append(entry_line(entry))
+            self._keep(entry, lines[-1])
+        self._unsaved, self._unsaved_marks = {}, {}
+        self._trim()
+        return b"".join(lines)
+
+    def _submit(self, work: Callable[[], object]) -> asyncio.Future[OSError | None]:
+        assert self._worker is not None  # noqa: S101 - set by `load`
+        done: asyncio.Future[OSError | None] = asyncio.get_running_loop().create_future()
+
+        def run() -> None:
+            work()
+
+        def finish(error: OSError | None) -> None:
+            with suppress(asyncio.InvalidStateError):  # the caller was cancelled
+                done.set_result(error)
+
+        self._worker.submit(run, finish)
+        return done
+
+    def _written(self, error: OSError | None) -> None:
+        now = self._machine.wall()
+        if error is not None:
+            self._file_bytes = 0
+            if self._unwritten is None:
+                log.warning(
+                    "cannot write the history; keeping it in memory path=%s error=%s",
+                    Value(self._path),
+                    Value(error),
+                )
+                self._unwritten = self.gap(Gap.UNWRITTEN, now, None)
+        elif (entry := self._unwritten) is not None:
+            log.info("the history is written again")
+            entry.end, self._unwritten = max(entry.start, now), None
+            self.put(entry)
+
+
+def _mark_size(name: str) -> int:
+    """Return no less than the length of a mark's line."""
+    return len(json.dumps(name)) + 50

@@ -1,0 +1,145 @@
+"""Selects the entries for one reader, and renders them as JSON data."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from agent.monitoring.conclusions import machine_answers
+from agent.monitoring.incidents.entry import Entry, identify
+from agent.monitoring.incidents.incident import Kind
+from agent.monitoring.incidents.routine import NEAR
+from agent.monitoring.incidents.wording import describe
+from gossip.stories import HIDDEN, redact
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from agent.monitoring.incidents.incident import Incident
+    from agent.monitoring.incidents.tracker import Tracker
+    from agent.pools.pool import Pool
+
+__all__ = ["listed", "past_of", "render", "timestamp"]
+
+MAX_PAST = 5
+"""Entries of a member that its explanation shows."""
+MIN_ROLLING = 3
+"""Short failures of different members, one after another, that are listed as one entry."""
+SLICE = 64
+"""Entries per turn of the event loop."""
+
+
+async def listed(
+    tracker: Tracker, since: float, shows: Callable[[str], bool] | None, member: str = ""
+) -> list[Incident]:
+    """Return the entries that reach past `since`, oldest first. Gaps concern every `member`."""
+    entries, horizon = [], tracker.ledger.horizon
+    if since < horizon.entries:
+        key = identify(Kind.NOT_SEEN, horizon.entries)
+        entries.append(Entry(key, Kind.NOT_SEEN, "", since, horizon.entries, subject=horizon.why))
+    for count, entry in enumerate(list(tracker.ledger.entries.values()), 1):
+        is_wanted = not member or entry.kind is Kind.NOT_SEEN or _has(entry, member, shows)
+        if is_wanted and not entry.is_covered and (entry.end is None or entry.end >= since):
+            entries += _narrowed(entry, shows, member)
+        if count % SLICE == 0:
+            await asyncio.sleep(0)
+    own = tracker.own if shows is None or shows(tracker.own) else HIDDEN
+    incidents = []
+    for entry in _rolled_up(sorted(entries, key=lambda one: one.start)):
+        incidents.append(describe(entry, own, tracker.now()))
+        if len(incidents) % SLICE == 0:
+            await asyncio.sleep(0)
+    return incidents
+
+
+async def past_of(
+    tracker: Tracker, pool: Pool, name: str, shows: Callable[[str], bool] | None
+) -> list[Incident]:
+    """Return the last entries of a member that began before the journal's changes of it."""
+    changes = [one for one in pool.history.of(name) if not one.is_old_failure]
+    until = tracker.wall_time(changes[-1].at) - 0.1 if changes else float("inf")
+    found = await listed(tracker, 0, shows, name)
+    return [one for one in found if one.pool == pool.name and one.start < until][-MAX_PAST:]
+
+
+def render(incident: Incident) -> dict[str, Any]:
+    """Return an entry as JSON data."""
+    return {
+        "ID": incident.id,
+        "Kind": incident.kind.value,
+        "Incident": incident.kind.is_incident,
+        "Pool": incident.pool,
+        "Members": list(incident.members),
+        "Start": timestamp(incident.start),
+        "End": None if incident.end is None else timestamp(incident.end),
+        "Text": incident.text,
+        "Reason": incident.reason,
+        "Next": incident.next,
+    }
+
+
+def timestamp(at: float) -> str:
+    """Return a Unix time in RFC 3339."""
+    moment = datetime.fromtimestamp(at, UTC)
+    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def _has(entry: Entry, member: str, shows: Callable[[str], bool] | None) -> bool:
+    return member in entry.members and (shows is None or shows(member))
+
+
+def _narrowed(entry: Entry, shows: Callable[[str], bool] | None, member: str) -> list[Entry]:
+    """Return a copy without hidden members, or nothing if it has no others."""
+    members = {name: entry.members[name] for name in filter(shows, entry.members)}
+    if not members and entry.kind not in {Kind.NOT_SEEN, Kind.LEADERLESS, Kind.DATACENTER}:
+        return []
+    copy = replace(entry, members=members, down=entry.down & members.keys())
+    if member and members and not entry.kind.is_incident:
+        copy.members = {member: members[member]}
+        if len(entry.members) > 1:
+            copy.start = copy.end = members[member]
+    evidence = [one for one in entry.evidence if one.member in members]
+    copy.evidence = sorted(evidence, key=lambda one: one.member != member)
+    if shows is not None:
+        copy.evidence = [redact(one, shows) for one in copy.evidence]
+        is_partial = len(members) < len(entry.members)
+        if is_partial or not members:  # a guess of a hidden name could be checked against the ID
+            copy.id = identify(entry.kind, entry.number, entry.start)
+        if is_partial or entry.kind is Kind.PARTITION:
+            copy.count = 0
+    return [copy]
+
+
+def _rolled_up(entries: list[Entry]) -> list[Entry]:
+    """Join the failures of a rolling restart in which the members did not leave first."""
+    runs: list[list[Entry]] = []
+    run: list[Entry] = []
+    names: set[str] = set()
+    for entry in entries:
+        if not _is_restart(entry):
+            runs.append([entry])
+            continue
+        is_next = run and entry.pool == run[-1].pool and entry.start - (run[-1].end or 0) <= NEAR
+        if not is_next or not names.isdisjoint(entry.members):
+            run, names = [], set()
+            runs.append(run)
+        run.append(entry)
+        names.update(entry.members)
+    result = []
+    for run in runs:
+        if len(run) < MIN_ROLLING:
+            result += run
+        else:
+            members = {name: at for one in run for name, at in one.members.items()}
+            end = max(one.end or 0 for one in run)
+            result.append(replace(run[0], members=members, end=end, count=len(run)))
+    return sorted(result, key=lambda one: one.start)
+
+
+def _is_restart(entry: Entry) -> bool:
+    """Tell whether processes failed and soon returned. Most agents get no evidence of their own."""
+    is_short = entry.end is not None and entry.end - entry.start <= NEAR
+    is_reachable = all(one.probe is None or machine_answers(one) for one in entry.evidence)
+    return entry.kind is Kind.FAILED and is_short and is_reachable

@@ -1,0 +1,132 @@
+"""The format of the history file, and the blocking calls that read and write it.
+
+The first line is ``gossip-history 1``. Each other line is a CRC-32 in hex, a space and a JSON pair:
+
+    ["horizon", [entries, why, marks]]    comes first
+    ["entry", {...}]                      replaces the earlier entry with that number
+    ["mark", [name, at, events]]          replaces the earlier mark of that name and minute
+    ["seen", at], ["stopped", at]         all up to this time is above; ends each write
+
+So whatever is cut off or damaged lies between two known times, and becomes a gap.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from dataclasses import asdict, fields
+from typing import TYPE_CHECKING, Any
+from zlib import crc32
+
+from agent.monitoring.incidents.entry import Entry, Gap, Horizon, Mark
+from agent.monitoring.incidents.incident import Kind
+from gossip.swim.evidence import Change, Probe, State, Tcp, Way
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+__all__ = ["HEADER", "MAX_FILE_BYTES", "Stored", "append", "entry_line", "line"]
+
+VERSION = 1
+HEADER = b"gossip-history %d\n" % VERSION
+MAX_FILE_BYTES = 4 << 20
+"""The file is rewritten instead of growing beyond this size."""
+_ANY_HEADER = re.compile(rb"gossip-history ([0-9]{1,9})\n")
+
+
+def line(kind: str, value: object) -> bytes:
+    """Encode one record."""
+    data = json.dumps([kind, value], separators=(",", ":")).encode()
+    return b"%08x %s\n" % (crc32(data), data)
+
+
+def entry_line(entry: Entry) -> bytes:
+    """Encode an entry."""
+    data = {one.name: getattr(entry, one.name) for one in fields(entry)}
+    evidence = [
+        {key: value for key, value in asdict(one).items() if value or key in {"at", "member"}}
+        for one in entry.evidence
+    ]
+    return line("entry", data | {"down": sorted(entry.down), "evidence": evidence})
+
+
+def append(path: Path, data: bytes, size: int, *, sync: bool) -> None:
+    """Append to a file of `size` bytes. Raise `OSError` if it has another size, or is gone."""
+    with os.fdopen(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC), "ab") as file:
+        if file.tell() != size:
+            raise OSError("another program has changed the file")
+        file.write(data)
+        file.flush()
+        if sync:
+            os.fsync(file.fileno())
+
+
+class Stored:
+    """The content of a file.
+
+    Attributes:
+        entries: by number, each with its line.
+        seen: the last time up to which the file is complete, if there is one.
+        ending: why nothing is known after `seen`.
+        damaged: the earlier times from which records are lost.
+    """
+
+    def __init__(self) -> None:
+        self.horizon: Horizon | None = None
+        self.entries: dict[int, tuple[Entry, bytes]] = {}
+        self.marks: list[Mark] = []
+        self.seen: float | None = None
+        self.ending = Gap.DAMAGED
+        self.damaged: list[tuple[float, float]] = []
+        self.size = 0
+        self._is_losing = False
+
+    def read(self, path: Path) -> None:
+        """Read what is intact. Raise `OSError` if the file is unreadable, or of a newer version."""
+        with path.open("rb") as file:
+            data = file.read(MAX_FILE_BYTES + 1)
+        self.size = len(data)
+        if (header := _ANY_HEADER.match(data)) and int(header[1]) > VERSION:
+            raise OSError(f"its format is version {int(header[1])}; this agent reads {VERSION}")
+        for text in data.removeprefix(HEADER).splitlines(keepends=True):
+            self.ending = Gap.DAMAGED  # unless a time follows
+            try:
+                self._take(text)
+            except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+                self._is_losing = True
+
+    def _take(self, text: bytes) -> None:
+        if not text.endswith(b"\n") or text[:9] != b"%08x " % crc32(text[9:-1]):
+            raise ValueError("wrong checksum")
+        kind, value = json.loads(text[9:])
+        if kind == "entry":
+            entry = _entry(value)
+            self.entries[entry.number] = entry, text
+        elif kind == "mark":
+            self.marks.append(Mark(*value))
+        elif kind == "horizon":
+            self.horizon = Horizon(value[0], Gap(value[1]), value[2])
+            self.seen = self.horizon.entries
+        else:
+            ending, at = {"seen": Gap.KILLED, "stopped": Gap.STOPPED}[kind], float(value)
+            self.horizon = self.horizon or Horizon(at, Gap.DAMAGED, at)
+            if self._is_losing:
+                self.damaged.append((at if self.seen is None else self.seen, at))
+            self.seen, self.ending, self._is_losing = at, ending, False
+
+
+def _entry(data: dict[str, Any]) -> Entry:
+    entry = Entry(**data)
+    entry.kind, entry.down = Kind(entry.kind), set(entry.down)
+    entry.evidence = [_change(one) for one in data["evidence"]]
+    return entry
+
+
+def _change(data: dict[str, Any]) -> Change:
+    typed: dict[str, Any] = {key: tuple(data.get(key, ())) for key in ("accusers", "accused")}
+    typed |= {"before": State(data["before"]), "after": State(data["after"])}
+    if probe := data.get("probe"):
+        relays, nacks = tuple(probe["relays"]), tuple(probe["nacks"])
+        typed["probe"] = Probe(probe["seconds"], Tcp(probe["tcp"]), relays, nacks)
+    return Change(**data | typed | {"way": Way(data["way"])})

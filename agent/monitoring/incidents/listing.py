@@ -38,7 +38,8 @@ async def listed(
     entries, horizon = [], tracker.ledger.horizon
     if since < horizon.entries:
         key = identify(Kind.NOT_SEEN, horizon.entries)
-        entries.append(Entry(key, Kind.NOT_SEEN, "", since, horizon.entries, subject=horizon.why))
+        end = min(horizon.entries, tracker.now())  # the clock may have been set back
+        entries.append(Entry(key, Kind.NOT_SEEN, "", since, end, subject=horizon.why))
     for count, entry in enumerate(list(tracker.ledger.entries.values()), 1):
         is_wanted = not member or entry.kind is Kind.NOT_SEEN or _has(entry, member, shows)
         if is_wanted and not entry.is_covered and (entry.end is None or entry.end >= since):

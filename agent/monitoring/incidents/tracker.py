@@ -70,10 +70,11 @@ class Tracker:
         agent, ledger = self._agent, self.ledger
         await ledger.load()
         now = self._started_at = self._looked_at = self._stalled_at = self._machine.clock()
+        pools = {pool.name for pool in agent.pools}
         for entry in list(ledger.entries.values()):
             if entry.end is None and entry.kind is Kind.LEADERLESS:
                 self._leaderless = entry
-            elif entry.end is None and entry.kind is Kind.NOT_SEEN:
+            elif entry.end is None and entry.pool not in pools:  # a gap, or a pool that is off now
                 entry.end = max(entry.start, self.now())
                 ledger.put(entry)
         agent.events.on_event = ledger.mark

@@ -169,11 +169,12 @@ async def test_an_agent_that_joins_later_gives_a_failure_the_same_id():
         running("late", pool=STEADY) as late,
     ):
         await one.monitor.incidents.start()
-        await join(doomed, one)
+        await doomed.agent.join(one.gossip)
+        await asyncio.sleep(1)
         await doomed.agent.stop()
         (first,) = await eventually(one.monitor.incidents.current, within=60, every=1)
         await late.monitor.incidents.start()
-        await join(late, one)
+        await late.agent.join(one.gossip)
         (second,) = await eventually(late.monitor.incidents.current, within=60, every=1)
     assert (second.id, second.start) == (first.id, pytest.approx(first.start, abs=2))
 

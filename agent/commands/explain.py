@@ -63,8 +63,9 @@ def _lines(found: dict[str, Any]) -> Iterator[str]:
         f"for {found['For']}, as {found['Observer'] or 'this agent'} sees it.",
     )
     for entry in found.get("Past", ()):  # older agents report none
-        lead = f"  {local_moment(entry['Start'])}  "
-        yield _line(lead, f"{entry['Text']} ({length_of(entry)}). {entry['Reason']}".rstrip())
+        if all(entry["Reason"] != change["Text"] for change in found["Changes"]):
+            more = f" ({length_of(entry)}). {entry['Reason']}" if entry["Incident"] else "."
+            yield _line(f"  {local_moment(entry['Start'])}  ", f"{entry['Text']}{more}")
     if found["Earlier"]:
         yield _line("  ", f"(earlier changes left out: {found['Earlier']})")
     for change in found["Changes"]:

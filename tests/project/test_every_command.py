@@ -56,6 +56,7 @@ WITH_AN_AGENT = [
     "members",
     "inspect -key-file=key -timeout=30s {peer}",
     "explain peer",
+    "history",
     "rtt one one",
     "reachability",
     "query -timeout=30s load",

@@ -226,7 +226,7 @@ def _read_flag(
 
 
 def _unknown(name: str, text: str, known: Iterable[str]) -> str:
-    value = f' (value "{text}")' if text and not looks_secret(name) else ""
+    value = f' (value "{text}")' if text and not looks_secret(name) and "://" not in text else ""
     return f"unknown flag -{name}{value}{suggest(name, known, dash=True, cutoff=0.75)}"
 
 

@@ -38,6 +38,7 @@ from gossip.driver.own_address import OwnAddress
 from gossip.driver.snapshot_file import SnapshotWriter
 from gossip.errors import GossipError, LimitError, RecordError, config_error
 from gossip.events import EventsMissed, MemberStatus, QueryReceived, UserEvent
+from gossip.serf.incoming_queries import NOTIFY_QUERY
 from gossip.recording.recorder import Recorder
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
@@ -591,8 +592,9 @@ class Cluster(PoolInsight):
     def _publish_event(self, event: Event | OldFailure) -> None:
         if change := getattr(event, "change", None):
             self._publish_suspicions(change.number)
-        for subscription in self._subscriptions:
-            subscription.publish(event)
+        if not (isinstance(event, QueryReceived) and event.name == NOTIFY_QUERY):
+            for subscription in self._subscriptions:
+                subscription.publish(event)
         if isinstance(event, QueryReceived):
             self.query_handlers.receive(event)
 

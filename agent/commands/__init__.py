@@ -26,6 +26,7 @@ COMMANDS = {
     "maint": "Take the node or a service out of service, or bring it back",
     "members": "List the members of the cluster, or follow their changes",
     "monitor": "Follow the log of the agent",
+    "notify": "Send a test message to the receivers of notifications",
     "query": "Send a Serf query to the members",
     "reachability": "Test whether every live member answers",
     "record": "Save the recent gossip, or replay it offline",

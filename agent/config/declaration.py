@@ -32,6 +32,7 @@ class Kind(Enum):
     SERVICES = "tuple[ServiceDefinition, ...]"
     CHECKS = "tuple[CheckDefinition, ...]"
     WATCHES = "tuple[Plan, ...]"
+    RECEIVERS = "tuple[Receiver, ...]"
 
 
 @dataclass(slots=True)
@@ -91,7 +92,7 @@ class Setting:
             self.flag,
             f"{self.text} (Default: {default})" if default else self.text,
             value="" if self.kind is Kind.BOOL else self.value,
-            many=self.kind in {Kind.TEXTS, Kind.MAP},
+            many=self.kind in {Kind.TEXTS, Kind.MAP, Kind.RECEIVERS},
             integer=self.kind is Kind.INT,
             secret=self.secret,
             aliases=self.aliases,

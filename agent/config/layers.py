@@ -21,6 +21,7 @@ from agent.decode import Body
 from agent.durations import parse_duration
 from agent.flags import looks_secret, suggest
 from agent.model.definitions import check_definition, service_definition
+from agent.model.receivers import receiver_definition
 from agent.model.secrets import secrets_in
 from agent.model.watches import watch_definition
 from gossip.errors import GossipError
@@ -166,7 +167,7 @@ class Layers:
             self.errors.append(reason)
 
     def _reset(self, key: str) -> None:
-        """Reset a key or a whole block. Services, checks and watches of other files are kept."""
+        """Reset a key or a whole block. Definitions of other files, such as services, are kept."""
         if key in _DEFINED or key in _SINGULAR:
             return
         for values in (self.values, self.others):
@@ -185,7 +186,7 @@ class Layers:
 
     @staticmethod
     def _unknown(key: str, value: object, prefix: str, source: str) -> str:
-        shown = "" if looks_secret(key) else f" (value {_shown(value)})"
+        shown = "" if looks_secret(key) or "://" in str(value) else f" (value {_shown(value)})"
         if key in SETTINGS and "." in key.removeprefix(prefix):
             block, _, name = key.rpartition(".")
             near = f'; did you mean "{block}": {{"{name}": …}}?'
@@ -246,6 +247,9 @@ def _read(setting: Setting, value: Any) -> Any:
             isinstance(v, str) and setting.separator in v for v in value
         ):
             return dict(v.split(setting.separator, 1) for v in value)
+        case Kind.RECEIVERS if isinstance(value, list):
+            objects = [{"url": one} if isinstance(one, str) else one for one in value]
+            return _definitions(receiver_definition, objects)
         case kind if kind in _DEFINITIONS and isinstance(value, list):
             return _definitions(_DEFINITIONS[kind], value)
     expected = _EXPECTED[setting.kind].format(setting.separator)
@@ -253,7 +257,7 @@ def _read(setting: Setting, value: Any) -> Any:
 
 
 def _definitions(read: Callable[[Body], T], values: list[Any]) -> tuple[T, ...]:
-    """Parse definitions of services, checks or watches, rejecting unknown keys."""
+    """Parse definitions of services, checks, watches or receivers, rejecting unknown keys."""
     found = []
     for position, value in enumerate(values):
         where = f"number {position + 1}: " if len(values) > 1 else ""
@@ -273,6 +277,7 @@ _DEFINITIONS: Mapping[Kind, Callable[[Body], Any]] = {
     Kind.SERVICES: service_definition,
     Kind.CHECKS: check_definition,
     Kind.WATCHES: watch_definition,
+    Kind.RECEIVERS: receiver_definition,
 }
 _DEFINED = frozenset(setting.key for setting in SETTINGS.values() if setting.kind in _DEFINITIONS)
 _FILE_SETTINGS = frozenset(key for key, setting in SETTINGS.items() if setting.file)
@@ -295,6 +300,7 @@ _EXPECTED = {
     Kind.SERVICES: "a list of services",
     Kind.CHECKS: "a list of checks",
     Kind.WATCHES: "a list of watches",
+    Kind.RECEIVERS: "a list of URLs or receivers",
 }
 
 

@@ -23,6 +23,7 @@ from agent.config.tls_rules import tls_problems, token_warnings
 from agent.durations import format_duration
 from agent.model.definitions import MAX_CHECKS, MAX_SERVICES
 from agent.model.metadata import meta_problem
+from agent.model.receivers import MAX_RECEIVERS
 from agent.model.tags import LEAD_TAG, LONGEST_TAG
 from agent.model.watches import MAX_WATCHES, PlanError, event_handler_plans
 from agent.secrets.credentials import MAX_TOKEN, TOKENS, can_be_sent
@@ -359,6 +360,7 @@ def _definition_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
         ("services", len(config.services), MAX_SERVICES),
         ("checks", len(checks), MAX_CHECKS),
         ("watches", len(config.watches), MAX_WATCHES),
+        ("notify", len(config.notify), MAX_RECEIVERS),
         ("event_handlers", len(config.event_handlers), MAX_WATCHES),
     ):
         if count > limit:

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from agent.model.definitions import CheckDefinition, ServiceDefinition
+    from agent.model.receivers import Receiver
     from agent.model.watches import Plan
 
 __all__ = ["DECLARED", "AgentSettings"]
@@ -497,6 +498,15 @@ class AgentSettings:
     )
     watches: tuple[Plan, ...] = setting(
         (), "Watches, each with the program or URL to notify.", secret=True, reloadable=True
+    )
+    notify: tuple[Receiver, ...] = setting(
+        (),
+        "URL that is notified when an incident opens and when it ends. In a file, an entry may also"
+        " be an object with `url` and `format`: `json` or `alertmanager`.",
+        flag="notify",
+        value="url",
+        secret=True,
+        reloadable=True,
     )
     event_handlers: tuple[str, ...] = setting(
         (),

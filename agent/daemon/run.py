@@ -200,6 +200,7 @@ class _Process:
             pools = {"-serf-lan-port": ports.serf_lan, "-serf-wan-port": ports.serf_wan}
             taken = [flag for flag, port in pools.items() if f":{port}:" in str(error)]
             raise _bind_error("the gossip address", error, taken or list(pools)) from error
+        await self._monitor.follow_receivers()
         await self._monitor.incidents.start()
         await self._watches.open()
         for warning in self._at_start.warnings(encrypted=self._agent.encrypted):
@@ -317,7 +318,9 @@ class _Process:
 
     async def _reload(self) -> list[str]:
         assert self._reloader is not None  # noqa: S101 - the agent gets this method only with one
-        return await self._reloader.reload()
+        restart = await self._reloader.reload()
+        await self._monitor.follow_receivers()
+        return restart
 
     def _hide_secrets(self) -> None:
         # Secrets from startup, such as the gossip key or a client's token, may still be in use.

@@ -25,6 +25,7 @@ OURS = frozenset(
         "/v1/agent/changes",
         "/v1/agent/members/",
         "/v1/agent/members/stream",
+        "/v1/agent/notify/test",
         "/v1/agent/overview",
         "/v1/agent/query/",
         "/v1/agent/record",

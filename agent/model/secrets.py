@@ -1,4 +1,4 @@
-"""Secrets in the definitions of services, checks and watches."""
+"""Secrets in the definitions of services, checks, watches and receivers."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from agent.model.definitions import CheckDefinition, ServiceDefinition
+    from agent.model.receivers import Receiver
     from agent.model.watches import Plan
 
 __all__ = ["secrets_in"]
@@ -21,6 +22,7 @@ def secrets_in(
     services: Iterable[ServiceDefinition] = (),
     checks: Iterable[CheckDefinition] = (),
     watches: Iterable[Plan] = (),
+    notify: Iterable[Receiver] = (),
 ) -> Iterator[str]:
     """Tokens, credentials in headers, and secrets in URLs; some may be empty."""
     for service in services:
@@ -35,3 +37,5 @@ def secrets_in(
         if isinstance(plan.handler, HttpHandler):
             yield from credentials(plan.handler.headers)
             yield from url_secrets(plan.handler.url)
+    for receiver in notify:
+        yield receiver.url

@@ -31,6 +31,7 @@ __all__ = [
     "PlanError",
     "ScriptHandler",
     "event_handler_plans",
+    "is_url",
     "watch_definition",
     "watch_plan",
 ]
@@ -235,7 +236,7 @@ def _http_handler(body: Body, default_timeout: float) -> HttpHandler:
     failed = "Failed to parse 'http_handler_config': "
     if not url:
         raise PlanError(f"{failed}Requires 'path' to be set")
-    if not _is_url(url):
+    if not is_url(url):
         raise PlanError(f"{failed}'path' is not an http:// or https:// URL")
     if not (method.isascii() and method.isalpha()):
         raise PlanError(f"{failed}'method' is not one of HTTP's")
@@ -251,7 +252,8 @@ def _http_handler(body: Body, default_timeout: float) -> HttpHandler:
     )
 
 
-def _is_url(text: str) -> bool:
+def is_url(text: str) -> bool:
+    """Whether a request can be sent to this URL."""
     try:
         parts = urlsplit(text)
         usable = parts.scheme in {"http", "https"} and bool(parts.hostname) and parts.port != 0

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from agent.agent import Agent
     from agent.monitoring.feed import Feed
     from agent.monitoring.member_texts import MemberTexts
+    from agent.monitoring.notifications.notifier import Notifier
     from agent.monitoring.survey import Survey
     from agent.watches.holdup import Holdup
     from agent.watches.watcher import Watches
@@ -47,6 +48,7 @@ class Monitor:
         self.http_port = agent.config.ports.http
         self.dns_addresses: list[tuple[str, int]] = []
         self.watches: Watches | None = None
+        self._notifier: Notifier | None = None
 
     @property
     def dns_port(self) -> int:
@@ -57,12 +59,23 @@ class Monitor:
         """Return the handlers that have held up their events for too long, the worst first."""
         return [one for one in self.watches.holdups() if one.is_reported] if self.watches else []
 
+    async def follow_receivers(self) -> None:
+        """Notify the configured receivers. Call it before `incidents` starts, and after a reload."""
+        if self._notifier is None and self.agent.config.notify:
+            from agent.monitoring.notifications.notifier import Notifier  # noqa: PLC0415 - often off
+
+            self._notifier = Notifier(self.agent, self.incidents)
+        if self._notifier is not None:
+            await self._notifier.follow()
+
     @cached_property
     def survey(self) -> Survey:
         """The reports for the overview."""
         from agent.monitoring.survey import Survey  # noqa: PLC0415 - at first use
 
-        return Survey(self.agent, self._tasks)
+        return Survey(
+            self.agent, self._tasks, lambda: self._notifier.problems() if self._notifier else {}
+        )
 
     @cached_property
     def feeds(self) -> dict[str, Feed]:
@@ -73,4 +86,6 @@ class Monitor:
 
     async def close(self) -> None:
         """Stop the background work of surveys and metrics. Idempotent."""
+        if self._notifier is not None:
+            await self._notifier.close()
         await self._tasks.cancel()

@@ -1,4 +1,4 @@
-"""Words the problems beyond a pool's members: leader, disk, datacenters, checks and handlers."""
+"""Words the problems beyond a pool's members: leader, disk, datacenters, checks, handlers, receivers."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ class Outages:
 
     def lesser(self) -> list[Finding]:
         """Return the findings that rank just below a failed member."""
-        return [*self._critical(), *self._handlers(), *self._unknown()]
+        return [*self._critical(), *self._handlers(), *self._receivers(), *self._unknown()]
 
     def deliberate(self) -> list[Finding]:
         """Return the finding about maintenance mode, which ranks last."""
@@ -209,6 +209,16 @@ class Outages:
         )
         step = f"Read the log of {node}. Repair or end the handler, or give it a timeout."
         yield Finding("handler", headline, reason, step, named)
+
+    def _receivers(self) -> Iterator[Finding]:
+        if problems := self._report.receivers:
+            node = self._agent.config.node_name
+            yield Finding(
+                "notify",
+                f"{node} cannot notify {some_names(list(problems))}",
+                f"Its last attempt failed ({'; '.join(problems.values())}).",
+                "Check the receiver and its URL, then try it with `gossip notify -test`.",
+            )
 
     def _unknown(self) -> Iterator[Finding]:
         report, step = self._report, "Check that the servers run, and that their port is open."

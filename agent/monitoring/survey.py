@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from hmac import compare_digest
 from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -28,6 +28,8 @@ from agent.store.watch import Topic
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
     from agent.acl.rights import Rights
     from agent.agent import Agent
     from agent.forward.messages import Answer
@@ -82,6 +84,7 @@ class Report:
         is_foreign: the servers take no requests from this agent, like Consul's.
         catalog_error: why `catalog` is unknown, if it is.
         federation_error: why `federation` is unknown, if it is.
+        receivers: why this agent cannot notify a receiver, by its host.
     """
 
     rights: Rights | None
@@ -91,6 +94,7 @@ class Report:
     catalog_error: str = ""
     federation: Federation = Federation()  # noqa: RUF009 - immutable
     federation_error: str = ""
+    receivers: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -106,10 +110,12 @@ class _Reader:
 
 
 class Survey:
-    """Makes the reports of one agent, in `tasks`."""
+    """Makes the reports of one agent, in `tasks`. `receivers` returns `Report.receivers`."""
 
-    def __init__(self, agent: Agent, tasks: Tasks) -> None:
-        self._agent, self._tasks = agent, tasks
+    def __init__(
+        self, agent: Agent, tasks: Tasks, receivers: Callable[[], Mapping[str, str]] = dict
+    ) -> None:
+        self._agent, self._tasks, self._receivers = agent, tasks, receivers
         self._servers = agent.servers
         self._readers: dict[tuple[bytes, Rights | None], _Reader] = {}
         self._index = 0
@@ -161,7 +167,7 @@ class Survey:
         reader.waiting = None
         reader.began_at = began_at = _now()
         report, deadline = (
-            Report(rights, is_leaderless=self._agent.lacks_leader()),
+            Report(rights, is_leaderless=self._agent.lacks_leader(), receivers=self._receivers()),
             began_at + TIMEOUT,
         )
         master = self._agent.config.acl_agent_master_token

@@ -82,8 +82,8 @@ class SecretFlags:
     """
 
     def __init__(self, flags: Iterable[Flag]) -> None:
-        self._names = frozenset(flag.name for flag in flags)
-        self._lines: dict[str, str] = {}
+        self._flags = {flag.name: flag for flag in flags}
+        self._lines: dict[tuple[str, int], str] = {}
         self.files: list[str] = []
 
     def fill_in(self, parsed: ParsedFlags) -> None:
@@ -97,21 +97,27 @@ class SecretFlags:
         self.files = []
         for name in dict.fromkeys(name for name, _ in parsed.given):
             try:
-                if name in self._names and parsed.values[name] == STDIN:
-                    parsed.values[name] = self._line(name)
-                elif (secret := name.removesuffix("-file")) in self._names and secret != name:
-                    if secret in parsed.values:
-                        raise UsageError([f"flag -{name}: excludes -{secret}"])
-                    path = parsed.values[name]
-                    parsed.values[secret] = read_secret_file(name, path)
-                    self.files.append(path)
+                if (flag := self._flags.get(name.removesuffix("-file"))) is None:
+                    continue
+                given = parsed.values[name] if flag.many else [parsed.values[name]]
+                if name == flag.name:
+                    found = [
+                        self._line(name, position) if value == STDIN else value
+                        for position, value in enumerate(given)
+                    ]
+                elif flag.name in parsed.values:
+                    raise UsageError([f"flag -{name}: excludes -{flag.name}"])
+                else:
+                    found = [read_secret_file(name, path) for path in given]
+                    self.files += given
+                parsed.values[flag.name] = found if flag.many else found[0]
             except UsageError as error:
                 parsed.errors += error.errors
                 parsed.values.pop(name)  # avoid a second error about the same flag
 
-    def _line(self, name: str) -> str:
-        if name not in self._lines:
+    def _line(self, name: str, position: int) -> str:
+        if (name, position) not in self._lines:
             if not (line := read_secret()):
                 raise UsageError([f"flag -{name}: standard input has no line for it"])
-            self._lines[name] = line
-        return self._lines[name]
+            self._lines[name, position] = line
+        return self._lines[name, position]

@@ -139,6 +139,7 @@ class QueryHandlers:
     runs in a thread, and a late result is discarded.
 
     Attributes:
+        internal: the handlers of internal queries that the core passes on, by name.
         others: further handlers. Each starts a run for a query, or returns None if it is not its.
         is_subscribed: whether a subscriber may answer queries with a given name.
     """
@@ -151,6 +152,7 @@ class QueryHandlers:
         clock: Callable[[], float],
         stats: Counter[str],
     ) -> None:
+        self.internal: dict[str, QueryHandler] = {}
         self.others: list[Callable[[QueryReceived], QueryRun | None]] = []
         self.is_subscribed: Callable[[str], bool] = lambda _name: False
         self._respond = respond
@@ -182,7 +184,8 @@ class QueryHandlers:
 
     def receive(self, query: QueryReceived) -> None:
         """Start the handlers of a query, and report their outcome if its sender wants it."""
-        runs = [run for start in (self._start, *self.others) if (run := start(query)) is not None]
+        others = () if query.name.startswith(INTERNAL_PREFIX) else self.others
+        runs = [run for start in (self._start, *others) if (run := start(query)) is not None]
         with suppress(GossipError):  # the cluster is closing
             if self._usable().queries.wants_outcome(query):
                 self._tasks.spawn(self._report(query, runs))
@@ -197,7 +200,7 @@ class QueryHandlers:
         self._running -= 1
 
     def _start(self, query: QueryReceived) -> QueryRun | None:
-        handler = self._handlers.get(query.name)
+        handler = self._handlers.get(query.name, self.internal.get(query.name))
         if handler is None:
             return None
         if self._running >= MAX_HANDLING:

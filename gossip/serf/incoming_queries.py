@@ -35,9 +35,11 @@ if TYPE_CHECKING:
     from gossip.serf.node import Node
     from gossip.wire.address import Address
 
-__all__ = ["INTERNAL_PREFIX", "IN_THE_CLEAR", "Queries", "deadline_of"]
+__all__ = ["INTERNAL_PREFIX", "IN_THE_CLEAR", "NOTIFY_QUERY", "Queries", "deadline_of"]
 
 INTERNAL_PREFIX = "_serf_"
+NOTIFY_QUERY = "_serf_notify"
+"""The internal query that the agent answers, and not the core. It reaches no application."""
 IN_THE_CLEAR = (
     "key queries have to be encrypted, and this one was not: "
     "repeat it on a member that encrypts with "
@@ -87,7 +89,7 @@ class Queries:
         if self._is_for_us(query):
             if query.flags & QueryFlag.ACK:
                 self.answer(query, b"", now, flags=QueryFlag.ACK)
-            if query.name.startswith(INTERNAL_PREFIX):
+            if query.name.startswith(INTERNAL_PREFIX) and query.name != NOTIFY_QUERY:
                 self._answer_internal(query, now)
             else:
                 self._deliver(query, now)

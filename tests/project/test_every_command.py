@@ -94,6 +94,7 @@ WITH_AN_AGENT = [
 ELSEWHERE = {
     "agent": ("support/clients.py", '[sys.executable, "-m", "agent"]'),  # as `ours`, below
     "monitor": ("project/test_every_command.py", '*python_module("agent"), "monitor"'),
+    "notify": ("agent/monitoring/test_notifications_live.py", 'gossip("notify", "-test"'),
     "store restored": ("project/test_every_command.py", 'gossip(f"store restored '),
     "simulate agents": ("project/test_installed.py", 'gossip(f"simulate agents '),
     "simulate scenario": ("project/test_installed.py", 'gossip("simulate scenario '),

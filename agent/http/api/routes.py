@@ -30,6 +30,7 @@ MODULES: dict[str, tuple[str, ...]] = {
     "local_health": ("/v1/agent/health",),
     "host": ("/v1/agent/host",),
     "metrics": ("/v1/agent/metrics",),
+    "notify": ("/v1/agent/notify",),
     "record": ("/v1/agent/record",),
     "event_feed": ("/v1/event/feed",),
     "stream": ("/v1/agent/stream", "/v1/agent/members/stream", "/v1/event/stream"),

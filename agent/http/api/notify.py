@@ -1,0 +1,25 @@
+"""``/v1/agent/notify/test``: try the receivers of notifications."""
+
+from __future__ import annotations
+
+from agent.http.access import own_node, writes
+from agent.http.endpoint import Call, Methods, Reply, Route
+from agent.monitoring.notifications.posting import send_tests
+
+__all__ = ["routes"]
+
+
+def routes() -> tuple[Route, ...]:
+    """Return the route. Consul lacks it."""
+    return (
+        Route("/v1/agent/notify/test", Methods.UPDATE, try_receivers, writes("agent", own_node)),
+    )
+
+
+async def try_receivers(call: Call) -> Reply:
+    """Send a test message to each receiver of this agent, and tell how each fared."""
+    config = call.agent.config
+    results = zip(config.notify, await send_tests(config), strict=True)
+    return Reply(
+        [{"Host": one.host, "Format": one.format.value, "Error": error} for one, error in results]
+    )

@@ -1,0 +1,135 @@
+"""The JSON that receivers get."""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime
+from html import escape
+from typing import TYPE_CHECKING, Any
+
+from agent.pools.phrases import shorten, some_names
+
+if TYPE_CHECKING:
+    from agent.config.schema import AgentConfig
+    from agent.monitoring.incidents.incident import Incident
+
+__all__ = ["alert", "chat_text", "message", "state_of", "trial_alert", "trial_message"]
+
+MAX_TEXT = 2000
+"""Characters of a text before it is escaped."""
+MAX_ANNOTATED = 50
+"""Members that an alert names."""
+TRIAL_LIFE = 60.0
+"""Seconds after which a test alert expires."""
+_PUNCTUATED = re.compile(r"""([("']*)(.*?)([)"',.:;]*)""")
+_PLAIN = re.compile(r"-?[^\W_]+(?:[-_'][^\W_]+)*|\d+(?:[.:]\d+)*|")
+
+
+def state_of(incident: Incident) -> str:
+    """Return ``open`` or ``resolved``."""
+    return "open" if incident.end is None else "resolved"
+
+
+def message(incident: Incident, config: AgentConfig) -> dict[str, Any]:
+    """Return the body for a webhook."""
+    text = f"{incident.text}. {incident.reason}"
+    if incident.end is not None:
+        text = f"{incident.text}. It lasted {_lasted(incident.end - incident.start)}."
+    elif incident.next:
+        text += f" Next: {incident.next}"
+    state = state_of(incident)
+    return {
+        "id": incident.id,
+        "state": state,
+        "kind": incident.kind.value,
+        "members": incident.members,
+        "text": chat_text(f"{state.capitalize()} in {config.datacenter}: {text}"),
+        "start": _stamp(incident.start),
+        "end": None if incident.end is None else _stamp(incident.end),
+        "pool": incident.pool,
+        "datacenter": config.datacenter,
+        "sender": config.node_name,
+    }
+
+
+def alert(incident: Incident, config: AgentConfig, expires_at: float) -> dict[str, Any]:
+    """Return an alert for Alertmanager, which merges those with equal labels.
+
+    So the labels have nothing that differs between agents, or that changes as an incident grows.
+    """
+    labels = {"kind": incident.kind.value, "id": incident.id, "pool": incident.pool}
+    if incident.pool != "wan":
+        labels["datacenter"] = config.datacenter
+    texts = {
+        "summary": incident.text,
+        "description": f"{incident.reason} Next: {incident.next}",
+        "members": some_names(list(incident.members), MAX_ANNOTATED) if incident.members else "",
+    }
+    end = expires_at if incident.end is None else incident.end
+    return {
+        "labels": {"alertname": "GossipIncident", **labels},
+        "annotations": {name: chat_text(text) for name, text in texts.items() if text},
+        "startsAt": _stamp(min(incident.start, end)),  # the clock may have been set back
+        "endsAt": _stamp(end),
+    }
+
+
+def trial_message(config: AgentConfig, now: float) -> dict[str, Any]:
+    """Return the body of a test message. It has the keys of `message`."""
+    return {
+        "id": f"test-{now:.0f}",
+        "state": "test",
+        "kind": "test",
+        "members": [],
+        "text": _trial_text(config),
+        "start": _stamp(now),
+        "end": None,
+        "pool": "lan",
+        "datacenter": config.datacenter,
+        "sender": config.node_name,
+    }
+
+
+def trial_alert(config: AgentConfig, now: float) -> dict[str, Any]:
+    """Return a test alert."""
+    return {
+        "labels": {"alertname": "GossipTest", "kind": "test", "datacenter": config.datacenter},
+        "annotations": {"summary": _trial_text(config)},
+        "endsAt": _stamp(now + TRIAL_LIFE),
+    }
+
+
+def chat_text(text: str) -> str:
+    """Return one line in which Slack and Mattermost find no mention, link markup or formatting.
+
+    Any word may be a member's name. The two share no escape for Markdown, so a word with unusual
+    characters becomes a code span, and no backtick is left that could end it.
+    """
+    printable = "".join(one if one.isprintable() else " " for one in shorten(text, MAX_TEXT))
+    return " ".join(map(_chat_word, printable.replace("`", "'").split()))
+
+
+def _chat_word(text: str) -> str:
+    parts = _PUNCTUATED.fullmatch(text)
+    assert parts is not None  # noqa: S101 - the pattern matches every word
+    before, word, after = parts.groups()
+    if _PLAIN.fullmatch(word):
+        return text
+    # Slack reads <…> and URLs even in a code span. A zero-width space breaks a mention or a URL.
+    word = escape(word, quote=False).replace("@", "@\u200b").replace("://", ":\u200b//")
+    return f"{before}`{word}`{after}"
+
+
+def _trial_text(config: AgentConfig) -> str:
+    return chat_text(f"Test from {config.node_name} in {config.datacenter}: notifications arrive.")
+
+
+def _lasted(seconds: float) -> str:
+    minutes, rest = divmod(max(round(seconds), 0), 60)
+    if minutes >= 60:
+        return f"{minutes // 60} h {minutes % 60} m"
+    return f"{minutes} m {rest} s" if minutes else f"{rest} s"
+
+
+def _stamp(at: float) -> str:
+    return datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")

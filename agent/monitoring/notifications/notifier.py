@@ -1,0 +1,148 @@
+"""Passes an agent's incidents to the outboxes of its receivers, and follows reloads."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
+
+from agent.model.receivers import Format
+from agent.monitoring.notifications.outbox import AlertOutbox, Outbox, Sender, WebhookOutbox
+from agent.monitoring.notifications.stored import Stored, load, save
+from agent.monitoring.notifications.turns import Turns, tag_of
+from agent.net.dial import Dialer
+from agent.net.names import Names
+from gossip.serf.incoming_queries import NOTIFY_QUERY
+from gossip.system.tasks import Tasks
+
+if TYPE_CHECKING:
+    from agent.agent import Agent
+    from agent.model.receivers import Receiver
+    from agent.monitoring.incidents.incident import Incident
+    from agent.monitoring.incidents.tracker import Tracker
+    from agent.pools.pool import Pool
+    from gossip.events import QueryReceived
+
+__all__ = ["Notifier"]
+
+log = logging.getLogger(__name__)
+
+FILE = "notifications.json"
+JOIN_TIME = 5.0
+"""Seconds after the agent's start until it posts. It first needs members to ask."""
+SAVE_TIMEOUT = 2.0
+"""Seconds that a stopping agent waits for the file."""
+
+
+class _Running(NamedTuple):
+    outbox: Outbox
+    task: asyncio.Task[None]
+
+
+class Notifier:
+    """The notifications of one started agent. Call `follow` before the tracker starts."""
+
+    def __init__(self, agent: Agent, tracker: Tracker) -> None:
+        self._agent, self._tracker = agent, tracker
+        folder, self._names = agent.config.local_dir, Names()
+        self._path = folder / FILE if folder else None
+        self._sender = Sender(agent.config, Dialer(self._names), self._current, self._save_soon)
+        self._running: dict[str, _Running] = {}
+        self._is_loaded = False
+        self._joined_at = time.monotonic() + JOIN_TIME
+        self._following = asyncio.Lock()
+        self._tasks = Tasks(log)
+        self._saving: asyncio.Task[None] | None = None
+        self._is_saved = True
+        tracker.listeners.append(self._add)
+        for pool in agent.pools:
+            pool.cluster.query_handlers.internal[NOTIFY_QUERY] = partial(self._hear, pool.name)
+
+    async def follow(self) -> None:
+        """Deliver to exactly the configured receivers. A new one gets the open incidents."""
+        async with self._following:
+            stored: dict[str, Stored] = {}
+            if self._path and not self._is_loaded:
+                stored = await asyncio.to_thread(load, self._path)
+            wanted = {}
+            for receiver in self._agent.config.notify:
+                tag = await asyncio.to_thread(tag_of, receiver.url)
+                for pool in self._agent.pools:
+                    wanted[f"{tag.hex()} {receiver.format} {pool.name}"] = receiver, pool, tag
+            for name in [name for name in self._running if name not in wanted]:
+                outbox, task = self._running.pop(name)
+                task.cancel()
+                for one in list(outbox.queue):
+                    outbox.drop(one, "the receiver was removed")
+            for name in [name for name in wanted if name not in self._running]:
+                self._running[name] = self._start(*wanted[name], stored.pop(name, Stored([], {})))
+            if count := sum(len(one.waiting) for one in stored.values()):
+                log.error("notifications for removed receivers dropped count=%d", count)
+            self._is_loaded = True
+            self._save_soon()
+
+    def problems(self) -> dict[str, str]:
+        """Return why the last attempt failed, by the receiver's host."""
+        return {one.receiver.host: one.problem for one, _ in self._running.values() if one.problem}
+
+    async def close(self) -> None:
+        """Stop. The next start sends the messages that still wait."""
+        await self._tasks.cancel()
+        self._names.close()
+        if self._saving:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._saving, SAVE_TIMEOUT)
+        self._saving = self._path = None
+
+    def _start(self, receiver: Receiver, pool: Pool, tag: bytes, stored: Stored) -> _Running:
+        outbox: Outbox
+        if receiver.format is Format.ALERTMANAGER:
+            outbox = AlertOutbox(self._sender, receiver, pool.name)
+        else:
+            outbox = WebhookOutbox(self._sender, receiver, pool.name, Turns(pool.cluster, tag))
+            outbox.turns.delivered = stored.delivered
+        outbox.queue = stored.waiting
+        for incident in self._current():
+            if incident.pool == pool.name:
+                outbox.add(incident)
+
+        async def run() -> None:
+            await asyncio.sleep(self._joined_at - time.monotonic())
+            await outbox.run()
+
+        return _Running(outbox, self._tasks.spawn(run()))
+
+    def _current(self) -> list[Incident]:
+        return [one for one in self._tracker.current() if one.kind.is_incident]
+
+    def _add(self, incident: Incident) -> None:
+        for outbox, _ in self._running.values():
+            if incident.kind.is_incident and incident.pool == outbox.pool:
+                outbox.add(incident)
+
+    async def _hear(self, pool: str, query: QueryReceived) -> bytes | None:
+        for outbox, _ in self._running.values():
+            if isinstance(outbox, WebhookOutbox) and outbox.pool == pool:
+                if answer := outbox.turns.hear(query):
+                    return answer
+        return None
+
+    def _save_soon(self) -> None:
+        self._is_saved = False
+        if self._path and (self._saving is None or self._saving.done()):
+            self._saving = asyncio.create_task(self._save())
+
+    async def _save(self) -> None:
+        while self._path and not self._is_saved:
+            self._is_saved = True
+            state = {
+                name: Stored(
+                    list(one.queue),
+                    dict(one.turns.delivered) if isinstance(one, WebhookOutbox) else {},
+                )
+                for name, (one, _) in self._running.items()
+            }
+            await asyncio.to_thread(save, self._path, state)

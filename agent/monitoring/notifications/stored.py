@@ -1,0 +1,96 @@
+"""The file that keeps waiting messages and known deliveries across a restart.
+
+    {"Version": 1, "Outboxes": {"TAG FORMAT POOL": {"Waiting": [[incident, time]], "Delivered": {key: time}}}}
+
+Times are Unix times in the file, and monotonic times in memory. The file has no URL.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import time
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from agent.logs.lines import Value
+from agent.monitoring.incidents.incident import Incident, Kind
+from agent.monitoring.notifications.outbox import Waiting
+from gossip.system.files import remove_unfinished, write_private
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from pathlib import Path
+
+__all__ = ["Stored", "load", "save"]
+
+log = logging.getLogger(__name__)
+
+VERSION = 1
+_LAST_TIME = 2.0**37
+"""A Unix time that can still be formatted."""
+
+
+class Stored(NamedTuple):
+    """The state of one outbox."""
+
+    waiting: list[Waiting]
+    delivered: dict[bytes, float]
+
+
+def load(path: Path) -> dict[str, Stored]:
+    """Read the file. One that cannot be read gives a warning and nothing. Blocks."""
+    try:
+        remove_unfinished(path.parent, path.name)
+        document = json.loads(path.read_bytes())
+        return {name: _stored(one) for name, one in document["Outboxes"].items()}
+    except FileNotFoundError:
+        return {}
+    except (OSError, ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
+        log.warning(
+            "cannot read the state of notifications, so some may be lost or repeated file=%s error=%s",
+            *(Value(path), Value(error)),
+        )
+        return {}
+
+
+def save(path: Path, outboxes: Mapping[str, Stored]) -> None:
+    """Replace the file, or log why that failed. Blocks."""
+    shift = time.time() - time.monotonic()
+    content = {
+        name: {
+            "Waiting": [(asdict(one.incident), one.since + shift) for one in waiting],
+            "Delivered": {key.hex(): at + shift for key, at in delivered.items()},
+        }
+        for name, (waiting, delivered) in outboxes.items()
+    }
+    try:
+        write_private(path, json.dumps({"Version": VERSION, "Outboxes": content}).encode())
+    except OSError as error:
+        log.warning("cannot store the state of notifications error=%s", Value(error))
+
+
+def _stored(values: Any) -> Stored:
+    def monotonic(at: Any) -> float:
+        return time.monotonic() - max(time.time() - _time(at), 0)
+
+    return Stored(
+        [Waiting(_incident(one), monotonic(since)) for one, since in values["Waiting"]],
+        {bytes.fromhex(key): monotonic(at) for key, at in values["Delivered"].items()},
+    )
+
+
+def _incident(values: Any) -> Incident:
+    return Incident(
+        kind=Kind(values["kind"]),
+        members=tuple(map(str, values["members"])),
+        start=_time(values["start"]),
+        end=None if values["end"] is None else _time(values["end"]),
+        **{name: str(values[name]) for name in ("id", "pool", "text", "reason", "next")},
+    )
+
+
+def _time(value: Any) -> float:
+    if not 0 <= value < _LAST_TIME:
+        raise ValueError("a time is out of range")
+    return float(value)

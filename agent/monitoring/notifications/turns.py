@@ -1,0 +1,180 @@
+"""How the agents that share a receiver agree on who posts, with the query ``_serf_notify``.
+
+    idle --has messages--> pause --> asking --nobody objects--> posting --announces--> idle
+                             ^         |
+                             +---------+ another agent asks or posts
+
+An agent asks for the turn and lists its messages. The others answer if they know that one was
+delivered, if they are posting, or if they ask too and their name sorts first. Silence grants the
+turn, so a lost packet, a partition or a dead agent can cause a repeat, but no loss.
+
+    payload   verb (1 byte), the receiver's tag (8 bytes), entries
+    entry     a message's key (8 bytes), seconds since its delivery (float; 0 in a question)
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import random
+import time
+from contextlib import asynccontextmanager, suppress
+from enum import Enum, IntEnum, auto
+from functools import lru_cache
+from math import inf, log2
+from struct import Struct
+from typing import TYPE_CHECKING
+
+from agent.version import REVISION
+from gossip.errors import GossipError
+from gossip.events import QueryAnswer
+from gossip.serf.incoming_queries import NOTIFY_QUERY
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Iterable, Sequence
+
+    from gossip.aio import Cluster
+    from gossip.events import QueryReceived
+
+__all__ = ["MAX_BATCH", "Turns", "key_of", "tag_of"]
+
+MAX_BATCH = 16
+"""Messages per turn. Their entries fit into a query."""
+MAX_DELIVERED = 2048
+"""Deliveries that are remembered per receiver and pool. A forgotten one may be repeated."""
+MIN_WINDOW = 2.0
+"""Seconds to wait for objections at least. Otherwise it is the pool's timeout for queries."""
+SPREAD_ROUNDS = 5
+"""Gossip rounds in which the number of agents whose pause is over doubles."""
+PATIENCE = 120.0
+"""Seconds after which an agent posts without the turn. Others that fail may keep taking it."""
+_HEAD, _ENTRY = Struct("!B8s"), Struct("!8sf")
+_OURS = {"build": REVISION}
+"""Serf and Consul would log an internal query that they do not know, unless it excludes them."""
+
+
+class _Verb(IntEnum):
+    ASK = 1
+    BUSY = 2
+    DELIVERED = 3
+
+
+class _State(Enum):
+    IDLE = auto()
+    ASKING = auto()
+    POSTING = auto()
+
+
+@lru_cache(maxsize=32)
+def tag_of(url: str) -> bytes:
+    """Return what other members see of a URL. This is slow on purpose, to hinder guessing."""
+    return hashlib.scrypt(url.encode(), salt=NOTIFY_QUERY.encode(), n=1 << 14, r=8, p=1, dklen=8)
+
+
+def key_of(incident_id: str, state: str) -> bytes:
+    """Return the key of a message."""
+    text = f"{state} {incident_id}".encode("utf-8", "surrogatepass")
+    return hashlib.blake2b(text, digest_size=8).digest()
+
+
+class Turns:
+    """This agent's part in the agreement about one receiver, in one pool.
+
+    Attributes:
+        delivered: the monotonic time at which any agent last delivered a message, by key.
+    """
+
+    def __init__(self, cluster: Cluster, tag: bytes) -> None:
+        self.delivered: dict[bytes, float] = {}
+        self._cluster, self._tag = cluster, tag
+        self._state = _State.IDLE
+        self._free_at = -inf  # until then the turn is another agent's
+
+    def note(self, key: bytes, at: float) -> None:
+        """Remember a delivery."""
+        self.delivered[key] = max(at, self.delivered.pop(key, -inf))
+        if len(self.delivered) > MAX_DELIVERED:
+            del self.delivered[next(iter(self.delivered))]
+
+    async def pause(self, since: float) -> None:
+        """Wait until no other agent seems to have the turn, or `PATIENCE` after `since`.
+
+        The random part lets only a few agents ask, even if all of a large pool have the receiver.
+        """
+        config, size = self._cluster.config, len(self._cluster.members())
+        spread = SPREAD_ROUNDS * config.gossip_interval * log2(random.uniform(1, size))  # noqa: S311
+        await asyncio.sleep(spread)
+        while (left := min(self._free_at + spread, since + PATIENCE) - time.monotonic()) > 0:
+            await asyncio.sleep(left)
+
+    @asynccontextmanager
+    async def take(self, keys: Sequence[bytes], since: float) -> AsyncGenerator[bool]:
+        """Ask for the turn, and yield whether this agent has it. Then announce what it delivered."""
+        try:
+            self._state = _State.ASKING
+            if time.monotonic() < since + PATIENCE:
+                await self._ask(keys)
+            if self._state is not _State.ASKING:
+                yield False
+                return
+            self._state, began_at = _State.POSTING, time.monotonic()
+            yield True
+            if news := [key for key in keys if self.delivered.get(key, -inf) >= began_at]:
+                with suppress(GossipError):  # then the others ask
+                    payload = self._encode(_Verb.DELIVERED, news)
+                    async with self._cluster.query(NOTIFY_QUERY, payload, tags=_OURS):
+                        pass
+        finally:
+            self._state = _State.IDLE
+
+    def hear(self, query: QueryReceived) -> bytes | None:
+        """Handle a query, and return the answer if it needs one."""
+        own = self._cluster.config.name
+        verb, entries = self._decode(query.payload)
+        if query.source == own:
+            return None
+        if verb is not _Verb.ASK:
+            self._learn(entries)
+            return None
+        known = [key for key, _ in entries if key in self.delivered]
+        if self._state is _State.POSTING or (self._state is _State.ASKING and own < query.source):
+            return self._encode(_Verb.BUSY, known)
+        self._give_way()
+        return self._encode(_Verb.DELIVERED, known) if known else None
+
+    async def _ask(self, keys: Sequence[bytes]) -> None:
+        payload = _HEAD.pack(_Verb.ASK, self._tag) + b"".join(_ENTRY.pack(key, 0) for key in keys)
+        with suppress(GossipError):  # an agent that cannot ask posts
+            query = self._cluster.query(NOTIFY_QUERY, payload, tags=_OURS, timeout=self._window())
+            async with query as replies:
+                async for reply in replies:
+                    if isinstance(reply, QueryAnswer):
+                        verb, entries = self._decode(reply.payload)
+                        self._learn(entries)
+                        if verb is _Verb.BUSY:
+                            self._give_way()
+
+    def _give_way(self) -> None:
+        """Leave time for another agent to ask, post and announce."""
+        self._state, self._free_at = _State.IDLE, time.monotonic() + 2 * self._window()
+
+    def _window(self) -> float:
+        return max(self._cluster.query_timeout(), MIN_WINDOW)
+
+    def _learn(self, entries: Iterable[tuple[bytes, float]]) -> None:
+        for key, age in entries:
+            if 0 <= age < inf:
+                self.note(key, time.monotonic() - age)
+
+    def _encode(self, verb: _Verb, keys: Iterable[bytes]) -> bytes:
+        now = time.monotonic()
+        entries = (_ENTRY.pack(key, min(now - self.delivered[key], 1e9)) for key in keys)
+        return _HEAD.pack(verb, self._tag) + b"".join(entries)
+
+    def _decode(self, payload: bytes) -> tuple[_Verb | None, list[tuple[bytes, float]]]:
+        """Return nothing for a payload that is malformed or about another receiver."""
+        head, entries = payload[: _HEAD.size], payload[_HEAD.size :]
+        for verb in _Verb:
+            if head == _HEAD.pack(verb, self._tag) and not len(entries) % _ENTRY.size:
+                return verb, list(_ENTRY.iter_unpack(entries[: MAX_BATCH * _ENTRY.size]))
+        return None, []

@@ -38,8 +38,8 @@ from gossip.driver.own_address import OwnAddress
 from gossip.driver.snapshot_file import SnapshotWriter
 from gossip.errors import GossipError, LimitError, RecordError, config_error
 from gossip.events import EventsMissed, MemberStatus, QueryReceived, UserEvent
-from gossip.serf.incoming_queries import NOTIFY_QUERY
 from gossip.recording.recorder import Recorder
+from gossip.serf.incoming_queries import NOTIFY_QUERY
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
 from gossip.serf.outgoing_queries import Question

@@ -247,13 +247,15 @@ def _read(setting: Setting, value: Any) -> Any:
             isinstance(v, str) and setting.separator in v for v in value
         ):
             return dict(v.split(setting.separator, 1) for v in value)
-        case Kind.RECEIVERS if isinstance(value, list):
-            objects = [{"url": one} if isinstance(one, str) else one for one in value]
-            return _definitions(receiver_definition, objects)
         case kind if kind in _DEFINITIONS and isinstance(value, list):
-            return _definitions(_DEFINITIONS[kind], value)
+            return _definitions(_DEFINITIONS[kind], [_as_object(kind, one) for one in value])
     expected = _EXPECTED[setting.kind].format(setting.separator)
     raise ValueError(f"{shown} is not {expected}")
+
+
+def _as_object(kind: Kind, value: object) -> object:
+    """A receiver may be given as its URL alone."""
+    return {"url": value} if kind is Kind.RECEIVERS and isinstance(value, str) else value
 
 
 def _definitions(read: Callable[[Body], T], values: list[Any]) -> tuple[T, ...]:

@@ -71,6 +71,15 @@ if fire deploy 405 || fire deploy?serf 477; then exit 1; fi
 echo
 """
 
+_RECEIVER = (
+    "import http.server as s; H = type('H', (s.BaseHTTPRequestHandler,), {'do_POST': lambda h: "
+    "(print(h.rfile.read(int(h.headers['Content-Length'])).decode(), flush=True), "
+    "h.send_response(200), h.end_headers())}); s.HTTPServer(('127.0.0.1', 8065), H).serve_forever()"
+)
+RECEIVER = f"""python -c {shlex.quote(_RECEIVER)} >posted 2>/dev/null &
+before_long 30 curl -d ready http://127.0.0.1:8065/ 2>/dev/null
+"""
+
 HOW_TOS = [
     HowTo("README", "Try it", before=ONE, shows={"curl http": '"Payload":"djI="'}),
     HowTo(
@@ -138,7 +147,17 @@ HOW_TOS = [
         before=PAIR,
         shows={"gossip members -agreement": "2 of 2", "curl http": '"Status":1'},
     ),
-    HowTo("monitoring", "Be notified", shows={"cat failures": "(?s)two is FAILED.*Next: "}),
+    HowTo(
+        "notifications",
+        "Post to a webhook",
+        before=RECEIVER,
+        shows={
+            "gossip notify": "delivered",
+            "cat posted": '"state": "open".*two: its process ended.*Next: ',
+        },
+        after="cat posted\n",
+    ),
+    HowTo("notifications", "Run a command", shows={"cat failures": "(?s)two is FAILED.*Next: "}),
     HowTo(
         "servers",
         "Start servers on etcd",

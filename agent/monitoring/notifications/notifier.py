@@ -124,11 +124,12 @@ class Notifier:
                 outbox.add(incident)
 
     async def _hear(self, pool: str, query: QueryReceived) -> bytes | None:
-        for outbox, _ in self._running.values():
-            if isinstance(outbox, WebhookOutbox) and outbox.pool == pool:
-                if answer := outbox.turns.hear(query):
-                    return answer
-        return None
+        answers = (
+            one.turns.hear(query)
+            for one, _ in self._running.values()
+            if isinstance(one, WebhookOutbox) and one.pool == pool
+        )
+        return next(filter(None, answers), None)
 
     def _save_soon(self) -> None:
         self._is_saved = False

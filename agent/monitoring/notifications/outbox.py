@@ -40,6 +40,8 @@ REFRESH_INTERVAL = 60.0
 """Seconds between two posts of an open alert."""
 ALERT_LIFE = 5 * REFRESH_INTERVAL
 """Seconds after which Alertmanager ends an alert that no agent has posted again."""
+_OVER = "over"
+"""A state that is never sent. Its time is when the last end that this agent saw was delivered."""
 
 
 class Sender(NamedTuple):
@@ -175,9 +177,11 @@ class WebhookOutbox(Outbox):
 
     async def _post_batch(self, keys: list[bytes]) -> None:
         for key in keys:
-            if self._remove_delivered() and (one := self.queue[0]).key == key:
-                if await self._post(message(one.incident, self._sender.config), [one]):
-                    self.turns.note(key, time.monotonic())
+            if not self._remove_delivered() or (one := self.queue[0]).key != key:
+                continue
+            if await self._post(message(one.incident, self._sender.config), [one]):
+                self.turns.note(key, time.monotonic())
+                self._note_end(one)
 
     def _remove_delivered(self) -> bool:
         """Remove the messages that some agent has delivered. Return whether any are left."""
@@ -187,16 +191,26 @@ class WebhookOutbox(Outbox):
                 undelivered.add(one.incident.id)
             else:
                 self._remove(one)
+                self._note_end(one)
                 self.problem = self.problem if self.queue else ""
         return bool(self.queue)
 
     def _is_delivered(self, one: Waiting) -> bool:
-        """An ID can recur, so a delivery counts only if it is the last word on that incident."""
+        """An ID can recur, so a delivery counts only if it cannot be about an earlier incident."""
         incident, delivered = one.incident, self.turns.delivered
-        opposite = key_of(incident.id, "resolved" if incident.end is None else "open")
+        opened_at, resolved_at, earlier_end = (
+            delivered.get(key_of(incident.id, state), -inf) for state in ("open", "resolved", _OVER)
+        )
         started_at = incident.start - time.time() + time.monotonic()
-        floor = max(started_at - START_SLACK, delivered.get(opposite, -inf))
-        return delivered.get(one.key, -inf) > floor
+        if incident.end is not None:
+            return resolved_at > max(started_at - START_SLACK, opened_at)
+        if resolved_at < started_at:
+            earlier_end = max(earlier_end, resolved_at)
+        return opened_at > max(started_at - START_SLACK, earlier_end)
+
+    def _note_end(self, one: Waiting) -> None:
+        if one.incident.end is not None:
+            self.turns.note(key_of(one.incident.id, _OVER), self.turns.delivered[one.key])
 
 
 class AlertOutbox(Outbox):

@@ -102,10 +102,12 @@ class Turns:
         The random part lets only a few agents ask, even if all of a large pool have the receiver.
         """
         config, size = self._cluster.config, len(self._cluster.members())
-        spread = SPREAD_ROUNDS * config.gossip_interval * log2(random.uniform(1, size))  # noqa: S311
-        await asyncio.sleep(spread)
-        while (left := min(self._free_at + spread, since + PATIENCE) - time.monotonic()) > 0:
+        spread = SPREAD_ROUNDS * config.gossip_interval * log2(random.uniform(1, size))
+        left = spread
+        while True:
             await asyncio.sleep(left)
+            if (left := min(self._free_at + spread, since + PATIENCE) - time.monotonic()) <= 0:
+                return
 
     @asynccontextmanager
     async def take(self, keys: Sequence[bytes], since: float) -> AsyncGenerator[bool]:

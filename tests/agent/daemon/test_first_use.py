@@ -24,6 +24,7 @@ UNUSED = (
     *("agent.store", "agent.leadership", "agent.tls.contexts", "agent.acl.needs", "agent.rpc"),
     *("agent.forward.post", "agent.pools.wan", "agent.check_runners.probes"),
     *("agent.monitoring.feed", "agent.monitoring.survey", "agent.monitoring.overview"),
+    "agent.monitoring.notifications",
     *("agent.http.filters.syntax", "agent.http.filters.matching", "agent.http.forward_listener"),
     *(f"agent.http.api.{name}" for name in ("kv", "operator", "ui", "stream", "catalog", "acl")),
 )

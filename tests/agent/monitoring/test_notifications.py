@@ -1,0 +1,336 @@
+"""Notifications in virtual time: once per pool, and a repeat instead of a loss."""
+
+import asyncio
+import json
+import random
+import time
+from contextlib import AsyncExitStack
+from dataclasses import replace
+
+import pytest
+
+from agent.config.parse import parse
+from agent.config.schema import AgentConfigError
+from agent.model.receivers import Format, Receiver
+from agent.monitoring.incidents.incident import Incident, Kind
+from agent.monitoring.notifications import outbox, stored, turns
+from agent.monitoring.notifications.bodies import chat_text
+from gossip.serf.incoming_queries import NOTIFY_QUERY
+from tests.support.agents import eventually, running
+from tests.support.pages import ROOT
+from tests.support.receivers import SECRET, hook
+from tests.support.wall_clock import set_wall_clock
+
+CALM = {"gossip_interval": 0.2, "probe_interval": 30, "query_timeout_mult": 16}
+"""Few probes, so that minutes are cheap. The tests report incidents themselves."""
+WATCHFUL = CALM | {"probe_interval": 1, "probe_timeout": 0.5, "suspicion_mult": 4}
+QUIET = 60
+"""Virtual seconds in which a repeat would come."""
+virtual_time = pytest.mark.virtual_time
+
+
+class Scene:
+    def __init__(self, stack):
+        self.stack, self.agents = stack, {}
+
+    async def hook(self):
+        return await self.stack.enter_async_context(hook())
+
+    async def start(self, names, *hooks, pool=CALM, form=Format.JSON, **settings):
+        notify = tuple(Receiver(one.url, form) for one in hooks)
+        for name in names:
+            started = running(name, pool=pool, notify=notify, **settings)
+            one = await self.stack.enter_async_context(started)
+            await one.monitor.follow_receivers()
+            await one.monitor.incidents.start()
+            if seeds := [other.gossip for other in self.agents.values()]:
+                await one.agent.cluster.join(seeds)
+            self.agents[name] = one
+        await asyncio.sleep(6)
+
+    async def stop(self, name):
+        one = self.agents.pop(name)
+        await one.monitor.close()
+        await one.agent.stop()
+
+    def report(self, incident, names=None):
+        for name in names or self.agents:
+            for listener in self.agents[name].monitor.incidents.listeners:
+                listener(incident)
+        return incident
+
+    def open(self, member="db", names=None):
+        text = f"{member}: its process ended"
+        one = Incident(member, Kind.FAILED, "lan", (member,), time.time(), None, text, "R.", "N.")
+        return self.report(one, names)
+
+    def end(self, incident, names=None):
+        self.report(replace(incident, end=time.time()), names)
+
+    async def overview(self, name):
+        return (await self.agents[name].get("/v1/agent/overview")).json
+
+
+@pytest.fixture
+async def scene(monkeypatch):
+    set_wall_clock(monkeypatch, lambda: 1.8e9 + time.monotonic())
+    monkeypatch.setattr(turns, "random", random.Random(1))
+    async with AsyncExitStack() as stack:
+        yield Scene(stack)
+
+
+OPEN, RESOLVED = ("open", "failed", "db"), ("resolved", "failed", "db")
+
+
+@virtual_time
+async def test_each_receiver_is_told_once_by_the_agents_that_have_it(scene, caplog):
+    chat, pager = await scene.hook(), await scene.hook()
+    await scene.start("abcd", chat)
+    await scene.start("ij", chat, pager)
+    await scene.start("k")
+    heard = scene.agents["k"].agent.cluster.subscribe()
+    scene.agents["a"].agent.cluster.query_handlers.others.append(pytest.fail)
+    caplog.clear()
+
+    incidents = [scene.open(f"db-{number:02}") for number in range(20)]
+    await asyncio.sleep(QUIET)
+    for incident in incidents:
+        scene.report(replace(incident, reason="More is known."))
+        scene.end(incident)
+    await asyncio.sleep(QUIET)
+
+    wanted = [(state, "failed", one.id) for state in ("open", "resolved") for one in incidents]
+    assert chat.told == pager.told == wanted
+    assert chat.bodies[0]["text"] == "Open in dc1: db-00: its process ended. R. Next: N."
+    assert (
+        chat.bodies[20]["text"] == "Resolved in dc1: db-00: its process ended. It lasted 1 m 0 s."
+    )
+    assert [one.message for one in caplog.records if one.levelname != "INFO"] == []
+    await scene.agents["k"].agent.cluster.fire("last")
+    assert (await anext(heard)).name == "last"
+
+
+@virtual_time
+async def test_an_agent_that_notices_late_learns_of_the_delivery(scene):
+    chat = await scene.hook()
+    await scene.start("a", chat)
+    incident = scene.open()
+    await chat.has(1)
+    await asyncio.sleep(QUIET)
+    await scene.start("b", chat)
+
+    scene.report(incident, "b")
+    await asyncio.sleep(QUIET)
+
+    assert chat.told == [OPEN]
+
+
+@virtual_time
+async def test_others_take_over_from_senders_that_die_during_and_after_the_opening(scene):
+    chat = await scene.hook()
+    await scene.start("abc", chat)
+    chat.status = lambda _: None
+
+    incident = scene.open()
+    await eventually(lambda: chat.attempts, within=30)
+    chat.status = lambda _: 200
+    await scene.stop(chat.attempts[0][1]["sender"])
+    await chat.has(1)
+    await asyncio.sleep(2)
+    await scene.stop(chat.bodies[0]["sender"])
+    scene.end(incident)
+    await asyncio.sleep(QUIET)
+
+    assert chat.told == [OPEN, RESOLVED]
+
+
+@pytest.mark.parametrize("failure", [503, None])
+@virtual_time
+async def test_the_only_agent_that_reaches_the_receiver_gets_its_turn(scene, failure):
+    chat = await scene.hook()
+    await scene.start("abcz", chat)
+    chat.status = lambda body: 200 if body["sender"] == "z" else failure
+
+    scene.end(scene.open())
+    await asyncio.sleep(turns.PATIENCE + QUIET)
+
+    assert chat.told == [OPEN, RESOLVED]
+
+
+@virtual_time
+async def test_an_id_that_recurs_is_sent_again_also_if_only_one_agent_sees_it(scene):
+    chat = await scene.hook()
+    await scene.start("ab", chat)
+
+    for names in ("ab", "ab", "b", "a"):
+        count = len(chat.bodies)
+        scene.end(scene.open(names=names), names)
+        await chat.has(count + 2)
+        await asyncio.sleep(1)
+    await asyncio.sleep(QUIET)
+
+    assert chat.told == [OPEN, RESOLVED] * 4
+
+
+@virtual_time
+async def test_a_receiver_that_is_down_is_named_and_tried_again_also_after_a_restart(
+    scene, tmp_path, caplog
+):
+    chat = await scene.hook()
+    await scene.start("a", chat, data_dir=str(tmp_path))
+    scene.open("told")
+    await chat.has(1)
+    chat.status = lambda _: 503
+
+    scene.end(scene.open())
+    await asyncio.sleep(1200)
+    seen = await scene.overview("a")
+    times = [at for at, _ in chat.attempts[1:]]
+    await scene.stop("a")
+    chat.status = lambda _: 200
+    await scene.start("a", chat, data_dir=str(tmp_path))
+    scene.open("told")
+    await asyncio.sleep(QUIET)
+
+    assert (seen["State"], seen["Headline"]) == ("notify", f"a cannot notify {chat.host}")
+    assert "HTTP 503" in seen["Reason"]
+    assert len(times) == 8
+    assert times[-1] - times[-2] < outbox.LAST_RETRY + 5
+    assert chat.told[1:3] == [OPEN, RESOLVED]
+    assert (await scene.overview("a"))["Problems"] == []
+    assert SECRET not in f"{seen} {caplog.text} {(tmp_path / 'notifications.json').read_text()}"
+
+
+@virtual_time
+async def test_no_message_is_dropped_in_silence(scene, monkeypatch, caplog):
+    monkeypatch.setattr(outbox, "MAX_WAITING", 3)
+    monkeypatch.setattr(outbox, "MAX_WAIT", 100)
+    chat = await scene.hook()
+    await scene.start("a", chat)
+    chat.status = lambda body: {"rejected": 400, "taken": 200}.get(body["id"], 500)
+
+    for name in ("oldest", "rejected", "taken", "expired"):
+        scene.open(name)
+    await asyncio.sleep(300)
+    scene.open("removed")
+    one = scene.agents["a"]
+    one.agent.config = one.agent.config.replace(notify=())
+    await one.monitor.follow_receivers()
+
+    dropped = [text for text in caplog.messages if text.startswith("notification dropped")]
+    names = [text.partition('incident="')[2].partition(":")[0] for text in dropped]
+    assert names == ["oldest", "rejected", "expired", "removed"]
+    assert chat.told == [("open", "failed", "taken")]
+
+
+@virtual_time
+async def test_malformed_queries_change_nothing(scene, caplog):
+    chat = await scene.hook()
+    await scene.start("a", chat)
+    await scene.start("b")
+    head, key = b"\x03" + turns.tag_of(chat.url), turns.key_of("db", "open")
+    caplog.clear()
+
+    for payload in (b"", head + key, head + key + b"\xff" * 4, b"\x09" + head[1:] + key + bytes(4)):
+        scene.agents["b"].agent.cluster.query(NOTIFY_QUERY, payload)
+    await asyncio.sleep(2)
+    scene.open("db")
+    scene.open("not UTF-8 \udcff")
+    await chat.has(2)
+
+    assert chat.told == [OPEN, ("open", "failed", "not UTF-8 ?")]
+    assert [one.levelname for one in caplog.records if one.levelname != "INFO"] == []
+
+
+@virtual_time
+async def test_each_side_of_a_partition_sends_once(scene):
+    chat = await scene.hook()
+    await scene.start("abcdef", chat, pool=WATCHFUL | {"reconnect_interval": 2})
+    network = asyncio.get_running_loop().network
+
+    network.partition("cut", [list("abc"), list("def")])
+    await asyncio.sleep(QUIET)
+    opened = list(chat.bodies)
+    network.mend()
+    await asyncio.sleep(2 * QUIET)
+
+    assert sorted(body["sender"] in "abc" for body in opened) == [False, True]
+    assert {(body["state"], body["kind"]) for body in opened} == {("open", "partition")}
+    resolved = chat.bodies[2:]
+    assert {body["state"] for body in resolved} == {"resolved"}
+    assert sorted(body["id"] for body in resolved) == sorted({body["id"] for body in opened})
+
+
+@virtual_time
+async def test_an_open_alert_is_posted_again_before_it_expires(scene):
+    manager = await scene.hook()
+    await scene.start("a", manager, pool=WATCHFUL, form=Format.ALERTMANAGER)
+    await scene.start("b", pool=WATCHFUL)
+
+    await scene.stop("b")
+    await manager.has(3, within=3 * outbox.REFRESH_INTERVAL)
+
+    (first,), (last,) = manager.bodies[0], manager.bodies[-1]
+    assert first["labels"] == last["labels"]
+    assert first["endsAt"] < last["endsAt"]
+
+
+@pytest.mark.parametrize(
+    ("text", "shown"),
+    [
+        ("web_1 (db-2) failed at 12:03:02, in 0.6 s.", None),
+        ("Run `gossip members -wan`.", "Run 'gossip members -wan'."),
+        ("<!channel>: @all", "`&lt;!channel&gt;`: `@\u200ball`"),
+        ("[a](http://b) *c* _d_ :x: ~e", "`[a](http:\u200b//b`) `*c*` `_d_` `:x`: `~e`"),
+        ("a`*b*`c\n# d\u202e", "`a'*b*'c` `#` d"),
+    ],
+)
+def test_names_stay_text_in_a_chat(text, shown):
+    assert chat_text(text) == (shown or text)
+
+
+def test_the_first_format_of_the_file_opens():
+    (one,) = stored.load(ROOT / "tests/data/notifications-0.4.0.json").values()
+
+    assert [waiting.incident.end is None for waiting in one.waiting] == [False]
+    assert len(one.delivered) == 1
+
+
+@pytest.mark.parametrize("content", ["", "[]", '{"Outboxes": {"a": {"Waiting": [[{}, 1e99]]}}}'])
+def test_a_damaged_file_gives_a_warning(tmp_path, content, caplog):
+    (tmp_path / "file").write_text(content)
+
+    assert stored.load(tmp_path / "file") == {}
+    assert "may be lost or repeated" in caplog.text
+
+
+def test_receivers_come_from_files_and_flags(tmp_path):
+    values = {"notify": ["https://u:p@a/1", {"url": "http://b:9093/", "format": "alertmanager"}]}
+    (tmp_path / "a.json").write_text(json.dumps(values))
+    (tmp_path / "url").write_text(f"https://c/{SECRET}\n")
+    flags = ["-dev", f"-config-dir={tmp_path}", '-hcl=notify = [{url = "http://h"}]']
+
+    config = parse([*flags, f"-notify-file={tmp_path / 'url'}"])
+
+    assert [one.host for one in config.notify] == ["a", "b:9093", "h", "c"]
+    assert config.notify[1] == Receiver("http://b:9093/api/v2/alerts", Format.ALERTMANAGER)
+    assert SECRET not in repr(config) + repr(config.notify)
+    assert len(parse(["-dev", "-notify=http://a", "-notify=http://b"]).notify) == 2
+
+
+@pytest.mark.parametrize(
+    ("flag", "error"),
+    [
+        ("-notify=ftp://a/{}", "not an http:// or https:// URL"),
+        ("-notify=http://a:{}", "not an http:// or https:// URL"),
+        ("-notfy=http://a/{}", "did you mean"),
+        ('-hcl=notfy = ["http://a/{}"]', "did you mean"),
+        ('-hcl=notify = "http://a/{}"', "not a list"),
+        ('-hcl=notify = [{{url = "http://a", format = "{}"}}]', "not json or alertmanager"),
+    ],
+)
+def test_an_error_does_not_quote_the_url(flag, error):
+    with pytest.raises(AgentConfigError, match=error) as caught:
+        parse(["-dev", flag.format(SECRET)])
+
+    assert SECRET not in str(caught.value)

@@ -125,7 +125,7 @@ class Notifier:
 
     async def _hear(self, pool: str, query: QueryReceived) -> bytes | None:
         answers = (
-            one.turns.hear(query)
+            one.hear(query)
             for one, _ in self._running.values()
             if isinstance(one, WebhookOutbox) and one.pool == pool
         )

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from agent.monitoring.incidents.incident import Incident
     from agent.monitoring.notifications.turns import Turns
     from agent.net.dial import Dialer
+    from gossip.events import QueryReceived
 
 __all__ = ["AlertOutbox", "Outbox", "Sender", "Waiting", "WebhookOutbox"]
 
@@ -162,6 +163,12 @@ class WebhookOutbox(Outbox):
     def __init__(self, sender: Sender, receiver: Receiver, pool: str, turns: Turns) -> None:
         super().__init__(sender, receiver, pool)
         self.turns = turns
+
+    def hear(self, query: QueryReceived) -> bytes | None:
+        """Handle another agent's query, and return the answer if it needs one."""
+        answer = self.turns.hear(query)
+        self._remove_delivered()
+        return answer
 
     async def _attempt(self) -> None:
         since = time.monotonic()

@@ -200,8 +200,7 @@ class _Process:
             pools = {"-serf-lan-port": ports.serf_lan, "-serf-wan-port": ports.serf_wan}
             taken = [flag for flag, port in pools.items() if f":{port}:" in str(error)]
             raise _bind_error("the gossip address", error, taken or list(pools)) from error
-        await self._monitor.follow_receivers()
-        await self._monitor.incidents.start()
+        await self._monitor.start()
         await self._watches.open()
         for warning in self._at_start.warnings(encrypted=self._agent.encrypted):
             log.warning("%s", warning)

@@ -59,8 +59,14 @@ class Monitor:
         """Return the handlers that have held up their events for too long, the worst first."""
         return [one for one in self.watches.holdups() if one.is_reported] if self.watches else []
 
+    async def start(self) -> None:
+        """Begin the history and the notifications of the agent, which has started."""
+        await self.follow_receivers()  # first, to hear of incidents that ended while it was down
+        await self.incidents.start()
+        await self.follow_receivers()  # for those that are still open
+
     async def follow_receivers(self) -> None:
-        """Notify the configured receivers. Call it before `incidents` starts, and after a reload."""
+        """Notify the configured receivers. Call it after a reload."""
         if self._notifier is None and self.agent.config.notify:
             from agent.monitoring.notifications.notifier import Notifier  # noqa: PLC0415 - often off
 

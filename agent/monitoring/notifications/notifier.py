@@ -43,7 +43,7 @@ class _Running(NamedTuple):
 
 
 class Notifier:
-    """The notifications of one started agent. Call `follow` before the tracker starts."""
+    """The notifications of one started agent."""
 
     def __init__(self, agent: Agent, tracker: Tracker) -> None:
         self._agent, self._tracker = agent, tracker
@@ -62,7 +62,7 @@ class Notifier:
             pool.cluster.query_handlers.internal[NOTIFY_QUERY] = partial(self._hear, pool.name)
 
     async def follow(self) -> None:
-        """Deliver to exactly the configured receivers. A new one gets the open incidents."""
+        """Deliver to exactly the configured receivers. Queue the open incidents for those that lack them."""
         async with self._following:
             stored: dict[str, Stored] = {}
             if self._path and not self._is_loaded:
@@ -82,6 +82,8 @@ class Notifier:
             if count := sum(len(one.waiting) for one in stored.values()):
                 log.error("notifications for removed receivers dropped count=%d", count)
             self._is_loaded = True
+            for incident in self._current():
+                self._add(incident)
             self._save_soon()
 
     def problems(self) -> dict[str, str]:
@@ -105,9 +107,6 @@ class Notifier:
             outbox = WebhookOutbox(self._sender, receiver, pool.name, Turns(pool.cluster, tag))
             outbox.turns.delivered = stored.delivered
         outbox.queue = stored.waiting
-        for incident in self._current():
-            if incident.pool == pool.name:
-                outbox.add(incident)
 
         async def run() -> None:
             await asyncio.sleep(self._joined_at - time.monotonic())

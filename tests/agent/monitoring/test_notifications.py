@@ -41,8 +41,7 @@ class Scene:
         for name in names:
             started = running(name, pool=pool, notify=notify, **settings)
             one = await self.stack.enter_async_context(started)
-            await one.monitor.follow_receivers()
-            await one.monitor.incidents.start()
+            await one.monitor.start()
             if seeds := [other.gossip for other in self.agents.values()]:
                 await one.agent.cluster.join(seeds)
             self.agents[name] = one
@@ -73,7 +72,7 @@ class Scene:
 
 @pytest.fixture
 async def scene(monkeypatch):
-    set_wall_clock(monkeypatch, lambda: 1.8e9 + time.monotonic())
+    set_wall_clock(monkeypatch, asyncio.get_running_loop().here().wall)
     monkeypatch.setattr(turns, "random", random.Random(1))
     async with AsyncExitStack() as stack:
         yield Scene(stack)

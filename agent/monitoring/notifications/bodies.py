@@ -32,18 +32,15 @@ def state_of(incident: Incident) -> str:
 
 def message(incident: Incident, config: AgentConfig) -> dict[str, Any]:
     """Return the body for a webhook."""
-    text = f"{incident.text}. {incident.reason}"
+    heading = f"Open in {config.datacenter}"
     if incident.end is not None:
-        text = f"{incident.text}. It lasted {_lasted(incident.end - incident.start)}."
-    elif incident.next:
-        text += f" Next: {incident.next}"
-    state = state_of(incident)
+        heading = f"Resolved in {config.datacenter} after {_lasted(incident.end - incident.start)}"
     return {
         "id": incident.id,
-        "state": state,
+        "state": state_of(incident),
         "kind": incident.kind.value,
         "members": incident.members,
-        "text": chat_text(f"{state.capitalize()} in {config.datacenter}: {text}"),
+        "text": chat_text(f"{heading}: {incident.text}. {_story(incident)}"),
         "start": _stamp(incident.start),
         "end": None if incident.end is None else _stamp(incident.end),
         "pool": incident.pool,
@@ -58,16 +55,14 @@ def alert(incident: Incident, config: AgentConfig, expires_at: float) -> dict[st
     So the labels have nothing that differs between agents, or that changes as an incident grows.
     """
     labels = {"kind": incident.kind.value, "id": incident.id, "pool": incident.pool}
-    if incident.pool != "wan":
-        labels["datacenter"] = config.datacenter
     texts = {
         "summary": incident.text,
-        "description": f"{incident.reason} Next: {incident.next}",
+        "description": _story(incident),
         "members": some_names(list(incident.members), MAX_ANNOTATED) if incident.members else "",
     }
     end = expires_at if incident.end is None else incident.end
     return {
-        "labels": {"alertname": "GossipIncident", **labels},
+        "labels": {"alertname": "GossipIncident", "datacenter": config.datacenter, **labels},
         "annotations": {name: chat_text(text) for name, text in texts.items() if text},
         "startsAt": _stamp(min(incident.start, end)),  # the clock may have been set back
         "endsAt": _stamp(end),
@@ -118,6 +113,10 @@ def _chat_word(text: str) -> str:
     # Slack reads <…> and URLs even in a code span. A zero-width space breaks a mention or a URL.
     word = escape(word, quote=False).replace("@", "@\u200b").replace("://", ":\u200b//")
     return f"{before}`{word}`{after}"
+
+
+def _story(incident: Incident) -> str:
+    return f"{incident.reason} Next: {incident.next}" if incident.next else incident.reason
 
 
 def _trial_text(config: AgentConfig) -> str:

@@ -6,7 +6,6 @@ import asyncio
 import logging
 import time
 from contextlib import suppress
-from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.model.receivers import Format
@@ -23,7 +22,6 @@ if TYPE_CHECKING:
     from agent.model.receivers import Receiver
     from agent.monitoring.incidents.incident import Incident
     from agent.monitoring.incidents.tracker import Tracker
-    from agent.pools.pool import Pool
     from gossip.events import QueryReceived
 
 __all__ = ["Notifier"]
@@ -58,8 +56,7 @@ class Notifier:
         self._saving: asyncio.Task[None] | None = None
         self._is_saved = True
         tracker.listeners.append(self._add)
-        for pool in agent.pools:
-            pool.cluster.query_handlers.internal[NOTIFY_QUERY] = partial(self._hear, pool.name)
+        agent.cluster.query_handlers.internal[NOTIFY_QUERY] = self._hear
 
     async def follow(self) -> None:
         """Deliver to exactly the configured receivers. Queue the open incidents for those that lack them."""
@@ -70,8 +67,7 @@ class Notifier:
             wanted = {}
             for receiver in self._agent.config.notify:
                 tag = await asyncio.to_thread(tag_of, receiver.url)
-                for pool in self._agent.pools:
-                    wanted[f"{tag.hex()} {receiver.format} {pool.name}"] = receiver, pool, tag
+                wanted[f"{tag.hex()} {receiver.format}"] = receiver, tag
             for name in [name for name in self._running if name not in wanted]:
                 outbox, task = self._running.pop(name)
                 task.cancel()
@@ -99,12 +95,12 @@ class Notifier:
                 await asyncio.wait_for(self._saving, SAVE_TIMEOUT)
         self._saving = self._path = None
 
-    def _start(self, receiver: Receiver, pool: Pool, tag: bytes, stored: Stored) -> _Running:
+    def _start(self, receiver: Receiver, tag: bytes, stored: Stored) -> _Running:
         outbox: Outbox
         if receiver.format is Format.ALERTMANAGER:
-            outbox = AlertOutbox(self._sender, receiver, pool.name)
+            outbox = AlertOutbox(self._sender, receiver)
         else:
-            outbox = WebhookOutbox(self._sender, receiver, pool.name, Turns(pool.cluster, tag))
+            outbox = WebhookOutbox(self._sender, receiver, Turns(self._agent.cluster, tag))
             outbox.turns.delivered = stored.delivered
         outbox.queue = stored.waiting
 
@@ -119,14 +115,14 @@ class Notifier:
 
     def _add(self, incident: Incident) -> None:
         for outbox, _ in self._running.values():
-            if incident.kind.is_incident and incident.pool == outbox.pool:
+            if incident.kind.is_incident:
                 outbox.add(incident)
 
-    async def _hear(self, pool: str, query: QueryReceived) -> bytes | None:
+    async def _hear(self, query: QueryReceived) -> bytes | None:
         answers = (
             one.hear(query)
             for one, _ in self._running.values()
-            if isinstance(one, WebhookOutbox) and one.pool == pool
+            if isinstance(one, WebhookOutbox)
         )
         return next(filter(None, answers), None)
 

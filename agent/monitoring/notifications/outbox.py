@@ -30,7 +30,7 @@ __all__ = ["AlertOutbox", "Outbox", "Sender", "Waiting", "WebhookOutbox"]
 log = logging.getLogger(__name__)
 
 MAX_WAITING = 256
-"""Messages per receiver and pool. Beyond it, the oldest is dropped with an error in the log."""
+"""Messages per receiver. Beyond it, the oldest is dropped with an error in the log."""
 MAX_WAIT = 24 * 3600.0
 """Seconds after which an undelivered message is dropped in the same way."""
 FIRST_RETRY, LAST_RETRY = 10.0, 300.0
@@ -67,14 +67,14 @@ class Waiting(NamedTuple):
 
 
 class Outbox(ABC):
-    """Delivers the incidents of one pool to one receiver while `run` runs.
+    """Delivers incidents to one receiver while `run` runs.
 
     Attributes:
         problem: why the last attempt failed. It is empty once there is a newer delivery.
     """
 
-    def __init__(self, sender: Sender, receiver: Receiver, pool: str) -> None:
-        self.receiver, self.pool = receiver, pool
+    def __init__(self, sender: Sender, receiver: Receiver) -> None:
+        self.receiver = receiver
         self.queue: list[Waiting] = []
         self.problem = ""
         self._sender = sender
@@ -160,8 +160,8 @@ class Outbox(ABC):
 class WebhookOutbox(Outbox):
     """Posts each message that no other agent has delivered."""
 
-    def __init__(self, sender: Sender, receiver: Receiver, pool: str, turns: Turns) -> None:
-        super().__init__(sender, receiver, pool)
+    def __init__(self, sender: Sender, receiver: Receiver, turns: Turns) -> None:
+        super().__init__(sender, receiver)
         self.turns = turns
 
     def hear(self, query: QueryReceived) -> bytes | None:
@@ -225,18 +225,15 @@ class AlertOutbox(Outbox):
 
     async def _wait(self) -> None:
         with suppress(TimeoutError):
-            async with asyncio.timeout(REFRESH_INTERVAL if self._open() else None):
+            async with asyncio.timeout(REFRESH_INTERVAL if self._sender.current() else None):
                 await self._wake.wait()
 
     async def _attempt(self) -> None:
         sent = list(self.queue)
         ended = [one.incident for one in sent if one.incident.end is not None]
-        newest = {one.id: one for one in (*ended, *self._open())}
+        newest = {one.id: one for one in (*ended, *self._sender.current())}
         expires_at = time.time() + ALERT_LIFE
         if body := [alert(one, self._sender.config, expires_at) for one in newest.values()]:
             await self._post(body, sent)
         for one in sent:
             self._remove(one)
-
-    def _open(self) -> list[Incident]:
-        return [one for one in self._sender.current() if one.pool == self.pool]

@@ -1,6 +1,6 @@
 """The file that keeps waiting messages and known deliveries across a restart.
 
-    {"Version": 1, "Outboxes": {"TAG FORMAT POOL": {"Waiting": [[incident, time]], "Delivered": {key: time}}}}
+    {"Version": 1, "Outboxes": {"TAG FORMAT": {"Waiting": [[incident, time]], "Delivered": {key: time}}}}
 
 Times are Unix times in the file, and monotonic times in memory. The file has no URL.
 """

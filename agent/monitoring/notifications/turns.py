@@ -41,7 +41,7 @@ __all__ = ["MAX_BATCH", "Turns", "key_of", "tag_of"]
 MAX_BATCH = 16
 """Messages per turn. Their entries fit into a query."""
 MAX_DELIVERED = 2048
-"""Deliveries that are remembered per receiver and pool. A forgotten one may be repeated."""
+"""Deliveries that are remembered per receiver. A forgotten one may be repeated."""
 MIN_WINDOW = 2.0
 """Seconds to wait for objections at least. Otherwise it is the pool's timeout for queries."""
 SPREAD_ROUNDS = 5
@@ -78,7 +78,7 @@ def key_of(incident_id: str, state: str) -> bytes:
 
 
 class Turns:
-    """This agent's part in the agreement about one receiver, in one pool.
+    """This agent's part in the agreement about one receiver.
 
     Attributes:
         delivered: the monotonic time at which any agent last delivered a message, by key.

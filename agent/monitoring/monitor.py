@@ -91,7 +91,9 @@ class Monitor:
         return {pool.name: Feed(self.agent, pool, self.holdups) for pool in self.agent.pools}
 
     async def close(self) -> None:
-        """Stop the background work of surveys and metrics. Idempotent."""
+        """Stop the background work, and store the history. Idempotent."""
         if self._notifier is not None:
+            self.incidents.refresh()  # the next start reports no incident that has ended by now
             await self._notifier.close()
         await self._tasks.cancel()
+        await self.incidents.close()

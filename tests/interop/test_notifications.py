@@ -1,0 +1,41 @@
+"""Serf, Consul and release 0.3.0 only pass on the queries with which agents take turns."""
+
+import pytest
+
+from agent.monitoring.notifications.turns import Turns, key_of, tag_of
+from simulations.local.agent import LocalAgent
+from simulations.local.wait import eventually
+from tests.support.agents import running
+
+pytestmark = pytest.mark.interop
+
+
+async def test_other_software_runs_no_handler_and_logs_nothing(
+    start_serf, start_consul, release_0_3_0, ports, tmp_path
+):
+    ran = tmp_path / "ran"
+    handler = [f"-event-handler=query=echo $SERF_QUERY_NAME >>{ran}"]
+    serf = await start_serf("serf", arguments=handler, tags={"dc": "dc1", "role": "node"})
+    consul = await start_consul("server")
+    old = LocalAgent(
+        "old", release_0_3_0, http_port=ports.take(), gossip_port=ports.take(),
+        folder=tmp_path / "old", arguments=handler,
+    )  # fmt: skip
+    others = serf, consul, old
+    try:
+        await old.restart(30)
+        async with running("ours", pool={"query_timeout_mult": 1}) as ours:
+            cluster = ours.agent.cluster
+            await cluster.join(["{}:{}".format(*one.gossip) for one in others])
+            turns = Turns(cluster, tag_of("http://127.0.0.1/hook"))
+
+            async with turns.take([key_of("id", "open")], since=float("inf")) as is_ours:
+                assert is_ours
+            cluster.query("last")
+            await eventually(lambda: ran.exists() and ran.read_text().count("last") == 2, within=30)
+    finally:
+        await old.process.close()
+
+    assert ran.read_text() == "last\nlast\n"
+    for one in others:
+        assert "notify" not in one.process.log.read_text()

@@ -10,7 +10,7 @@ from tests.support.agents import running
 pytestmark = pytest.mark.interop
 
 
-async def test_other_software_runs_no_handler_and_logs_nothing(
+async def test_other_software_runs_no_handler_and_logs_no_warning(
     start_serf, start_consul, release_0_3_0, ports, tmp_path
 ):
     ran = tmp_path / "ran"
@@ -37,5 +37,7 @@ async def test_other_software_runs_no_handler_and_logs_nothing(
         await old.process.close()
 
     assert ran.read_text() == "last\nlast\n"
-    for one in others:
-        assert "notify" not in one.process.log.read_text()
+    lines = [line for one in others for line in one.process.log.read_text().splitlines()]
+    mentions = [line for line in lines if "_serf_notify" in line]
+    assert mentions  # at the level DEBUG, Serf lists every message that it gets
+    assert all("[DEBUG]" in line for line in mentions)

@@ -81,6 +81,7 @@ async def scene(monkeypatch):
 OPEN, RESOLVED = ("open", "failed", "db"), ("resolved", "failed", "db")
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_each_receiver_is_told_once_by_the_agents_that_have_it(scene, caplog):
     chat, pager = await scene.hook(), await scene.hook()
@@ -241,6 +242,7 @@ async def test_malformed_queries_change_nothing(scene, caplog):
     assert [one.levelname for one in caplog.records if one.levelname != "INFO"] == []
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_each_side_of_a_partition_sends_once(scene):
     chat = await scene.hook()

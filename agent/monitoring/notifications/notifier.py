@@ -120,9 +120,7 @@ class Notifier:
 
     async def _hear(self, query: QueryReceived) -> bytes | None:
         answers = (
-            one.hear(query)
-            for one, _ in self._running.values()
-            if isinstance(one, WebhookOutbox)
+            one.hear(query) for one, _ in self._running.values() if isinstance(one, WebhookOutbox)
         )
         return next(filter(None, answers), None)
 

@@ -103,7 +103,8 @@ async def test_each_receiver_is_told_once_by_the_agents_that_have_it(scene, capl
     assert chat.told == pager.told == wanted
     assert chat.bodies[0]["text"] == "Open in dc1: db-00: its process ended. R. Next: N."
     assert (
-        chat.bodies[20]["text"] == "Resolved in dc1 after 1 m 0 s: db-00: its process ended. R. Next: N."
+        chat.bodies[20]["text"]
+        == "Resolved in dc1 after 1 m 0 s: db-00: its process ended. R. Next: N."
     )
     assert [one.message for one in caplog.records if one.levelname != "INFO"] == []
     await scene.agents["k"].agent.cluster.fire("last")

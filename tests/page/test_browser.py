@@ -9,13 +9,12 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import datetime, timedelta
 
 import pytest
-import pytest_asyncio
 
 from agent.watches.watcher import Watches
 from gossip.wire.receipt import ReceiptState
 from simulations.local.ports import Ports
 from tests.support.agents import WAN, eventually, running
-from tests.support.browser import chromium, expect
+from tests.support.browser import OVERFLOWS, SET_HIDDEN, counts, expect, shows
 from tests.support.clients import ours
 from tests.support.event_logs import miss
 from tests.support.forwarding import SERVER
@@ -25,31 +24,6 @@ from tests.support.staged_pool import staged
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="module")]
 
-OVERFLOWS = "document.documentElement.scrollWidth > innerWidth"
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def browser():
-    async with chromium() as browser:
-        yield browser
-
-
-@pytest_asyncio.fixture(loop_scope="module")
-async def page(browser):
-    """A tab that must not log, throw, ask another host or put a token in a URL."""
-    messages, urls = [], []
-    async with await browser.new_context() as context:
-        page = await context.new_page()
-        page.on("console", lambda message: messages.append(f"{message.text} {message.location}"))
-        page.on("pageerror", lambda error: messages.append(error.stack))
-        page.on("request", lambda request: urls.append(request.url))
-        yield page
-    expected = ("net::ERR_", "of 403", "of 404")  # stopped agents, and refusals
-    messages = [text for text in messages if not ("of 500" in text and "/event/fire/" in text)]
-    assert [text for text in messages if not any(part in text for part in expected)] == []
-    assert len({url.split("/")[2] for url in urls}) <= 1
-    assert [url for url in urls if "secret" in url] == []
-
 
 def url_of(agent):
     return f"http://127.0.0.1:{agent.port}/ui/"
@@ -57,14 +31,6 @@ def url_of(agent):
 
 def row(name):
     return f'#rows tr:has([value="{name}"])'
-
-
-async def shows(page, selector, text):
-    await expect(page.locator(selector)).to_contain_text(text)
-
-
-async def counts(page, selector, count):
-    await expect(page.locator(selector)).to_have_count(count)
 
 
 async def enter(page, selector, text):
@@ -352,11 +318,16 @@ async def test_hostile_names_stay_text_and_keep_the_layout(page):
         for name in names:
             pool.add(name, **{name: name, "build": name})
             pool.change(name, "failed", *names)
+            pool.record("failed", [name], 60, None, name, Reason=name, Next=name)
+            pool.mark(name, 90)
         pool.overview |= {"Reason": " ".join(names), "Next": f"Run: gossip {names[2]}"}
         await page.set_viewport_size({"width": 390, "height": 800})
         await page.goto(pool.url)
         for text in (names[0], "aU+202Egnp.exe", "W" * 32 + "…", 'a/"?#U+2028'):
             await shows(page, "#rows", text)
+            await shows(page, "#lane-names", text)
+        await page.click(f"#incidents button:has-text('{names[2]}')")
+        await shows(page, "#incidents p", [names[2], f"Next: {names[2]}"])
         assert "\u202e" not in await page.text_content("body")
         assert not await page.evaluate(OVERFLOWS)
         await page.click(f"{row(names[2])} button")
@@ -483,19 +454,15 @@ async def test_the_keyboard_reaches_a_story_and_the_url_keeps_it(page):
 
 
 async def test_a_hidden_tab_closes_its_stream_and_catches_up(page):
-    set_hidden = """value => {
-        Object.defineProperty(document, "hidden", {value, configurable: true});
-        document.dispatchEvent(new Event("visibilitychange", {bubbles: true}));
-    }"""  # headless tabs are never hidden
     async with staged(2) as pool:
         await page.goto(pool.url)
         await counts(page, "#feed li", 2)
-        await page.evaluate(set_hidden, True)
+        await page.evaluate(SET_HIDDEN, True)
         await eventually(lambda: not pool.streams, within=45)
         pool.overview |= {"State": "failed", "Headline": "Bad news"}
         await expect(page).to_have_title("✕ Bad news · dc1")
         pool.change("web-1", "left")
-        await page.evaluate(set_hidden, False)
+        await page.evaluate(SET_HIDDEN, False)
         await shows(page, row("web-1"), "left")
         await counts(page, "#feed li", 3)
 
@@ -513,10 +480,13 @@ async def test_axe_finds_no_violation(page, theme, width):
             "Datacenters": [{"Name": "dc2", "State": "lost", "Failed": 1}],
             "Flapping": [{"Name": "web-2", "Count": 3}],
         }
+        for number, kind in enumerate(["failed", "partition", "flapping", "left", "not seen"]):
+            pool.record(kind, ["web-1", "web-2"], 9000 * number + 60, 50, "Bad.", Next="Look.")
+        pool.mark("deploy", 90)
         await page.emulate_media(color_scheme=theme)
         await page.set_viewport_size({"width": width, "height": 1400})
         await page.goto(pool.url)
-        for selector in ("#events summary", "#agent summary", "#open-token"):
+        for selector in ("#events summary", "#agent summary", "#open-token", "#incidents button"):
             await page.click(selector)
         members = {"web-1": {"State": "failed", "Exit": 3}, "web-2": {"State": "silent"}}
         answer = json.dumps({"Receipts": {"Complete": False, "Members": members}}) + "\n"

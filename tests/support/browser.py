@@ -18,6 +18,11 @@ FLAGS = [
     "--no-first-run",
     "--no-proxy-server",
 ]
+OVERFLOWS = "document.documentElement.scrollWidth > innerWidth"
+SET_HIDDEN = """value => {
+    Object.defineProperty(document, "hidden", {value, configurable: true});
+    document.dispatchEvent(new Event("visibilitychange", {bubbles: true}));
+}"""  # headless tabs are never hidden
 
 
 def _playwright():
@@ -31,6 +36,14 @@ def expect(target):
     assertions = _playwright().expect
     assertions.set_options(timeout=45_000)
     return assertions(target)
+
+
+async def shows(page, selector, text):
+    await expect(page.locator(selector)).to_contain_text(text)
+
+
+async def counts(page, selector, count):
+    await expect(page.locator(selector)).to_have_count(count)
 
 
 @asynccontextmanager

@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from agent.http.access import OPEN
 from agent.http.api import ui
 from agent.http.endpoint import Methods, Reply, Route
+from agent.http.error_responses import HttpError
 from agent.http.routing import Router
 from tests.support.agents import running
 
@@ -25,6 +26,8 @@ class StagedPool:
     def __init__(self, url, size):
         self.url = url
         self.rows, self.coordinates, self.changes, self.streams = {}, {}, [], []
+        self.entries, self.events = [], []
+        self.history_calls, self.history_status = 0, 200
         self.overview = {
             "Node": "web-0",
             "Datacenter": "dc1",
@@ -69,6 +72,39 @@ class StagedPool:
         self.changes.append(change)
         self.send("change", {"Member": row, "Change": change})
 
+    def record(self, kind, members, start, seconds, text, **more):
+        """Add a history entry that began `start` seconds ago. It is open if `seconds` is None."""
+        entry = {
+            "ID": f"id-{len(self.entries)}",
+            "Kind": kind,
+            "Incident": kind not in ("joined", "left", "restarted", "not seen"),
+            "Pool": "lan",
+            "Members": members,
+            "Start": ago(start),
+            "End": None if seconds is None else ago(start - seconds),
+            "Text": text,
+            "Reason": "",
+            "Next": "",
+        }
+        self.entries.append(entry | more)
+
+    def mark(self, name, start):
+        self.events.append({"Name": name, "Time": ago(start), "Count": 1})
+
+    def history(self, since):
+        self.history_calls += 1
+        if self.history_status != 200:
+            raise HttpError(self.history_status, "Not for you")
+        start = ago(int(since.removesuffix("h")) * 3600)
+        entries = [entry for entry in self.entries if (entry["End"] or start) >= start]
+        return {
+            "Node": "web-0",
+            "Now": ago(0),
+            "Since": start,
+            "Entries": sorted(entries, key=lambda entry: entry["Start"]),
+            "Events": [event for event in self.events if event["Time"] >= start],
+        }
+
     def send(self, kind, data):
         for queue in self.streams:
             queue.put_nowait((kind, data))
@@ -88,6 +124,8 @@ class StagedPool:
     async def answer(self, call):
         if call.rest == "agent/stream":
             return Reply(lines=self.lines())
+        if call.rest == "agent/history":
+            return Reply(self.history(call.get("since")))
         if call.rest.endswith("/explain"):
             return Reply({"Notes": ["The accusers were asked."] if call.has("ask") else []})
         answers = {

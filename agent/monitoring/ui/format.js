@@ -39,6 +39,16 @@ export function age(time) {
   return plural(Math.floor(seconds / DAY), "day");
 }
 
+/** A length of time in its two largest units, such as "4 min 10 s". */
+export function duration(seconds) {
+  const whole = Math.round(seconds);
+  const parts = [[whole / DAY, "d"], [(whole % DAY) / 3600, "h"], [(whole % 3600) / 60, "min"]];
+  const counts = [...parts, [whole % 60, "s"]].map(([count, unit]) => [Math.floor(count), unit]);
+  const first = counts.findIndex(([count]) => count > 0);
+  if (first < 0) return "< 1 s";
+  return counts.slice(first, first + 2).filter(([count]) => count).flat().join(" ");
+}
+
 /** The local time of day, with the date unless that is today. */
 export function clock(time) {
   const date = new Date(time);

@@ -19,6 +19,7 @@ const ANYWHERE = {
   j: down,
   k: up,
   m: () => $("places").focus(),
+  t: () => $("timeline").focus(),
   e: () => {
     $("events").open = true;
     $("events").firstElementChild.focus();

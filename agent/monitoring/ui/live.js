@@ -1,6 +1,7 @@
 // Keeps `state` current through one stream, and reconnects when the stream ends.
 
 import { get, stream } from "./api.js";
+import { expectHistory, loadHistory } from "./history.js";
 import { clearReceipts } from "./receipts.js";
 import { PATIENCE, changed, state } from "./state.js";
 
@@ -53,7 +54,7 @@ async function glance(own) {
 
 /** Drop all data, because it belongs to another token. */
 export function clear() {
-  Object.assign(state, { overview: null, members: null, outage: null });
+  Object.assign(state, { overview: null, members: null, history: null, outage: null });
   Object.assign(state, { changes: [], events: [], notices: [] });
   state.coordinates.clear();
   clearReceipts();
@@ -80,7 +81,16 @@ function isNews(kind, data) {
   return differs(state.members.get(data.Member.Name), data.Member, ["State", "Addr", "Tags"]);
 }
 
+/** Whether the agent's history may change because of a message. */
+function isHistoric(kind, data) {
+  if (kind !== "overview") return kind === "event" || Boolean(data?.Change);
+  const gist = ({ State, Problems, Flapping, Datacenters, Health }) =>
+    JSON.stringify([State, Problems?.map((one) => one.State), Flapping, Datacenters, Health.Stalls]);
+  return Boolean(state.overview) && gist(state.overview) !== gist(data);
+}
+
 function receive(kind, data, own) {
+  if (isHistoric(kind, data)) expectHistory();
   const patience = isNews(kind, data) ? PATIENCE.news : PATIENCE.detail;
   lastHeard = Date.now();
   if (kind === "overview") {
@@ -89,6 +99,7 @@ function receive(kind, data, own) {
   } else if (kind === "members") { // at the start, and after a gap
     state.members = new Map(data.map((row) => [row.Name, row]));
     loadPast(data, own);
+    loadHistory(own.signal);
     poll(own);
   } else if (kind === "change") {
     if (data.Member) state.members.set(data.Member.Name, data.Member);

@@ -5,6 +5,7 @@ import { setToken } from "./api.js";
 import { $ } from "./dom.js";
 import { renderFeed } from "./feed.js";
 import { renderAgent, renderHeadline } from "./headline.js";
+import { followRange } from "./history.js";
 import { handleKey } from "./keys.js";
 import { clear, connect } from "./live.js";
 import { renderMap } from "./map.js";
@@ -12,6 +13,7 @@ import { renderMember } from "./member.js";
 import { renderOutages } from "./outages.js";
 import { PATIENCE, hasData, readView, setView, state, view } from "./state.js";
 import { renderTable } from "./table.js";
+import { renderTimeline, selectEntry } from "./timeline.js";
 
 const RENDER_PAUSE = 100; // milliseconds; a burst of changes is rendered once
 const LONGEST_LAG = 30_000; // milliseconds
@@ -31,6 +33,8 @@ function render() {
     renderOutages();
     renderAgent();
     renderFeed();
+    followRange();
+    renderTimeline();
     renderLists();
   }
   renderedAt = performance.now();
@@ -73,6 +77,8 @@ setInterval(() => state.outage && renderHeadline(), 1000); // the countdown
 $("filter").oninput = () => setView({ find: $("filter").value });
 $("pool").onchange = () => location.assign($("pool").value ? "?wan=1" : location.pathname);
 $("member").oncancel = $("close-member").onclick = () => setView({ member: "" });
+$("ranges").onclick = ({ target }) => target.value && setView({ range: target.value });
+$("timeline").onclick = selectEntry;
 $("forget").onclick = forgetMember;
 $("fire-form").onsubmit = fireEvent;
 $("open-keys").onclick = () => $("keys").showModal();

@@ -16,6 +16,7 @@ export const state = {
   changes: [], // oldest first
   events: [], // oldest first; those that arrived while we watched have a Time
   notices: [], // of missed events and gaps, likewise
+  history: null, // {range, entries, events, skew, until}, or {range, error}
   outage: null, // {since, retryAt, status, message} while there is no stream
 };
 
@@ -49,7 +50,9 @@ export const changed = (patience = PATIENCE.reader) =>
 
 export function readView() {
   const parameters = new URLSearchParams(location.search);
-  for (const key of ["wan", "find", "order", "member"]) view[key] = parameters.get(key) ?? "";
+  for (const key of ["wan", "find", "order", "range", "member"]) {
+    view[key] = parameters.get(key) ?? "";
+  }
   changed();
 }
 

@@ -1,0 +1,69 @@
+// Keeps `state.history` current. The stream carries no incidents, so its news prompt a request.
+
+import { get } from "./api.js";
+import { PATIENCE, changed, state, view } from "./state.js";
+
+export const RANGES = { hour: 1, day: 24, week: 168 }; // hours
+export const chosenRange = () => (Object.hasOwn(RANGES, view.range) ? view.range : "day");
+
+/** Seconds between the requests after news. An incident opens and ends some time after its cause. */
+const PAUSES = [1, 2, 3, 5, 10, 20, 30, 60];
+const RESTS = 20; // a pause is also at least this many times as long as the last request took
+
+let current = null; // {signal, range, step, timer, isPrompt}: the requests for one stream and range
+
+/** Load the chosen range now. The requests end with the stream that `signal` belongs to. */
+export function loadHistory(signal = current?.signal) {
+  if (!signal) return;
+  clearTimeout(current?.timer);
+  signal.onabort = () => state.history && (state.history.until ??= Date.now());
+  current = { signal, range: chosenRange(), step: 0, timer: null, isPrompt: true, rest: 0 };
+  load(current);
+}
+
+export function followRange() {
+  if (current?.range !== chosenRange()) loadHistory();
+}
+
+/** Start the pauses anew. Further news does not postpone the first request. */
+export function expectHistory() {
+  if (!current) return;
+  current.step = 0;
+  if (!current.isPrompt) schedule(current);
+}
+
+function schedule(own) {
+  clearTimeout(own.timer);
+  own.isPrompt = own.step === 0;
+  const pause = PAUSES[own.step++];
+  if (pause) own.timer = setTimeout(load, Math.max(pause * 1000, own.rest), own);
+}
+
+async function load(own) {
+  const { signal, range } = own;
+  if (signal.aborted) return;
+  own.isPrompt = true;
+  const began = performance.now();
+  const result = await get(`agent/history?since=${RANGES[range]}h`).then(parse).catch(
+    (error) => ({ error }),
+  );
+  if (signal.aborted || own !== current) return;
+  state.history = { ...result, range };
+  changed(PATIENCE.detail);
+  if ([403, 404].includes(result.error?.status)) return; // the next stream or range asks again
+  own.rest = Math.min(RESTS * (performance.now() - began), PAUSES.at(-1) * 500);
+  if (result.error) own.step = Math.min(own.step, PAUSES.length - 1); // retry until it answers
+  schedule(own);
+}
+
+/** Times become milliseconds on the agent's clock, which is `skew` ahead of the browser's. */
+function parse({ Now, Entries, Events }) {
+  const entries = Entries.map((entry) => ({
+    ...entry,
+    key: `${entry.ID} ${entry.Start}`,
+    start: Date.parse(entry.Start),
+    end: entry.End && Date.parse(entry.End),
+  }));
+  const events = Events.map((event) => ({ ...event, time: Date.parse(event.Time) }));
+  return { entries, events, skew: Date.parse(Now) - Date.now() };
+}

@@ -1,0 +1,192 @@
+"""The page's timeline in headless Chromium: against real agents, then against staged pools."""
+
+import asyncio
+from contextlib import AsyncExitStack
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from simulations.local.ports import Ports
+from tests.support.agents import eventually
+from tests.support.browser import OVERFLOWS, SET_HIDDEN, counts, expect, shows
+from tests.support.clients import ours
+from tests.support.staged_pool import staged
+
+pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="module")]
+
+HOUR, DAY = 3600, 86400
+
+# Holds back the timers that history.js sets. `hurry` runs the next one, and waits for its request.
+HELD_TIMERS = """{
+    const held = new Map(), [set, clear] = [setTimeout, clearTimeout];
+    window.setTimeout = (run, delay, ...values) => {
+        if (!new Error().stack.split("\\n")[2].includes("history.js")) {
+            return set(run, delay, ...values);
+        }
+        const timer = {};
+        held.set(timer, () => run(...values));
+        return timer;
+    };
+    window.clearTimeout = (timer) => held.delete(timer) || clear(timer);
+    window.hurry = async () => {
+        const [timer, run] = [...held][0] ?? [];
+        await run?.(held.delete(timer));
+        return Boolean(run);
+    };
+}"""
+
+
+async def place(page, selector):
+    """The left and right edge of a shape, as shares of the chart's width."""
+    return await page.locator(f"#lanes {selector}").evaluate("""shape => {
+        const {x, width} = shape.getBBox(), whole = shape.ownerSVGElement.clientWidth;
+        return [x / whole, (x + width) / whole];
+    }""")
+
+
+async def lanes_are(page, *names):
+    await expect(page.locator("#lane-names li")).to_have_text(["user events", *names])
+
+
+async def test_a_kill_after_a_deploy_is_still_shown_after_a_restart(page, tmp_path):
+    async with AsyncExitStack() as stack:
+        ports = stack.enter_context(Ports())
+        agents = one, two = [ours(name, tmp_path, ports) for name in ("one", "two")]
+        for agent in agents:
+            stack.push_async_callback(agent.process.close)
+            await agent.start()
+        await asyncio.gather(*(agent.ready(45) for agent in agents))
+        await one.join([two.gossip])
+        await page.goto(f"{one.url}/ui/?range=hour")
+        await shows(page, "#timeline-summary", "No incident seen in the last hour")
+        await one.fire("deploy")
+        await shows(page, "#lanes .event", "deploy")
+        await two.process.kill()
+        failure = "#incidents li:has(.failed)"
+        await shows(page, failure, "after ◆deploy")
+        await shows(page, "#lane-names button", "two")
+        await counts(page, "#lanes .unseen", 1)
+
+        await one.process.close()
+        await shows(page, "#lanes .last", "then")
+        await one.restart(45)
+        await counts(page, "#incidents .hatched", 2)
+        await shows(page, failure, "after ◆deploy")
+
+
+async def test_entries_are_placed_by_the_agents_clock_and_name_the_event_before(page):
+    async with staged(3) as pool:
+        pool.record("not seen", [], 2 * DAY, DAY + 6 * HOUR, "this agent was not running")
+        pool.record("failed", ["web-1"], 12 * HOUR, 6 * HOUR, "web-1 ended", Reason="No answer.")
+        pool.record("leaderless", [], 3 * HOUR, None, "there is no leader")
+        pool.record("restarted", ["web-2"], HOUR, 5, "web-2 restarted")
+        for seconds in range(20, DAY, 300):
+            pool.mark("tick", seconds)
+        pool.mark("deploy", 12 * HOUR + 40)
+        await page.clock.set_fixed_time(datetime.now(UTC) + timedelta(hours=5))
+        await page.goto(pool.url)
+        await shows(page, "#timeline-summary", "2 incidents seen in the last day · ✕1 ongoing")
+        await lanes_are(page, "leaderless", "web-1", "joins, leaves")
+        failure = '[data-entry^="id-1 "]'
+        assert await place(page, ".unseen") == pytest.approx([0, 0.25], abs=0.01)
+        assert await place(page, failure) == pytest.approx([0.5, 0.75], abs=0.01)
+        assert await place(page, '[data-entry^="id-2 "]') == pytest.approx([0.875, 1], abs=0.01)
+        deploy = ".before:has-text('deploy') path"
+        assert await place(page, deploy) == pytest.approx([0.5, 0.5], abs=0.01)
+        await shows(page, "#incidents li", ["ongoing", "restarted", "6 h failed", "not seen"])
+
+        await page.click(f"#lanes {failure}")
+        await shows(page, "#incidents li:focus-within", "ended · 40 s after ◆deployNo answer.")
+        await page.keyboard.press("Enter")
+        await counts(page, "#incidents p, #lanes .selected", 0)
+        await counts(page, f"#incidents {failure}:focus", 1)
+
+
+async def test_the_keyboard_chooses_a_week_in_which_a_second_still_shows(page):
+    async with staged(2) as pool:
+        pool.record("failed", ["web-1"], 3 * DAY, 1, "web-1 ended")
+        pool.record("not seen", [], 2 * DAY, 1, "this agent was not running")
+        await page.set_viewport_size({"width": 390, "height": 800})
+        await page.goto(f"{pool.url}?range=constructor")
+        await shows(page, "#timeline-summary", "No incident in the last day")
+        for key in ("t", "Tab", "Tab", "Tab", "Enter"):
+            await page.keyboard.press(key)
+        await shows(page, "#timeline-summary", "1 incident seen in the last week · 1 s not seen")
+        await page.reload()
+        await shows(page, '#ranges [aria-pressed="true"]', "Week")
+        for shape in (".failed", ".unseen"):
+            assert (await page.locator(f"#lanes {shape}").bounding_box())["width"] >= 5
+
+
+async def test_many_members_share_lanes_and_routine_entries_push_out_no_incident(page):
+    async with staged(1000) as pool:
+        names = list(pool.rows)
+        pool.record("partition", names[500:], 2 * HOUR, 30, "500 members were cut off")
+        pool.record("flapping", ["web-700"], 20 * HOUR, None, "web-700 is flapping")
+        for number in range(1, 151):
+            pool.record("failed", [names[number]], 3 * HOUR + number, 5, "its process ended")
+            pool.record("joined", [names[number]], number, 0, "it joined")
+        await page.set_viewport_size({"width": 390, "height": 800})
+        await page.goto(pool.url)
+        await lanes_are(page, "web-700", "web-500+498", *names[1:8], "143 others", "joins, leaves")
+        await shows(page, "#timeline-summary", "152 incidents")
+        await counts(page, "#incidents li", 200)
+        await shows(page, "#incidents li", ["is flapping", "500 members were cut off"])
+        await shows(page, "#timeline-note", "And 102 older: gossip history -since=24h")
+        assert not await page.evaluate(OVERFLOWS)
+
+
+@pytest.mark.parametrize(("status", "text"), [(403, "refused to show"), (404, "does not serve")])
+async def test_a_refusal_leaves_the_page_working_and_claims_no_health(page, status, text):
+    async with staged(2) as pool:
+        pool.history_status = status
+        await page.goto(pool.url)
+        await shows(page, "#timeline-summary", text)
+        await expect(page.locator("#chart")).to_be_hidden()
+        pool.change("web-1", "failed")
+        await shows(page, "#rows", "failed")
+        await shows(page, "#connection", "live")
+
+
+async def test_a_failed_request_is_repeated(page):
+    async with staged(1) as pool:
+        await page.route("**/agent/history*", lambda route: route.abort())
+        await page.goto(pool.url)
+        await shows(page, "#timeline-summary", "Cannot load the history")
+        await page.unroute("**/agent/history*")
+        await shows(page, "#timeline-summary", "No incident")
+
+
+async def test_only_news_in_a_visible_tab_prompt_requests(page):
+    async def requests_until_calm():
+        """Run the pending timers for the history at once, until the page sets no further one."""
+        before = pool.history_calls
+        for _ in range(20):
+            if not await page.evaluate("hurry()"):
+                return pool.history_calls - before
+        return pytest.fail("the page keeps asking")
+
+    async with staged(2) as pool:
+        await page.add_init_script(HELD_TIMERS)
+        await page.goto(pool.url)
+        await shows(page, "#timeline-summary", "No incident")
+        assert await requests_until_calm() > 0
+        pool.send("overview", pool.overview | {"Headline": "Still well"})
+        await shows(page, "h1", "Still well")
+        assert await requests_until_calm() == 0
+
+        pool.change("web-1", "failed")
+        await shows(page, "#rows", "failed")
+        assert await page.evaluate("hurry()")
+        pool.record("failed", ["web-1"], 5, None, "web-1 ended")  # it opens after the change
+        assert await requests_until_calm() > 0
+        await shows(page, "#incidents", "web-1 ended")
+
+        pool.change("web-1", "alive")
+        await shows(page, "#feed", "is back")
+        await page.evaluate(SET_HIDDEN, True)
+        await eventually(lambda: not pool.streams, within=45)
+        assert await requests_until_calm() == 0
+        pool.entries.clear()
+        await page.evaluate(SET_HIDDEN, False)
+        await shows(page, "#timeline-summary", "No incident")

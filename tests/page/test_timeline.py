@@ -10,7 +10,7 @@ from simulations.local.ports import Ports
 from tests.support.agents import eventually
 from tests.support.browser import OVERFLOWS, SET_HIDDEN, counts, expect, shows
 from tests.support.clients import ours
-from tests.support.staged_pool import staged
+from tests.support.staged_pool import ago, staged
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="module")]
 
@@ -66,6 +66,7 @@ async def test_a_kill_after_a_deploy_is_still_shown_after_a_restart(page, tmp_pa
         await shows(page, failure, "after ◆deploy")
         await shows(page, "#lane-names button", "two")
         await counts(page, "#lanes .unseen", 1)
+        await expect(page.locator("#timeline-note")).to_be_empty()
 
         await one.process.close()
         await shows(page, "#lanes .last", "then")
@@ -94,6 +95,8 @@ async def test_entries_are_placed_by_the_agents_clock_and_name_the_event_before(
         deploy = ".before:has-text('deploy') path"
         assert await place(page, deploy) == pytest.approx([0.5, 0.5], abs=0.01)
         await shows(page, "#incidents li", ["ongoing", "restarted", "6 h failed", "not seen"])
+        await expect(page.locator("#incidents .event")).to_have_text(["◆deploy"])
+        await expect(page.locator("#timeline-note")).to_be_empty()
 
         await page.click(f"#lanes {failure}")
         await shows(page, "#incidents li:focus-within", "ended · 40 s after ◆deployNo answer.")
@@ -123,16 +126,18 @@ async def test_many_members_share_lanes_and_routine_entries_push_out_no_incident
         names = list(pool.rows)
         pool.record("partition", names[500:], 2 * HOUR, 30, "500 members were cut off")
         pool.record("flapping", ["web-700"], 20 * HOUR, None, "web-700 is flapping")
+        pool.record("failed", ["web-900"], 22 * HOUR, 5, "it must not push out later failures")
+        pool.events_since = ago(HOUR)
         for number in range(1, 151):
             pool.record("failed", [names[number]], 3 * HOUR + number, 5, "its process ended")
             pool.record("joined", [names[number]], number, 0, "it joined")
         await page.set_viewport_size({"width": 390, "height": 800})
         await page.goto(pool.url)
-        await lanes_are(page, "web-700", "web-500+498", *names[1:8], "143 others", "joins, leaves")
-        await shows(page, "#timeline-summary", "152 incidents")
+        await lanes_are(page, "web-700", "web-500+497", *names[1:8], "144 others", "joins, leaves")
+        await shows(page, "#timeline-summary", "153 incidents")
         await counts(page, "#incidents li", 200)
         await shows(page, "#incidents li", ["is flapping", "500 members were cut off"])
-        await shows(page, "#timeline-note", "And 102 older: gossip history -since=24h")
+        await shows(page, "#timeline-note", "kept. And 103 older: gossip history -since=24h")
         assert not await page.evaluate(OVERFLOWS)
 
 

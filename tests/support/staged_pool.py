@@ -26,7 +26,7 @@ class StagedPool:
     def __init__(self, url, size):
         self.url = url
         self.rows, self.coordinates, self.changes, self.streams = {}, {}, [], []
-        self.entries, self.events = [], []
+        self.entries, self.events, self.events_since = [], [], ""
         self.history_calls, self.history_status = 0, 200
         self.overview = {
             "Node": "web-0",
@@ -103,6 +103,7 @@ class StagedPool:
             "Since": start,
             "Entries": sorted(entries, key=lambda entry: entry["Start"]),
             "Events": [event for event in self.events if event["Time"] >= start],
+            "EventsSince": max(start, self.events_since),
         }
 
     def send(self, kind, data):

@@ -9,8 +9,9 @@ export const chosenRange = () => (Object.hasOwn(RANGES, view.range) ? view.range
 /** Seconds between the requests after news. An incident opens and ends some time after its cause. */
 const PAUSES = [1, 2, 3, 5, 10, 20, 30, 60];
 const RESTS = 20; // a pause is also at least this many times as long as the last request took
+const LONGEST_REST = 10_000; // milliseconds
 
-let current = null; // {signal, range, step, timer, isPrompt}: the requests for one stream and range
+let current = null; // the requests for one stream and range; see `loadHistory`
 
 /** Load the chosen range now. The requests end with the stream that `signal` belongs to. */
 export function loadHistory(signal = current?.signal) {
@@ -51,19 +52,21 @@ async function load(own) {
   state.history = { ...result, range };
   changed(PATIENCE.detail);
   if ([403, 404].includes(result.error?.status)) return; // the next stream or range asks again
-  own.rest = Math.min(RESTS * (performance.now() - began), PAUSES.at(-1) * 500);
+  own.rest = Math.min(RESTS * (performance.now() - began), LONGEST_REST);
   if (result.error) own.step = Math.min(own.step, PAUSES.length - 1); // retry until it answers
   schedule(own);
 }
 
 /** Times become milliseconds on the agent's clock, which is `skew` ahead of the browser's. */
-function parse({ Now, Entries, Events }) {
+function parse({ Now, Since, Entries, Events, EventsSince }) {
   const entries = Entries.map((entry) => ({
     ...entry,
-    key: `${entry.ID} ${entry.Start}`,
+    key: `${entry.ID} ${entry.Start === Since ? "" : entry.Start}`, // `Since` moves on
     start: Date.parse(entry.Start),
     end: entry.End && Date.parse(entry.End),
   }));
   const events = Events.map((event) => ({ ...event, time: Date.parse(event.Time) }));
-  return { entries, events, skew: Date.parse(Now) - Date.now() };
+  const known = entries[0]?.Start === Since && !entries[0].Incident ? entries[0].End : Since;
+  const eventsSince = Date.parse(EventsSince) > Date.parse(known) && EventsSince; // if some are lost
+  return { entries, events, eventsSince, skew: Date.parse(Now) - Date.now() };
 }

@@ -9,7 +9,7 @@ const LANE = 26; // pixels, as in style.css
 const THINNEST = 5; // pixels; seconds must show in a week
 const LETTER = 7.2; // pixels
 const TICK_MINUTES = [5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880];
-const TICK_ROOM = 64; // pixels
+const TICK_ROOM = 48; // pixels
 
 export const isUnseen = (entry) => entry.Kind === "not seen";
 export function toneOf({ Kind, Incident }) {
@@ -33,9 +33,13 @@ function lanesOf(incidents) {
     entries: byName.get(names[0]),
   }));
   if (lanes.length <= LANE_LIMIT) return lanes;
-  const rest = lanes.splice(LANE_LIMIT - 1);
+  // Each incident's largest lane comes first, so that one partition cannot take all lanes.
+  const groups = [...Map.groupBy(lanes, ({ entries }) => entries[0]).values()];
+  for (const group of groups) group.sort((a, b) => b.names.length - a.names.length);
+  const ranked = [...groups.map(([first]) => first), ...groups.flatMap((group) => group.slice(1))];
+  const rest = ranked.splice(LANE_LIMIT - 1);
   const entries = [...new Set(rest.flatMap((lane) => lane.entries))];
-  return [...lanes, { names: rest.flatMap((lane) => lane.names), entries, isRest: true }];
+  return [...ranked, { names: rest.flatMap((lane) => lane.names), entries, isRest: true }];
 }
 
 function buildName({ caption, names, isRest, isMember }) {
@@ -122,7 +126,7 @@ export function drawLanes({ entries, events, before, from, to, selected }) {
   const unseen = entries.filter(isUnseen);
   const axis = ticks(from, to, width).flatMap(([time, text]) => [
     svg("path", { class: "grid", d: `M${x(time)} ${LANE}V${height + 4}` }),
-    x(time) > 20 && x(time) < width - 56 && svg("text", { x: x(time), y: height + 13 }, text),
+    x(time) > 20 && x(time) < width - 48 && svg("text", { x: x(time), y: height + 13 }, text),
   ]);
   $("lanes").setAttribute("height", height + 22);
   fill(

@@ -16,7 +16,7 @@ export const state = {
   changes: [], // oldest first
   events: [], // oldest first; those that arrived while we watched have a Time
   notices: [], // of missed events and gaps, likewise
-  history: null, // {range, entries, events, skew, until}, or {range, error}
+  history: null, // see `parse` in history.js; or {range, error}
   outage: null, // {since, retryAt, status, message} while there is no stream
 };
 

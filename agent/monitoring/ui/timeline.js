@@ -31,6 +31,15 @@ function byRarity(events) {
   return events.toSorted((a, b) => count(a) - count(b) || b.time - a.time);
 }
 
+/** Names that come in most periods of `SOON`. They precede any incident, and so explain none. */
+function routineNames(events) {
+  const isRoutine = ([, same]) => {
+    const periods = [...new Set(same.map(({ time }) => Math.floor(time / SOON)))];
+    return periods.length >= 5 && 2 * periods.length > Math.max(...periods) - Math.min(...periods);
+  };
+  return new Set([...Map.groupBy(events, ({ Name }) => Name)].filter(isRoutine).map(([name]) => name));
+}
+
 function summary(entries, from, to, range) {
   const incidents = entries.filter((entry) => entry.Incident);
   const open = incidents.filter(({ end }) => !end).length;
@@ -110,8 +119,10 @@ export function renderTimeline() {
   const rows = entries.filter((entry) => shown.has(entry) || entry.key === selected);
 
   const ranked = byRarity(history.events);
+  const routine = routineNames(ranked);
+  const unusual = ranked.filter(({ Name }) => !routine.has(Name));
   const preceding = ({ Incident, start }) =>
-    Incident && ranked.find(({ time }) => time <= start && start - time <= SOON);
+    Incident && unusual.find(({ time }) => time <= start && start - time <= SOON);
   const before = new Set(rows.map(preceding).filter(Boolean));
   const events = [...new Set([...before, ...ranked])].filter(({ time }) => time >= from);
 
@@ -121,5 +132,9 @@ export function renderTimeline() {
   list($("incidents"), items, buildEntry);
   const command = html("code", {}, `gossip history -since=${RANGES[history.range]}h`);
   const omitted = entries.length - rows.length;
-  fill($("timeline-note"), omitted > 0 && [`And ${number(omitted)} older: `, command]);
+  fill(
+    $("timeline-note"),
+    history.eventsSince && `User events before ${clock(history.eventsSince)} are no longer kept. `,
+    omitted > 0 && [`And ${number(omitted)} older: `, command],
+  );
 }

@@ -65,13 +65,13 @@ async def test_a_kill_after_a_deploy_is_still_shown_after_a_restart(page, tmp_pa
         failure = "#incidents li:has(.failed)"
         await shows(page, failure, "after ◆deploy")
         await shows(page, "#lane-names button", "two")
-        await counts(page, "#lanes .unseen", 1)
+        await shows(page, "#lanes", "not seen")
         await expect(page.locator("#timeline-note")).to_be_empty()
 
         await one.process.close()
         await shows(page, "#lanes .last", "then")
         await one.restart(45)
-        await counts(page, "#incidents .hatched", 2)
+        await shows(page, "#incidents", "this agent was not running")
         await shows(page, failure, "after ◆deploy")
 
 

@@ -37,7 +37,7 @@ MAX_WAIT = 600.0
 SELECTORS = frozenset({
     "acquire", "after", "cas", "dc", "enable", "filter", "id", "local-only", "name", "near", "node",
     "node-meta", "ns", "of", "partition", "passing", "peer", "release", "segment", "separator",
-    "seperator", "service", "since", "tag", "wan",
+    "member", "seperator", "service", "since", "tag", "wan",
 })  # fmt: skip
 """The parameters whose value selects who acts, or what is listed, changed or deleted."""
 

@@ -49,7 +49,7 @@ _RUNNING = frozenset({State.ALIVE, State.SUSPECT})
 
 
 class Grouping:
-    """The entries of one pool. `look` does all the work.
+    """The entries of one pool. `update` does all the work.
 
     Args:
         pool: the pool to follow.
@@ -72,7 +72,7 @@ class Grouping:
     ) -> None:
         self._pool, self._cluster, self._datacenter = pool, pool.cluster, datacenter
         self._ledger, self._wall_time, self._changed = ledger, wall_time, changed
-        self._started_at = self._looked_at = now
+        self._started_at = self._updated_at = now
         self._read = 0
         self._met_at: float | None = None  # when the first other member appeared
         self._waiting: dict[str, Change] = {}  # failures that still last
@@ -91,10 +91,10 @@ class Grouping:
         """The time of the oldest failure that is in no entry yet."""
         return min((one.at for one in self._unsettled() if not one.is_old_failure), default=inf)
 
-    def look(self, now: float) -> float:
-        """Bring the entries up to date. Return when to look again, even without a change."""
+    def update(self, now: float) -> float:
+        """Bring the entries up to date. Return when to update again, even without a change."""
         changes = self._new_changes(now)
-        self._looked_at = now
+        self._updated_at = now
         if not changes and now < self._due_at and not self._resumed:
             return self._due_at
         self._due_at = inf
@@ -109,7 +109,7 @@ class Grouping:
         return self._due_at
 
     def _wait_until(self, at: float, now: float) -> bool:
-        """Tell whether `at` is still ahead, and if so, look again then."""
+        """Tell whether `at` is still ahead, and if so, update again then."""
         if now < at:
             self._due_at = min(self._due_at, at)
         return now < at
@@ -124,7 +124,7 @@ class Grouping:
             last = (one for one in cluster.last_changes().values() if read < one.number < first)
             changes = sorted(last, key=lambda one: one.number) + changes
             if len(changes) < self._read - read:
-                self._ledger.gap(Gap.OVERRUN, *map(self._wall_time, (self._looked_at, now)))
+                self._ledger.gap(Gap.OVERRUN, *map(self._wall_time, (self._updated_at, now)))
                 self._resumed.update(self._holders())  # some may be forgotten by now
         return changes
 
@@ -143,7 +143,7 @@ class Grouping:
         if after is State.FAILED:
             if name not in holders:
                 self._waiting[name] = change
-                self._learned_at = self._looked_at if change.is_old_failure else self._learned_at
+                self._learned_at = self._updated_at if change.is_old_failure else self._learned_at
             return
         self._met_at = self._met_at or change.at
         is_first_contact = change.at <= self._met_at + SETTLING

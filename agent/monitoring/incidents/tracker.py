@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 HEARTBEAT = 30.0
 """Seconds between writes. With the time that a failure may wait, this stays below a minute."""
 MIN_PAUSE = 0.25
-"""Seconds between two looks at least, so that a burst of changes shares one."""
+"""Seconds between two updates at least, so that a burst of changes shares one."""
 MIN_GAP = 5.0
 """The shortest stall or step of the clock that is recorded, in seconds."""
 LEADER_SETTLING = 5.0
@@ -58,7 +58,7 @@ class Tracker:
         self._groupings: list[Grouping] = []
         self._news: dict[int, Entry] = {}
         self._wake = asyncio.Event()
-        self._started_at = self._looked_at = self._stalled_at = now = self._machine.clock()
+        self._started_at = self._updated_at = self._stalled_at = now = self._machine.clock()
         self._offset = self._machine.wall() - now
         self._save_at, self._expire_at = now, now + EXPIRY_INTERVAL
         self._leaderless: Entry | None = None
@@ -69,7 +69,7 @@ class Tracker:
         """Read the stored history, and follow the agent, which has started."""
         agent, ledger = self._agent, self.ledger
         await ledger.load()
-        now = self._started_at = self._looked_at = self._stalled_at = self._machine.clock()
+        now = self._started_at = self._updated_at = self._stalled_at = self._machine.clock()
         pools = {pool.name for pool in agent.pools}
         for entry in list(ledger.entries.values()):
             if entry.end is None and entry.kind is Kind.LEADERLESS:
@@ -91,7 +91,7 @@ class Tracker:
         """Record the stop. Call it after the tasks were cancelled. Idempotent."""
         self.listeners.clear()
         if self._groupings:
-            self._look()
+            self._update()
         seen, self._groupings = self._seen(), []
         await self.ledger.close(seen)
 
@@ -103,8 +103,8 @@ class Tracker:
     def refresh(self) -> None:
         """Bring the entries up to date for a reader."""
         if self._groupings:
-            self._look()
-            self._wake.set()  # the time of the next look may have changed
+            self._update()
+            self._wake.set()  # the time of the next update may have changed
 
     def now(self) -> float:
         """Return the Unix time."""
@@ -123,17 +123,17 @@ class Tracker:
     async def _run(self) -> None:
         while True:
             self._wake.clear()
-            due_at = self._look()
+            due_at = self._update()
             with suppress(TimeoutError):
                 async with asyncio.timeout(due_at - self._machine.clock() + 0.01):
                     await self._wake.wait()
                 await asyncio.sleep(MIN_PAUSE)
 
-    def _look(self) -> float:
-        """Record and report what has happened, and return when to look again."""
+    def _update(self) -> float:
+        """Record and report what has happened, and return when to update again."""
         now = self._machine.clock()
         self._follow_clock(now)
-        due_at = min(self._follow_leader(now), *(one.look(now) for one in self._groupings))
+        due_at = min(self._follow_leader(now), *(one.update(now) for one in self._groupings))
         news, self._news = self._news, {}
         if now >= self._expire_at:
             self._expire_at = now + EXPIRY_INTERVAL
@@ -153,7 +153,7 @@ class Tracker:
     def _seen(self) -> float:
         """Return the time up to which the entries are complete."""
         unrecorded = (one.unrecorded_at for one in self._groupings)
-        return self.wall_time(min([self._looked_at, *unrecorded]))
+        return self.wall_time(min([self._updated_at, *unrecorded]))
 
     def _changed(self, entry: Entry) -> None:
         if not entry.number or entry.end is not None:
@@ -163,25 +163,25 @@ class Tracker:
 
     def _follow_clock(self, now: float) -> None:
         """Record stalls, suspends and steps of the clock as gaps."""
-        before, wall = self.wall_time(self._looked_at), self._machine.wall()
+        before, wall = self.wall_time(self._updated_at), self._machine.wall()
         if self._machine.clock() - now > 1:
             return  # a stall between the two readings would look like a step
         step, self._offset = wall - now - self._offset, wall - now
         if abs(step) >= MIN_GAP:
             why = Gap.CLOCK_AHEAD if step > 0 else Gap.CLOCK_BACK
-            self.ledger.gap(why, min(before, self.wall_time(self._looked_at)), wall)
+            self.ledger.gap(why, min(before, self.wall_time(self._updated_at)), wall)
             self._save_at, self._expire_at = now, now + EXPIRY_INTERVAL
         cluster = self._agent.cluster
         stalls = [one for one in cluster.stalls() if one[0] > self._stalled_at]
         if MIN_GAP <= now - self._save_at < inf:  # the pool may not have noticed it yet
-            stalls = stalls or [(now, now - self._looked_at)]
+            stalls = stalls or [(now, now - self._updated_at)]
         for at, seconds in stalls:
             self._stalled_at = at
             if seconds >= MIN_GAP:
                 # A stall is measured from the first timer that it delayed.
                 began = max(at - seconds - cluster.config.probe_interval, self._started_at)
                 self._add_stall(self.wall_time(began), self.wall_time(at))
-        self._looked_at = now
+        self._updated_at = now
 
     def _add_stall(self, start: float, end: float) -> None:
         if (last := self._stall) and last.start <= end and start <= (last.end or 0):
@@ -192,7 +192,7 @@ class Tracker:
         self._save_at = -inf
 
     def _follow_leader(self, now: float) -> float:
-        """Open or end the incident of a missing leader, and return when to look again."""
+        """Open or end the incident of a missing leader, and return when to update again."""
         agent, entry = self._agent, self._leaderless
         if agent.leaving:  # it has resigned, and no longer hears of a successor
             return inf

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.monitoring.conclusions import datacenter_texts, leaderless_texts, partition_story
@@ -11,7 +10,6 @@ from agent.monitoring.incidents.incident import Incident, Kind
 from agent.pools.flaps import STEADY
 from agent.pools.phrases import counted, some_names
 from gossip.stories import brief_cause, flapping, tell
-from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
     from agent.monitoring.incidents.entry import Entry
@@ -106,6 +104,6 @@ def _failed(entry: Entry, names: list[str]) -> tuple[str, str, str]:
         text += " while this agent was not watching"
     elif len(names) == 1:
         text = f"{names[0]}: {brief_cause(change)}"
-    if entry.end is not None:
-        step = tell(replace(change, before=State.FAILED, after=State.ALIVE), wan=wan).next
+    if entry.end is not None:  # it may have returned, or have been forced to leave
+        step = f"If this was not planned, read the log of {change.member} for the cause."
     return text, reason, step

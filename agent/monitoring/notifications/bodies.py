@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from datetime import UTC, datetime
 from html import escape
 from typing import TYPE_CHECKING, Any
 
+from agent.monitoring.incidents.listing import timestamp
 from agent.pools.phrases import shorten, some_names
 
 if TYPE_CHECKING:
@@ -41,8 +41,8 @@ def message(incident: Incident, config: AgentConfig) -> dict[str, Any]:
         "kind": incident.kind.value,
         "members": incident.members,
         "text": chat_text(f"{heading}: {incident.text}. {_story(incident)}"),
-        "start": _stamp(incident.start),
-        "end": None if incident.end is None else _stamp(incident.end),
+        "start": timestamp(incident.start),
+        "end": None if incident.end is None else timestamp(incident.end),
         "pool": incident.pool,
         "datacenter": config.datacenter,
         "sender": config.node_name,
@@ -64,8 +64,8 @@ def alert(incident: Incident, config: AgentConfig, expires_at: float) -> dict[st
     return {
         "labels": {"alertname": "GossipIncident", "datacenter": config.datacenter, **labels},
         "annotations": {name: chat_text(text) for name, text in texts.items() if text},
-        "startsAt": _stamp(min(incident.start, end)),  # the clock may have been set back
-        "endsAt": _stamp(end),
+        "startsAt": timestamp(min(incident.start, end)),  # the clock may have been set back
+        "endsAt": timestamp(end),
     }
 
 
@@ -77,7 +77,7 @@ def trial_message(config: AgentConfig, now: float) -> dict[str, Any]:
         "kind": "test",
         "members": [],
         "text": _trial_text(config),
-        "start": _stamp(now),
+        "start": timestamp(now),
         "end": None,
         "pool": "lan",
         "datacenter": config.datacenter,
@@ -90,7 +90,7 @@ def trial_alert(config: AgentConfig, now: float) -> dict[str, Any]:
     return {
         "labels": {"alertname": "GossipTest", "kind": "test", "datacenter": config.datacenter},
         "annotations": {"summary": _trial_text(config)},
-        "endsAt": _stamp(now + TRIAL_LIFE),
+        "endsAt": timestamp(now + TRIAL_LIFE),
     }
 
 
@@ -128,7 +128,3 @@ def _lasted(seconds: float) -> str:
     if minutes >= 60:
         return f"{minutes // 60} h {minutes % 60} m"
     return f"{minutes} m {rest} s" if minutes else f"{rest} s"
-
-
-def _stamp(at: float) -> str:
-    return datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")

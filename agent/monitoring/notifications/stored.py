@@ -43,6 +43,8 @@ def load(path: Path) -> dict[str, Stored]:
     try:
         remove_unfinished(path.parent, path.name)
         document = json.loads(path.read_bytes())
+        if document["Version"] != VERSION:
+            raise ValueError(f"its version is not {VERSION}")
         return {name: _stored(one) for name, one in document["Outboxes"].items()}
     except FileNotFoundError:
         return {}

@@ -264,7 +264,7 @@ COMMAND = Command(
     examples=(
         ("gossip event deploy 1609030", "Fire an event with a payload."),
         ("gossip event -wait=30s -handled deploy v2", "Learn whose handler failed."),
-        ("gossip event -tag=role=web -batch=2 deploy v2", "Two at a time, until one fails."),
+        ("gossip event -tag=app=web -batch=2 deploy v2", "Two at a time, until one fails."),
         ("gossip event -service=web -tag=canary restart", "Address some of the nodes."),
         ("gossip event -serf deploy 1609030", "Run the handlers of Serf agents."),
         ("gossip event -name=level -- -3", "A payload that begins with a dash follows --."),

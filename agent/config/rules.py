@@ -189,7 +189,8 @@ def _tag_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
         yield "role", problem
     for name, value in config.tags.items():
         if name in reserved_tags(config):
-            yield "tags", f'"{name}" is a tag that the agent sets itself'
+            advice = '; a client takes it from "role" in a file' if name == "role" else ""
+            yield "tags", f'"{name}" is a tag that the agent sets itself{advice}'
         elif not name or not name.isprintable() or not value.isprintable():
             yield "tags", f"{name!r} or its value is empty or has control characters"
     # Assume the longest port numbers, because some ports are chosen at start.

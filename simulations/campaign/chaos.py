@@ -1,0 +1,159 @@
+"""Random faults for a user's own test or plan, drawn with the campaign's generator.
+
+Each fault names its nodes and includes its own end. No fault begins on a node that an earlier one
+has stopped or paused. So any subset of the faults is valid too, which shortening relies on.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from random import Random
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from simulations.campaign.maker import MEAN_GAP, Maker
+from simulations.campaign.plan_steps import PlanError, Step, names_in, select, suggestion
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+__all__ = ["DEFAULT_KINDS", "KINDS", "START_TIME", "DrawnFault", "Spared", "check_kinds", "draw"]
+
+DEFAULT_KINDS: Final = ("partition", "loss", "pause", "restart")
+KINDS: Final = (*DEFAULT_KINDS, "kill", "cut", "delay", "duplicate", "reorder")
+START_TIME = 2.0
+"""Seconds that a node is given to start, before its next fault or the window's end."""
+LEAST_FAULTS = 4
+"""A short window gets shorter gaps, so that it has about this many faults."""
+_TICK = 0.1
+"""Times are multiples of this. Faults end this long before the window does."""
+Spared: TypeAlias = tuple[str, float, float]
+"""A node, and the seconds from and until which it must not be stopped, paused or lose packets."""
+
+
+@dataclass(frozen=True)
+class DrawnFault:
+    """One fault with its end. Its text is a line such as ``12.0  partition  web-1 for 14 s``."""
+
+    step: Step
+    """The step that begins it, with `rate`, `delay`, `jitter` and `to` where the kind has them."""
+    seconds: float
+    """How long it lasts. A killed node is started after this time. 0 for a restart."""
+
+    @property
+    def at(self) -> float:
+        """When it begins."""
+        return self.step.at
+
+    @property
+    def kind(self) -> str:
+        """One of `KINDS`."""
+        return self.step.do
+
+    @property
+    def nodes(self) -> list[str]:
+        """The affected nodes. Empty for a fault of the whole network."""
+        return names_in(self.step.nodes)
+
+    def steps(self) -> list[Step]:
+        """Return the fault as steps of a plan."""
+        if self.kind != "kill":
+            return [self.step]
+        at = round(self.at + self.seconds, 1)
+        return [self.step, Step(at=at, do="restart", nodes=self.step.nodes, with_memory=True)]
+
+    def __str__(self) -> str:
+        step = self.step
+        parts = (
+            ", ".join(self.nodes) or "all traffic",
+            step.to and f"to {', '.join(names_in(step.to))}",
+            step.rate and f"at {step.rate * 100:g} %",
+            step.delay and f"by {step.delay:g} s",
+            self.seconds and f"for {self.seconds:g} s",
+        )
+        return f"{self.at:.1f}  {self.kind:9}  {' '.join(part for part in parts if part)}"
+
+
+def check_kinds(kinds: Sequence[str], where: str, known: Sequence[str] = KINDS) -> None:
+    """Raise PlanError unless `kinds` are some of `known`. `where` names them in the message."""
+    choice = f"the kinds are {', '.join(known)}"
+    if not kinds:
+        raise PlanError(f"{where} is empty; {choice}")
+    for kind in kinds:
+        if kind not in known:
+            raise PlanError(f"{where}: {kind!r} is unknown{suggestion(kind, known, choice)}")
+
+
+def draw(
+    seed: int | str,
+    nodes: Sequence[str],
+    kinds: Sequence[str],
+    start: float,
+    end: float,
+    *,
+    others: Sequence[str] = (),
+    spared: Iterable[Spared] = (),
+) -> list[DrawnFault]:
+    """Draw faults in the order of their times. By `end`, all are over and all nodes run.
+
+    Args:
+        seed: the same seed and arguments give the same faults.
+        nodes: the nodes that faults may touch. They run at `start`.
+        kinds: some of `KINDS`. One that is named twice is drawn twice as often.
+        start: the second at which the window begins.
+        end: the second at which it ends.
+        others: the rest of the pool, which can be the other side of a partition or cut.
+            With others, a loss always names its nodes.
+        spared: times at which single nodes must be left alone.
+
+    Raises:
+        PlanError: a kind is unknown.
+    """
+    check_kinds(kinds, "faults")
+    rng, busy = Random(f"chaos {seed}"), list(spared)
+    gap = max(min(MEAN_GAP, (end - start) / LEAST_FAULTS), _TICK)
+    faults: list[DrawnFault] = []
+    at = start + rng.uniform(_TICK, gap)
+    while (at := round(at, 1)) < end:
+        step = getattr(Maker, rng.choice(kinds))(rng, at, len(nodes), False)  # noqa: FBT003
+        if fault := _place(rng, step, nodes, others, busy, end):
+            faults.append(fault)
+            if fault.kind in {"kill", "restart", "pause"}:
+                until = at + fault.seconds + (_TICK if fault.kind == "pause" else START_TIME)
+                busy += [(name, at, until) for name in fault.nodes]
+        at += max(rng.expovariate(1 / gap), _TICK)
+    return faults
+
+
+def _place(
+    rng: Random,
+    step: Step,
+    nodes: Sequence[str],
+    others: Sequence[str],
+    busy: Sequence[Spared],
+    end: float,
+) -> DrawnFault | None:
+    """Give a campaign's step named nodes and a length that fits. Return None if there is no room."""
+    at, kind = step.at, step.do
+    taken = {name for name, since, until in busy if since <= at <= until}
+    free = [name for name in nodes if name not in taken]
+    selector = step.nodes or ("random:1" if others and kind == "loss" else "")
+    if kind == "restart":  # a campaign also restarts nodes that it killed earlier
+        selector = Maker.some(rng, len(nodes))
+    chosen = select(selector, free, (), rng) if selector else []
+    to: list[str] = []
+    if kind in {"partition", "cut"}:
+        chosen = chosen[: len(free) + len(others) - 1]
+        to = select(step.to or "all", [n for n in (*free, *others) if n not in chosen], (), rng)
+    if kind in {"kill", "restart", "pause"}:
+        end = min([end, *(since for name, since, _ in busy if name in chosen and since > at)])
+    room = round(end - at - (START_TIME if kind in {"kill", "restart"} else _TICK), 1)
+    if room < _TICK or (selector and not chosen):
+        return None
+    wanted = Maker.pause(rng, at, 1, False).seconds if kind == "kill" else step.seconds  # noqa: FBT003
+    seconds = min(round(wanted, None if wanted > 3 else 1), room)
+    step = replace(
+        step, nodes=",".join(sorted(chosen)), to=",".join(sorted(to)) if step.to else "",
+        seconds=0.0 if kind == "kill" else seconds, with_memory=kind == "restart",
+        machine=False, udp_only=False,
+    )  # fmt: skip
+    return DrawnFault(step, seconds)

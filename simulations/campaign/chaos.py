@@ -115,7 +115,7 @@ def draw(
     at = start + rng.uniform(_TICK, gap)
     while (at := round(at, 1)) < end:
         step = getattr(Maker, rng.choice(kinds))(rng, at, len(nodes), False)  # noqa: FBT003
-        if fault := _place(rng, step, nodes, others, busy, end):
+        if fault := _place(rng, step, nodes, others, busy, end=end):
             faults.append(fault)
             if fault.kind in {"kill", "restart", "pause"}:
                 until = at + fault.seconds + (_TICK if fault.kind == "pause" else START_TIME)
@@ -130,6 +130,7 @@ def _place(
     nodes: Sequence[str],
     others: Sequence[str],
     busy: Sequence[Spared],
+    *,
     end: float,
 ) -> DrawnFault | None:
     """Give a campaign's step named nodes and a length that fits. Return None if there is no room."""

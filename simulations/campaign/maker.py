@@ -1,5 +1,7 @@
 """The generator of random steps, for campaigns and for `simulations.campaign.chaos`."""
 
+# ruff: noqa: D102 - each method is named after its action
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING

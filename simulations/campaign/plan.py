@@ -27,11 +27,13 @@ faults last until ``heal`` or the end of the plan. A time is a number of seconds
 such as "1m30s".
 
 ``[[programs]]`` are commands that run beside the agents. They need real processes.
+``[chaos]`` adds random faults, which `simulations.campaign.plan_effects.faults_of` draws.
 """
 
 from __future__ import annotations
 
 import json
+import os
 import re
 import tomllib
 from dataclasses import asdict, dataclass, field, fields, replace
@@ -42,6 +44,7 @@ from typing import TYPE_CHECKING, Any, Final
 from gossip.config import Config
 from gossip.errors import ConfigError
 from gossip.system.texts import decode_text
+from simulations.campaign.plan_chaos import Chaos
 from simulations.campaign.plan_steps import (
     ACTIONS,
     MAX_SECONDS,
@@ -117,8 +120,10 @@ class Plan:
     """A step may select nobody, as those of a random plan do."""
     programs: tuple[PlannedProgram, ...] = ()
     steps: tuple[Step, ...] = ()
+    chaos: Chaos | None = None
+    """Random faults. Runners take only plans in which these have been turned into steps."""
     folder: Path = field(default=Path(), compare=False)
-    """The folder of the plan file, in which commands run."""
+    """The folder in which commands run. By default it is that of the plan file."""
 
     def __post_init__(self) -> None:
         if not 1 <= self.nodes <= MAX_NODES:
@@ -145,6 +150,8 @@ class Plan:
         self._check_programs()
         self._check_names()
         self._check_program_steps()
+        if self.chaos:
+            self.chaos.check(self.names, self.seconds)
 
     def _check_names(self) -> None:
         """Reject unknown node names, which would make a step silently do nothing."""
@@ -273,7 +280,7 @@ class Plan:
         table = dict(as_table(data, "the plan"))
         if not table:
             raise PlanError("the plan is empty")
-        known = {f.name for f in fields(cls)} - {"folder"}
+        known = {f.name for f in fields(cls)}
         for key in table:
             if key not in known:
                 hint = suggestion(key, known, f"a plan has {', '.join(sorted(known))}")
@@ -283,7 +290,7 @@ class Plan:
         kinds: dict[str, type | tuple[type, ...]] = {
             "name": str, "nodes": int, "seconds": (int, float), "settings": dict,
             "encrypted": bool, "plain": int, "servers": int, "programs": list, "steps": list,
-            "allow_no_effect": bool,
+            "allow_no_effect": bool, "chaos": dict, "folder": str,
         }  # fmt: skip
         for key, value in table.items():
             check_type(value, kinds[key], key)
@@ -298,6 +305,10 @@ class Plan:
         programs = [
             _program(item, f"programs[{i}]") for i, item in enumerate(table.get("programs", []))
         ]
+        if "chaos" in table:
+            table["chaos"] = Chaos.parse(table["chaos"], table.get("seconds", cls.seconds))
+        if "folder" in table and not os.path.isdir(folder := folder / table["folder"]):  # noqa: PTH112 - pathlib raises for a name that is too long
+            raise PlanError(f"folder {table['folder']!r} is not a folder, seen from the plan file")
         parsed = {"steps": tuple(steps), "programs": tuple(programs), "folder": folder}
         return cls(**(table | parsed))
 
@@ -309,6 +320,7 @@ class Plan:
             "servers": self.servers, "allow_no_effect": self.allow_no_effect,
             "programs": [program.to_dict() for program in self.programs],
             "steps": [step.to_dict() for step in self.steps],
+            "chaos": self.chaos.to_dict() if self.chaos else {},
         }  # fmt: skip
         return {k: v for k, v in plan.items() if v not in ({}, [], False)}
 

@@ -2,22 +2,26 @@
 
 The steps are followed in order, with what is known of each node: it runs, it is stopped, or either
 may be true, as after ``kill random:1``. Whatever depends on chance or timing is left to the run.
+The same knowledge keeps the faults of ``[chaos]`` out of the way of the plan's own steps.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
+from random import Random
 from typing import TYPE_CHECKING, Final
 
-from simulations.campaign.plan_steps import NoEffectError, names_in
+from simulations.campaign.chaos import START_TIME, draw
+from simulations.campaign.plan_steps import NoEffectError, names_in, select
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
+    from simulations.campaign.chaos import DrawnFault, Spared
     from simulations.campaign.plan import Plan, Step
 
-__all__ = ["check_effects"]
+__all__ = ["check_effects", "faults_of", "with_faults"]
 
 _ALSO_STOPPED: Final = frozenset(
     {"restart", "reuse_address", "disk_full", "disk_damage", "cut", "partition", "expect", "run"}
@@ -39,6 +43,33 @@ def check_effects(plan: Plan) -> None:
             nodes.apply(step)
     if errors:
         raise NoEffectError("\n".join(errors))
+
+
+def faults_of(plan: Plan, seed: int) -> list[DrawnFault]:
+    """Draw the faults of a plan's ``[chaos]``, if it has one."""
+    if (chaos := plan.chaos) is None:
+        return []
+    nodes = list(dict.fromkeys(select(chaos.nodes, plan.names, (), Random(f"nodes {seed}"))))
+    others = sorted(set(plan.names).difference(nodes))
+    return draw(
+        seed, nodes, chaos.faults, chaos.start, chaos.until, others=others, spared=_spared(plan)
+    )
+
+
+def with_faults(plan: Plan, faults: Iterable[DrawnFault]) -> Plan:
+    """Return an ordinary plan with these faults. The plan's own steps keep their indexes."""
+    drawn = [step for fault in faults for step in fault.steps()]
+    return replace(plan, chaos=None, steps=(*plan.steps, *drawn))
+
+
+def _spared(plan: Plan) -> Iterator[Spared]:
+    """Yield when the plan's own steps need a node to run, or may have stopped it."""
+    nodes, steps = _Nodes(plan), sorted(plan.steps, key=lambda step: step.at)
+    for number, step in enumerate(steps, 1):
+        yield from ((name, step.at, step.at + START_TIME) for name in nodes.needed_by(step))
+        nodes.apply(step)
+        until = steps[number].at + START_TIME if number < len(steps) else inf
+        yield from ((name, step.at, until) for name in nodes.maybe_stopped())
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +114,23 @@ class _Nodes:
             for name in found.possible:
                 if self._runs[name] != runs:
                     self._runs[name] = runs if at_once and name in found.certain else None
+
+    def needed_by(self, step: Step) -> set[str]:
+        """Return the nodes that must not have been stopped, or the step would do something else."""
+        needed = set(self._runs if step.do in {"partition", "join", "rotate_key"} else ())
+        for _, selector, found in self._selections(step):
+            kind, _, count = selector.partition(":")
+            if kind == "dead":
+                needed.update(self._runs)
+            elif kind == "random" or (kind == "all" and step.do == "expect"):  # any will do
+                needed.update(sorted(found.possible)[: int(count or 1)])
+            else:
+                needed |= found.possible
+        return needed
+
+    def maybe_stopped(self) -> list[str]:
+        """Return the nodes that are not certain to run."""
+        return [name for name, runs in self._runs.items() if not runs]
 
     def _selections(self, step: Step) -> Iterator[tuple[str, str, _Selection]]:
         """Yield the field, the selector and the result of each selection that a step depends on."""

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from simulations.campaign.plan import Plan, Step
 
-__all__ = ["Interrupted", "run_processes"]
+__all__ = ["Interrupted", "router_for", "run_processes"]
 
 JOIN_WITHIN = 120.0
 """Seconds from the start of the first process until every view is complete."""
@@ -49,10 +49,11 @@ OPEN_FILES = 16_384
 
 
 class Interrupted(KeyboardInterrupt):
-    """Ctrl-C or SIGTERM stopped a run. `record` is partial, or None if the plan had not begun."""
+    """Ctrl-C or SIGTERM stopped a run of `plan`. `record` is partial, or None if it had not begun."""
 
-    def __init__(self, record: Record | None) -> None:
+    def __init__(self, record: Record | None, plan: Plan | None = None) -> None:
         super().__init__()
+        self.plan = plan
         self.record = record
 
 
@@ -87,7 +88,7 @@ def run_processes(
     if plan.has_commands:
         _allow_open_files()
     with ScratchFolder("gossip-") as folder:
-        router = _router_for(plan)
+        router = router_for(plan)
         experiment = _Experiment(plan, folder, router, on_progress, logs, seed=seed)
         return asyncio.run(_interruptible(experiment, idle, fail_fast=fail_fast))
 
@@ -98,7 +99,7 @@ def _allow_open_files() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
-def _router_for(plan: Plan) -> Router | None:
+def router_for(plan: Plan) -> Router | None:
     """Create a router if the plan needs one. Raise PlanError if the system forbids it."""
     if not (needed := needs_machines(plan)):
         return None
@@ -127,7 +128,7 @@ async def _interruptible(experiment: _Experiment, idle: float, *, fail_fast: boo
             await experiment.measure_latency(idle)
             return await (experiment.run_until_failure() if fail_fast else experiment.run())
     except asyncio.CancelledError:
-        raise Interrupted(experiment.so_far()) from None
+        raise Interrupted(experiment.so_far(), experiment.plan) from None
 
 
 class _Experiment:
@@ -143,7 +144,7 @@ class _Experiment:
         *,
         seed: int,
     ) -> None:
-        self._plan = plan
+        self.plan = plan
         self._on_progress = on_progress
         self._doing = "starting"
         self._ports = Ports()
@@ -167,7 +168,7 @@ class _Experiment:
             stack.push_async_callback(self._observer.close)
             stack.push_async_callback(self._faults.close)
             stack.push_async_callback(self._expectations.close)
-            if needs_relay(self._plan):
+            if needs_relay(self.plan):
                 await self._network.start_relay()
             reporter = asyncio.create_task(self._report_periodically())
             stack.callback(reporter.cancel)
@@ -214,14 +215,14 @@ class _Experiment:
         cpu = self._pool.cpu_seconds()
         steps: set[asyncio.Task[None]] = set()
         try:
-            for number, step in sorted(enumerate(self._plan.steps), key=lambda item: item[1].at):
+            for number, step in sorted(enumerate(self.plan.steps), key=lambda item: item[1].at):
                 await asyncio.sleep(step.at - observer.now)
                 # A slow step, such as a restart, must not delay the next one.
                 steps.add(asyncio.create_task(self._do(number, step)))
                 await asyncio.sleep(0)
                 action = " ".join(filter(None, (step.do, step.program, step.nodes)))
                 self._say(f"{step.label}: {action}" if step.label else action)
-            await asyncio.sleep(self._plan.seconds - observer.now)
+            await asyncio.sleep(self.plan.seconds - observer.now)
             await asyncio.gather(*steps)
             self._note_cost(cpu)
             await self._faults.heal()

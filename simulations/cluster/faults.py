@@ -55,6 +55,8 @@ def check(plan: Plan) -> None:
         raise PlanError(
             f"nodes {plan.nodes} are more than the {MAX_PROCESSES} that can be processes"
         )
+    if plan.chaos:
+        raise PlanError("chaos is for the commands run and cluster; use the drawn.toml they write")
     if plan.plain:
         raise PlanError("plain is for the simulator only")
     check_settings(plan)
@@ -71,7 +73,7 @@ def needs_machines(plan: Plan) -> str:
         if step.do in _ON_THE_NETWORK or step.do == "disk_full" or step.machine or step.new_address:
             extra = " of a machine" * step.machine + " with new_address" * step.new_address
             return f"steps[{number}]: {step.do}{extra}"
-    return ""
+    return _drawn(plan, _ON_THE_NETWORK)
 
 
 def needs_relay(plan: Plan) -> str:
@@ -79,7 +81,12 @@ def needs_relay(plan: Plan) -> str:
     for number, step in enumerate(plan.steps):
         if step.do in BY_THE_RELAY:
             return f"steps[{number}]: {step.do}"
-    return ""
+    return _drawn(plan, BY_THE_RELAY)
+
+
+def _drawn(plan: Plan, actions: Sequence[str]) -> str:
+    kinds = plan.chaos.faults if plan.chaos else ()
+    return next((f"chaos.faults: {kind}" for kind in kinds if kind in actions), "")
 
 
 def needs_mounts(plan: Plan) -> bool:

@@ -27,6 +27,12 @@ if TYPE_CHECKING:
 
 __all__ = ["run_virtual"]
 
+_COUNTERS = {
+    "loss": "packets_lost", "cut": "packets_cut", "partition": "packets_cut",
+    "delay": "packets_delayed", "duplicate": "packets_duplicated", "reorder": "packets_reordered",
+}  # fmt: skip
+"""What the world counts under each network fault. Overlapping faults share a counter."""
+
 
 def run_virtual(
     plan: Plan,
@@ -214,6 +220,13 @@ class _RecordedFaults(Faults):
         super().do(step, number)
         whom = step.names() if step.do == "join" else self._whom  # omit the join targets
         self.world.record.did(at, at + step.lasting, step.do, whom, number)
+        if step.seconds and (counter := _COUNTERS.get(step.do)):
+            before = self.world.covered[counter]
+            self.world.at(self.world.now + step.seconds, self._note_idle, number, counter, before)
+
+    def _note_idle(self, number: int, counter: str, before: int) -> None:
+        if self.world.covered[counter] == before:
+            self.world.record.idle.add(number)
 
     def expect(self, number: int, step: Step) -> None:
         """See `Faults`."""

@@ -6,7 +6,9 @@ import argparse
 import os
 import sys
 from collections import Counter
+from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from statistics import median
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -16,10 +18,19 @@ from simulations.campaign.campaign import (
     COVERAGE,
     Result,
     plan_of,
+    run_plan,
     run_seed,
     uncovered,
 )
 from simulations.campaign.checkers.deliveries import FIGURES
+from simulations.campaign.plan_file import save_plan
+from simulations.campaign.shorten import Shortening
+from simulations.commands.chaos import (
+    SMALLEST,
+    repeat_command,
+    shortening_progress,
+    shortening_result,
+)
 from simulations.commands.terminal import (
     Progress,
     Steps,
@@ -63,6 +74,8 @@ def add_to(commands: Subparsers) -> None:
   python -m simulations campaign --seeds 2000 --minutes 15   for a night
   python -m simulations campaign --replay 17 --minutes 5     replay a seed and trace its failure
 
+After the results, the first failure is shortened to the steps that matter, and written as a plan.
+
 exit status: 1 when an invariant broke, or when some kind of fault never happened in a campaign that is
 long enough for all of them, which the default one is. A shorter one says what it did not cover.
 """,
@@ -71,6 +84,10 @@ long enough for all of them, which the default one is. A shorter one says what i
     command.add_argument("--seeds", type=positive, default=60, help="number of seeds (60)")
     command.add_argument("--first", type=int, default=0, help="the first seed (0)")
     command.add_argument("--replay", type=int, metavar="SEED", help="run this seed only")
+    command.add_argument(
+        "--out", type=Path, default=Path("reports/campaign"), metavar="DIR",
+        help=f"the folder for {SMALLEST} (reports/campaign)",
+    )  # fmt: skip
     command.set_defaults(do=campaign)
 
     command = add_command(
@@ -96,21 +113,23 @@ def on_all_cores(
 ) -> list[Outcome]:
     """Run seeds in parallel and return the results in order. Report each `failure` immediately.
 
-    With `fail_fast`, only the results up to the first failure are returned.
+    With `fail_fast`, only the results up to the lowest seed that fails are returned.
     """
     jobs = jobs or os.cpu_count() or 1
     progress = Progress(len(seeds), "seeds")
     results: dict[int, Outcome] = {}
-    failed = 0
+    failed, wanted = 0, seeds
     for seed, result in in_processes(work, seeds, min(jobs, len(seeds)), tick=progress.tick):
         results[seed] = result
         if why := failure(result):
             failed += 1
+            if fail_fast and seed in wanted:
+                wanted = wanted[: wanted.index(seed) + 1]
             sys.stderr.write(f"\nseed {seed} fails: {why}\n")
         progress.advance(len(results), failed)
-        if failed and fail_fast:
+        if failed and fail_fast and all(one in results for one in wanted):
             break
-    return [results[seed] for seed in seeds if seed in results]
+    return [results[seed] for seed in wanted]
 
 
 def _failure(result: Result) -> str:
@@ -187,7 +206,28 @@ def finish(results: Sequence[Result], options: argparse.Namespace, *, missing: l
             say(f"trace {results[0].digest}")
         for line in _not_covered(missing, enough=enough):
             say(line)
+    if failed:
+        sys.stdout.flush()
+        lines = _shorten(failed[0], options.minutes, options.out / SMALLEST)
+        (sys.stderr if options.json else sys.stdout).writelines(f"{line}\n" for line in lines)
     return 1 if failed or (missing and enough) else 0
+
+
+def _shorten(failed: Result, minutes: float, path: Path) -> Iterable[str]:
+    """Write the shortest plan that breaks the same invariant, and describe it."""
+    plan, _ = plan_of(failed.seed, minutes)
+    invariant = failed.violations[0].split()[0]
+    search = Shortening(plan.steps)
+    for steps in search:
+        shortening_progress(search, "steps")
+        shorter = replace(plan, steps=steps)
+        if any(one.split()[0] == invariant for one in run_plan(shorter, failed.seed).violations):
+            search.report(same_failure=True)
+            save_plan(shorter, path)
+    yield f"Seed {failed.seed} breaks {invariant}. {shortening_result(search, 'steps')}"
+    yield from (f"  {step.at:.1f}  {step.do:9}  {step.nodes}".rstrip() for step in search.items)
+    if search.repeated:
+        yield f"Repeat it with: {repeat_command('run', path, failed.seed)}"
 
 
 def results_json(results: Sequence[Result], *, missing: list[str]) -> dict[str, Any]:

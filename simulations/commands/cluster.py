@@ -7,18 +7,20 @@ import contextlib
 import random
 import re
 import shlex
+import shutil
 import sys
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from simulations.campaign.plan import NoEffectError, Plan, PlanError
 from simulations.campaign.plan_effects import check_effects
 from simulations.cluster.compare import compare_with_virtual
-from simulations.cluster.experiment import Interrupted, run_processes
+from simulations.cluster.experiment import Interrupted, router_for, run_processes
 from simulations.cluster.results.cases import cases_of, pool_case
 from simulations.cluster.results.live import case_lines, comparison_lines, live_table, record_lines
 from simulations.cluster.results.report import comparison_document, record_document
+from simulations.commands.chaos import Search
 from simulations.commands.terminal import (
     PLAN_FORMAT,
     Progress,
@@ -31,13 +33,14 @@ from simulations.commands.terminal import (
     writable,
 )
 from simulations.local.program import earlier_log
+from simulations.local.scratch import ScratchFolder
 from simulations.reports.document import discard
 from simulations.reports.junit import Case, write_junit
 from simulations.reports.text import printable
 from simulations.world.world import NotReachedError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from simulations.cluster.results.record import Record
     from simulations.commands.terminal import Subparsers
@@ -56,6 +59,7 @@ def add_to(commands: Subparsers) -> None:
   python -m simulations cluster partition-and-heal           faults of the network: root or user namespaces
   python -m simulations cluster faults.toml --nodes 20 --out reports/mine
   python -m simulations cluster faults.toml --seed 7         random:N selects as in that earlier run
+  python -m simulations cluster chaos.toml --seeds 10 --shrink   find the random faults that break it
 
 It takes as long as the plan says, and some seconds for the agents to start and to agree in the end.
 
@@ -66,7 +70,13 @@ or has no effect, a view is wrong in the end or an event is missing.
         parents=[json_option(), junit_option()],
     )  # fmt: skip
     plan_arguments(command, "kill-and-pause")
-    command.add_argument("--seed", type=int, help="decides what random:N selects (a random one)")
+    command.add_argument("--seed", type=int, help="decides random:N and chaos (a random one)")
+    command.add_argument(
+        "--seeds", type=positive, default=1, help="number of seeds, up to the first that fails (1)"
+    )
+    command.add_argument(
+        "--shrink", action="store_true", help="after a failure, find the drawn faults that matter"
+    )
     command.add_argument("--fail-fast", action="store_true", help="stop at the first failure")
     _add_common(command, "reports/cluster")
     command.set_defaults(do=cluster)
@@ -167,7 +177,7 @@ def guarded(options: argparse.Namespace, run: Callable[[argparse.Namespace, Plan
     except KeyboardInterrupt as interrupt:
         sys.stderr.write("\nInterrupted; every process has ended.\n")
         if isinstance(interrupt, Interrupted) and interrupt.record is not None:
-            _save_stopped(options, plan, interrupt.record)
+            _save_stopped(options, interrupt.plan or plan, interrupt.record)
         else:
             save_junit(options, options.plan, [_unfinished("the run was interrupted")])
         return 130
@@ -190,8 +200,38 @@ def _save_stopped(options: argparse.Namespace, plan: Plan, record: Record) -> No
     sys.stderr.write(f"{path} has what happened until then.\n")
 
 
+@dataclass(frozen=True)
+class _Run:
+    record: Record
+    cases: list[Case]
+
+    @property
+    def good(self) -> bool:
+        return not any(case.failed for case in self.cases)
+
+
 def _cluster(options: argparse.Namespace, plan: Plan) -> int:
-    good, document, lines = run_on_processes(options, plan)
+    search = _search_for(options, plan)
+    first, last, cases, seconds = options.seed, options.seed + options.seeds - 1, [], 0.0
+    for seed in range(first, last + 1):
+        options.seed = seed  # for the report, also after an interrupt
+        if options.seeds > 1:
+            progress_of(options)(f"\nRun {seed - first + 1} of {options.seeds}")
+        run = _run(options, search.draw(seed) if search else plan)
+        prefix = f"seed {seed}: " * (options.seeds > 1)
+        cases += [replace(case, name=prefix + case.name) for case in run.cases]
+        seconds += run.record.length
+        if search:
+            search.add(run)
+        if not run.good or seed == last:
+            break
+        _discard_logs(run.record.logs.values())
+    save_junit(options, plan.name, [*cases, *(search.cases() if search else ())], seconds)
+    if search:
+        if options.shrink and not run.good:
+            _shrink(options, search)
+        plan, run = search.plan, replace(search.run, cases=[*search.run.cases, *search.cases()])
+    document, lines = _result(options, plan, run, search)
     document.save(options.out)
     if options.json:
         say_json(document.data)
@@ -199,32 +239,71 @@ def _cluster(options: argparse.Namespace, plan: Plan) -> int:
         for line in lines:
             say(line)
         say_report(options.out)
-    return 0 if good else 1
+    return 130 if search and search.interrupted else 0 if run.good else 1
 
 
-def run_on_processes(options: argparse.Namespace, plan: Plan) -> tuple[bool, Document, list[str]]:
-    """Run a plan with a live table. Return a success flag, the report and the summary lines."""
+def _search_for(options: argparse.Namespace, plan: Plan) -> Search[_Run] | None:
+    """Prepare the search of a plan with chaos. Raise PlanError if some seed could not run here."""
+    if plan.chaos is None:
+        if options.shrink:
+            raise PlanError("--shrink removes drawn faults, but the plan has no [chaos]")
+        return None
+    router_for(plan)
+    return Search("cluster", plan, options.plan, options.out, options.seeds)
+
+
+def _shrink(options: argparse.Namespace, search: Search[_Run]) -> None:
+    """Shorten the failure. The report's folder keeps the logs of the shortest plan that failed."""
+    with ScratchFolder("gossip-logs-") as logs:
+        trial = argparse.Namespace(**{**vars(options), "out": logs})
+
+        def try_plan(plan: Plan) -> _Run:
+            for log in logs.glob("*.log"):
+                log.unlink()
+            return _run(trial, plan, quiet=True)
+
+        def keep(run: _Run) -> None:
+            _discard_logs(options.out / log.name for log in run.record.logs.values())
+            for log in logs.glob("*.log"):
+                shutil.move(log, options.out / log.name)
+
+        search.shorten(try_plan, keep)
+
+
+def _run(options: argparse.Namespace, plan: Plan, *, quiet: bool = False) -> _Run:
     _discard_earlier_run(options.out)
-    table = live_table(plan, progress_of(options), options.seed)
+    table = live_table(plan, (lambda _line: None) if quiet else progress_of(options), options.seed)
     record = run_processes(
         plan, table, logs=options.out, seed=options.seed, fail_fast=options.fail_fast
     )
     record.end_faults(min(plan.seconds, record.length))
-    cases = [*cases_of(plan, record), pool_case(record)]
-    save_junit(options, plan.name, cases, record.length)
-    good = not any(case.failed for case in cases)
-    if options.json and not good:
-        sys.stderr.writelines(f"{line}\n" for line in case_lines(cases))
-    lines = [*record_lines(record, plan), *case_lines(cases)]
-    if not good:
+    return _Run(record, [*cases_of(plan, record), pool_case(record)])
+
+
+def run_on_processes(options: argparse.Namespace, plan: Plan) -> tuple[bool, Document, list[str]]:
+    """Run a plan with a live table. Return a success flag, the report and the summary lines."""
+    run = _run(options, plan)
+    return run.good, *_result(options, plan, run)
+
+
+def _result(
+    options: argparse.Namespace, plan: Plan, run: _Run, search: Search[_Run] | None = None
+) -> tuple[Document, list[str]]:
+    if options.json and not run.good:
+        sys.stderr.writelines(f"{line}\n" for line in case_lines(run.cases))
+    lines = [*record_lines(run.record, plan), *case_lines(run.cases)]
+    document = _document(options, plan, run.record, run.cases, search.again if search else "")
+    if search:
+        return search.added_to(document), [*lines, "", *map(printable, search.lines())]
+    if not run.good:
         lines.append(f"again: {printable(_cluster_again(options, plan))}")
-    return good, _document(options, plan, record, cases), lines
+    return document, lines
 
 
 def _document(
-    options: argparse.Namespace, plan: Plan, record: Record, cases: Sequence[Case]
+    options: argparse.Namespace, plan: Plan, record: Record, cases: Sequence[Case], again: str = ""
 ) -> Document:
-    document = record_document(plan, record, _cluster_again(options, plan), cases)
+    document = record_document(plan, record, again or _cluster_again(options, plan), cases)
     return replace(document, data={**document.data, "seed": options.seed})
 
 
@@ -237,10 +316,14 @@ def _discard_earlier_run(folder: Path) -> None:
     report = folder / "report.json"
     text = report.read_text(errors="replace") if report.is_file() else ""
     listed = [folder / name for name in re.findall(r'"file": "([^"/]+\.log)"', text)]
-    for log in (*listed, *folder.glob("node-[0-9][0-9][0-9].*log")):
+    _discard_logs([*listed, *folder.glob("node-[0-9][0-9][0-9].*log")])
+    discard(folder)
+
+
+def _discard_logs(logs: Iterable[Path]) -> None:
+    for log in logs:
         log.unlink(missing_ok=True)
         earlier_log(log).unlink(missing_ok=True)
-    discard(folder)
 
 
 def _again(command: str, path: str, plan: Plan) -> str:

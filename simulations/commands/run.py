@@ -11,12 +11,14 @@ from typing import TYPE_CHECKING
 
 from simulations.campaign.campaign import Result, run_plan
 from simulations.campaign.faults import refuse_commands
+from simulations.campaign.plan_effects import faults_of, with_faults
 from simulations.cluster.results.cases import cases_of
 from simulations.cluster.results.live import case_lines, record_lines
 from simulations.cluster.results.record import Record
 from simulations.cluster.results.report import record_document
 from simulations.cluster.virtual import run_virtual
 from simulations.commands.campaign import on_all_cores, results_json, say_failure
+from simulations.commands.chaos import Search
 from simulations.commands.cluster import guarded, junit_option, plan_arguments, save_junit
 from simulations.commands.terminal import (
     PLAN_FORMAT,
@@ -28,6 +30,7 @@ from simulations.commands.terminal import (
     say,
     say_json,
     say_report,
+    writable,
 )
 from simulations.reports.junit import Case, Excerpt
 from simulations.reports.text import printable
@@ -41,6 +44,9 @@ if TYPE_CHECKING:
 
 __all__ = ["add_to"]
 
+FOLDER = Path("reports/run")
+"""The report's folder for a plan with chaos, unless ``--out`` names one."""
+
 
 def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
@@ -53,6 +59,8 @@ def add_to(commands: Subparsers) -> None:
   python -m simulations run faults.toml --seeds 20           with 20 seeds
 
 A plan with programs or commands needs real processes: use cluster.
+A plan with [chaos] stops at the first seed that fails, and writes the faults that matter
+to smallest.toml in the report's folder, by default {FOLDER}.
 
 {PLAN_FORMAT}
 exit status: 1 when an expectation is unmet, a step has no effect or an invariant broke.
@@ -95,6 +103,7 @@ def _run_seed(
     fail_fast: bool = False,
 ) -> _Seed:
     again = f"gossip simulate run {shlex.quote(path)} --seed {seed}"
+    plan = with_faults(plan, faults_of(plan, seed))
     try:
         record = run_virtual(plan, seed, on_progress=on_progress, fail_fast=fail_fast)
         cases = cases_of(plan, record)
@@ -126,27 +135,63 @@ def _run(options: argparse.Namespace, plan: Plan) -> int:
     refuse_commands(plan)
     if plan.servers:
         sys.stderr.write("servers is ignored: in virtual time there is no catalog or KV store\n")
+    if plan.chaos:
+        return _run_chaos(options, plan)
+    seeds, cases = _run_seeds(options, plan)
+    save_junit(options, plan.name, cases)
+    shown = next((seed for seed in seeds if seed.failure), seeds[0])
+    return _report(options, plan, seeds, shown, cases)
+
+
+def _run_chaos(options: argparse.Namespace, plan: Plan) -> int:
+    if not options.out and not writable(FOLDER):
+        return 2
+    options.out = options.out or FOLDER
+    search = Search[_Seed]("run", plan, options.plan, options.out, options.seeds)
+    seeds, cases = _run_seeds(options, plan)
+    for seed in seeds:
+        search.draw(seed.result.seed)
+        search.add(seed)
+    cases = [*cases, *search.cases()]
+    save_junit(options, plan.name, cases)
+    if (last := seeds[-1]).failure:
+        search.shorten(partial(_run_seed, "", seed=last.result.seed, fail_fast=options.fail_fast))
+        cases = search.run.cases
+    shown = replace(search.run, result=replace(search.run.result, replay=search.again))
+    status = _report(options, search.plan, seeds, shown, cases, search=search)
+    return 130 if search.interrupted else status
+
+
+def _run_seeds(options: argparse.Namespace, plan: Plan) -> tuple[list[_Seed], list[Case]]:
     numbers = range(options.seed, options.seed + options.seeds)
     work = partial(_run_seed, options.plan, plan, fail_fast=options.fail_fast)
     if len(numbers) == 1:
-        seeds = [work(numbers[0], on_progress=Steps().on_progress)]
-        cases = seeds[0].cases
-    else:
-        seeds = on_all_cores(
-            work, numbers, options.jobs, lambda seed: seed.failure, fail_fast=options.fail_fast
+        only = work(numbers[0], on_progress=Steps().on_progress)
+        return [only], only.cases
+    stop = options.fail_fast or plan.chaos is not None
+    seeds = on_all_cores(work, numbers, options.jobs, lambda seed: seed.failure, fail_fast=stop)
+    return seeds, [
+        replace(
+            case,
+            name=f"seed {seed.result.seed}: {case.name}",
+            message=f"seed {seed.result.seed}: {case.message}",
         )
-        cases = [
-            replace(
-                case,
-                name=f"seed {seed.result.seed}: {case.name}",
-                message=f"seed {seed.result.seed}: {case.message}",
-            )
-            for seed in seeds
-            for case in seed.cases
-        ]
-    save_junit(options, plan.name, cases)
-    failed = [seed for seed in seeds if seed.failure]
-    shown = (failed or seeds)[0]
+        for seed in seeds
+        for case in seed.cases
+    ]
+
+
+def _report(
+    options: argparse.Namespace,
+    plan: Plan,
+    seeds: list[_Seed],
+    shown: _Seed,
+    cases: list[Case],
+    *,
+    search: Search[_Seed] | None = None,
+) -> int:
+    """Save and print the result, with the steps of `shown`. Return the exit status."""
+    failed = any(case.failed for case in cases)
     records = [seed.record for seed in seeds]
     document = record_document(plan, shown.record, shown.result.replay, cases, records)
     data = results_json([seed.result for seed in seeds], missing=[])
@@ -155,6 +200,8 @@ def _run(options: argparse.Namespace, plan: Plan) -> int:
     ]
     data["failed"] = [one for one, seed in zip(data["results"], seeds, strict=True) if seed.failure]
     document = replace(document, data={**document.data, **data, "seed": shown.result.seed})
+    if search:
+        document = search.added_to(document)
     if options.out:
         document.save(options.out)
     if options.json:
@@ -163,6 +210,10 @@ def _run(options: argparse.Namespace, plan: Plan) -> int:
             sys.stderr.write(f"{line}\n")
     else:
         _say(plan, seeds, shown, cases)
+        if search:
+            say("\n" + "\n".join(map(printable, search.lines())))
+        elif failed and not any(seed.result.violations for seed in seeds):
+            say(f"replay: {shown.result.replay}")
         if options.out:
             say_report(options.out)
     return 1 if failed else 0
@@ -182,5 +233,3 @@ def _say(plan: Plan, seeds: list[_Seed], shown: _Seed, cases: list[Case]) -> Non
         say(f"trace {shown.result.digest}")
     for line in case_lines(cases):
         say(line)
-    if shown.failure and not broken:
-        say(f"replay: {shown.result.replay}")

@@ -38,6 +38,11 @@ PLAN_FORMAT = """a plan is a TOML file, or the same as JSON:
   do = "kill"
   nodes = "random:2"         # or ["node-000", "node-001"], all, first:N, last:N;
                              # dead:N selects stopped nodes
+  [chaos]                    # optional: random faults, others for each seed
+  faults = ["kill", "pause"] # or partition, loss, restart, cut, delay, duplicate, reorder
+  nodes = "all"
+  from = 20
+  until = 50                 # by then all is healed and running
 
 actions, with their required and [optional] fields
 (slow, jump, deliver, poison, seed_name and reuse_address: in virtual time only;

@@ -99,6 +99,8 @@ class Record:
         """The first problem of each step that has one, by the step's index."""
         self.packets: dict[int, int] = {}
         """The packets that each ended network fault touched, by the step's index. Only on processes."""
+        self.idle: set[int] = set()
+        """The steps whose network fault ended without touching a packet. Only in virtual time."""
         self.verdicts: list[Verdict] = []
         self.runs: list[ProgramRun] = []
         self.guests: set[str] = set()
@@ -179,6 +181,12 @@ class Record:
     def packets_of(self, deed: Deed) -> int | None:
         """Return how many packets a network fault touched, or None if they were not counted."""
         return None if deed.step is None else self.packets.get(deed.step)
+
+    def had_effect(self, number: int, step: Step) -> bool:
+        """Return whether the step with this index was carried out, and met a node or a packet."""
+        done = any(deed.step == number and (deed.whom or not step.nodes) for deed in self.deeds)
+        idle = number in self.idle or self.packets.get(number) == 0
+        return done and not idle and number not in self.failed_steps
 
     def running(self, name: str, at: float) -> bool:
         """Return whether the node was running at time `at`."""

@@ -184,14 +184,14 @@ def test_sigterm_ends_the_workers_too() -> None:
 
 
 def test_a_failing_seed_tells_how_to_replay_it(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def broken(*_args: object) -> None:
         raise KeyError("planted")
 
     monkeypatch.setattr(Prober, "handle_ack", broken)
 
-    status = main(["campaign", "--replay", "3", "--minutes", "0.5"])
+    status = main(["campaign", "--replay", "3", "--minutes", "0.5", "--out", str(tmp_path)])
 
     output = capsys.readouterr().out
     assert status == 1
@@ -199,6 +199,9 @@ def test_a_failing_seed_tells_how_to_replay_it(
     assert "KeyError: 'planted'" in output
     assert "ackResp" in output, "the trace before it says what the packets were"
     assert "replay: gossip simulate campaign --replay 3 --minutes 0.5" in output
+    assert "Seed 3 breaks S20. It also fails without any of its" in output
+    assert f"Repeat it with: gossip simulate run {tmp_path}/smallest.toml --seed 3" in output
+    assert main(["run", str(tmp_path / "smallest.toml"), "--seed", "3"]) == 1
 
 
 def test_replay_command_reproduces_a_plan_file_failure(

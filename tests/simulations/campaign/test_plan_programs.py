@@ -28,7 +28,7 @@ def test_a_plan_with_commands_survives_json_and_knows_its_folder(tmp_path):
     ("data", "text"),
     [
         ({"servers": 6}, "servers 6 is not between 0 and 5"),
-        ({"folder": "/"}, "folder is unknown"),
+        ({"folder": "nowhere"}, "folder 'nowhere' is not a folder"),
         ({"programs": [APP | {"command": "python app.py"}]}, "is str, not a list such as"),
         ({"programs": [APP | {"command": []}]}, "programs[0].command names no executable"),
         ({"programs": [APP | {"command": ["a", 1]}]}, "programs[0].command[1] 1 is int"),

@@ -1,0 +1,77 @@
+"""The table ``[chaos]`` of a plan: which faults to draw, on which nodes, and when."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from random import Random
+from typing import TYPE_CHECKING, Any
+
+from simulations.campaign.chaos import DEFAULT_KINDS, check_kinds
+from simulations.campaign.plan_steps import (
+    PlanError,
+    as_table,
+    check_selector,
+    check_type,
+    names_in,
+    parse_seconds,
+    parse_selector,
+    select,
+    suggestion,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+__all__ = ["Chaos"]
+
+_KEYS = ("faults", "nodes", "from", "until")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Chaos:
+    """Random faults between the seconds `start` and `until`. `nodes` is a selector."""
+
+    faults: tuple[str, ...]
+    nodes: str
+    start: float
+    until: float
+
+    @classmethod
+    def parse(cls, data: object, seconds: float) -> Chaos:
+        """Build it from a decoded table, for a plan that lasts `seconds`. Raises PlanError."""
+        table = as_table(data, "chaos")
+        for key in table:
+            if key not in _KEYS:
+                hint = suggestion(key, _KEYS, f"chaos has {', '.join(_KEYS)}")
+                raise PlanError(f"chaos.{key} is unknown{hint}")
+        faults = table.get("faults", list(DEFAULT_KINDS))
+        check_type(faults, list, "chaos.faults")
+        for number, kind in enumerate(faults):
+            check_type(kind, str, f"chaos.faults[{number}]")
+        return cls(
+            faults=tuple(faults),
+            nodes=parse_selector(table.get("nodes", "all"), "chaos.nodes"),
+            start=parse_seconds(table.get("from", 0), "chaos.from"),
+            until=parse_seconds(table.get("until", seconds), "chaos.until"),
+        )
+
+    def check(self, names: Sequence[str], seconds: float) -> None:
+        """Raise PlanError unless it fits a plan with these initial nodes and this duration."""
+        check_kinds(self.faults, "chaos.faults")
+        if not 0 <= self.start < self.until <= seconds:
+            raise PlanError(
+                f"chaos from {self.start:g} until {self.until:g} is not a window "
+                f"within the plan's {seconds:g} s"
+            )
+        check_selector(self.nodes, "chaos.nodes")
+        wanted = len(names_in(self.nodes)) or int(self.nodes.partition(":")[2] or 1)
+        if len(select(self.nodes, names, (), Random(0))) < wanted:
+            raise PlanError(
+                f"chaos.nodes {self.nodes!r} must select among the initial nodes, "
+                f"{names[0]} to {names[-1]}"
+            )
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the table as a plan file has it."""
+        values = (list(self.faults), self.nodes, self.start, self.until)
+        return dict(zip(_KEYS, values, strict=True))

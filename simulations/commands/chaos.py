@@ -1,0 +1,202 @@
+"""What ``run`` and ``cluster`` do for a plan with ``[chaos]``: count, shorten and write its faults."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections import Counter
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+
+from simulations.campaign.chaos import START_TIME
+from simulations.campaign.plan import PlanError
+from simulations.campaign.plan_effects import faults_of, with_faults
+from simulations.campaign.plan_file import save_plan
+from simulations.campaign.shorten import Shortening
+from simulations.reports.junit import Case
+from simulations.reports.text import markdown, printable
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
+
+    from simulations.campaign.chaos import DrawnFault
+    from simulations.campaign.plan import Plan
+    from simulations.cluster.results.record import Record
+    from simulations.reports.document import Document
+
+__all__ = ["SMALLEST", "Search", "repeat_command", "shortening_progress", "shortening_result"]
+
+DRAWN, SMALLEST = "drawn.toml", "smallest.toml"
+
+
+class _Run(Protocol):
+    @property
+    def record(self) -> Record: ...
+    @property
+    def cases(self) -> Sequence[Case]: ...
+
+
+Run = TypeVar("Run", bound=_Run)
+
+
+def repeat_command(command: str, path: Path, seed: int) -> str:
+    """Return the command that runs a written plan."""
+    return f"gossip simulate {command} {shlex.quote(str(path))} --seed {seed}"
+
+
+def shortening_progress(search: Shortening[Any], what: str) -> None:
+    """Announce the run that begins, on standard error."""
+    left = f"{len(search.items)} of {len(search.original)} {what} left"
+    sys.stderr.write(f"... shortening, run {search.runs}: {left}\n")
+
+
+def shortening_result(search: Shortening[Any], what: str) -> str:
+    """Say what a search found. Its items are to be listed below."""
+    kept, total = len(search.items), len(search.original)
+    if not search.repeated:
+        return f"The failure did not repeat, so it may depend on timing or chance. Its {what}:"
+    if not kept:
+        return f"It also fails without any of its {total} {what}."
+    limit = f" (fewer may be, but the search ended after {search.runs} runs)" * search.exhausted
+    verb = "is" if kept == 1 else "are"
+    return f"{kept} of its {total} {what} {verb} enough{limit}:"
+
+
+class Search(Generic[Run]):
+    """The seeds of one plan. Call `draw` and `add` for each, and `shorten` after a failure.
+
+    Attributes:
+        plan: the ordinary plan of `run`.
+        run: the run to report: that of the last seed, or of the shortest plan that failed.
+        again: the command that repeats `run`.
+    """
+
+    plan: Plan
+    run: Run
+    again: str
+
+    def __init__(self, command: str, plan: Plan, source: str, folder: Path, seeds: int) -> None:
+        assert plan.chaos is not None  # noqa: S101 - the caller has checked
+        self.interrupted = False
+        self._command, self._own, self._chaos = command, plan, plan.chaos
+        self._folder, self._seeds = folder, seeds
+        self._happened = Counter(dict.fromkeys(plan.chaos.faults, 0))
+        self._drawn = self._done = self._seed = 0
+        self._faults: Sequence[DrawnFault] = ()
+        self._search: Shortening[DrawnFault] | None = None
+        if Path(source).resolve() in {(folder / name).resolve() for name in (DRAWN, SMALLEST)}:
+            raise PlanError(f"{source} would be overwritten: rename it, or give another --out")
+        for name in (DRAWN, SMALLEST):
+            (folder / name).unlink(missing_ok=True)
+
+    def draw(self, seed: int) -> Plan:
+        """Draw the faults of a seed, and write them as an ordinary plan."""
+        self._seed = seed
+        self._show(faults_of(self._own, seed), DRAWN)
+        return self.plan
+
+    def add(self, run: Run) -> None:
+        """Take the result of the plan that was drawn last."""
+        self.run = run
+        self._done += 1
+        self._drawn += len(self._faults)
+        number = len(self._own.steps)
+        for fault in self._faults:
+            self._happened[fault.kind] += run.record.had_effect(number, fault.step)
+            number += len(fault.steps())
+
+    def shorten(
+        self, try_plan: Callable[[Plan], Run], keep: Callable[[Run], None] = lambda _run: None
+    ) -> None:
+        """Remove faults while the same check fails. `keep` gets each run that becomes `run`.
+
+        Ctrl-C ends the search with what it has found, and sets `interrupted`.
+        """
+        failure = _failures(self.run)[0]
+        search = self._search = Shortening(self._faults)
+        try:
+            for faults in search:
+                shortening_progress(search, "faults")
+                run = try_plan(with_faults(self._own, faults))
+                if failure in _failures(run):
+                    search.report(same_failure=True)
+                    self.run = run
+                    self._show(faults, SMALLEST)
+                    keep(run)
+        except (KeyboardInterrupt, OSError, RuntimeError) as error:  # the failure must be reported
+            self.interrupted = isinstance(error, KeyboardInterrupt)
+            sys.stderr.write(f"Shortening stopped: {printable(str(error)) or 'interrupted'}\n")
+            search.exhausted = True
+            self._search = search if search.repeated else None
+
+    def _show(self, faults: Sequence[DrawnFault], name: str) -> None:
+        self._faults, self.plan = faults, with_faults(self._own, faults)
+        self.again = repeat_command(self._command, self._folder / name, self._seed)
+        save_plan(self.plan, self._folder / name)
+
+    def cases(self) -> list[Case]:
+        """Return a failure if the seeds passed without a fault, since that shows nothing."""
+        if self._happened.total() or _failures(self.run):
+            return []
+        why = "no drawn fault happened: give chaos more time, nodes or seeds"
+        return [Case("chaos", "a drawn fault happens", "failure", why)]
+
+    def lines(self) -> Iterator[str]:
+        """Yield the summary. The lines of faults are indented."""
+        counts = ", ".join(f"{kind} {count}" for kind, count in self._happened.items())
+        seeds = f"{self._done} seed{'s' * (self._done != 1)}"
+        yield f"In {seeds}, {self._happened.total()} of {self._drawn} drawn faults happened: {counts}."
+        if not _failures(self.run):
+            yield f"The faults of seed {self._seed}, as a plan: {self._folder / DRAWN}"
+            return
+        found = shortening_result(self._search, "faults") if self._search else "Its faults:"
+        yield f"Failed at seed {self._seed}, number {self._done} of {self._seeds}. {found}"
+        yield from (f"  {fault}" for fault in self._faults)
+        yield from self._overlaps()
+        yield f"Repeat it with: {self.again}"
+        if self._search is None and self._command == "cluster":
+            shrink = "--shrink, which runs the plan about 10 to 20 times"
+            yield f"To find the faults that matter, run your plan with --seed {self._seed} {shrink}."
+
+    def _overlaps(self) -> Iterator[str]:
+        """Name the plan's own steps that failed under a drawn fault, which may be no bug."""
+        record, steps = self.run.record, self._own.steps
+        failed = {v.step: v.until for v in record.verdicts if v.until is not None and not v.met}
+        failed |= {n: steps[n].at for n in record.failed_steps if n < len(steps)}
+        for number, at in sorted(failed.items()):
+            for fault in self._faults:
+                starting = START_TIME * (fault.kind in {"kill", "restart"})
+                if fault.at <= at and steps[number].at <= fault.at + fault.seconds + starting:
+                    yield (
+                        f"Note: the step {steps[number].display_name(number)!r} ran during the drawn "
+                        f"{fault.kind} at {fault.at:g} s. If it need not work under faults, "
+                        f"move it after second {self._chaos.until:g}."
+                    )
+                    break
+
+    def added_to(self, document: Document) -> Document:
+        """Return the report with the summary below its title."""
+        title, *rest = document.lines
+        summary: list[str] = []
+        for line in self.lines():
+            listed = line.startswith(" ")
+            summary += [""] * (not listed or not summary[-1].startswith(" "))
+            summary.append(f"  {line}" if listed else markdown(line))
+        shortened = self._search is not None and self._search.repeated
+        data = {
+            "seeds": self._done, "drawn": self._drawn, "happened": dict(self._happened),
+            "faults": [str(fault) for fault in self._faults], "again": self.again,
+            "smallest": SMALLEST if shortened else None,
+        }  # fmt: skip
+        lines = [title, *summary, *rest]
+        return replace(document, lines=lines, data={**document.data, "chaos": data})
+
+
+def _failures(run: _Run) -> list[tuple[str, str]]:
+    """Return what failed, without nodes and times. A violation begins with its invariant."""
+    return [
+        (case.group, case.message.partition(" ")[0] if case.group == "invariants" else "")
+        for case in run.cases
+        if case.failed
+    ]

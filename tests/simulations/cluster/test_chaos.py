@@ -1,0 +1,249 @@
+"""Plans with ``[chaos]``: the drawn faults, the shortest failing plan, and the files that repeat them."""
+
+import json
+import shlex
+import subprocess
+import sys
+
+import pytest
+
+from simulations.__main__ import main
+from simulations.campaign.chaos import KINDS, START_TIME, draw
+from simulations.campaign.plan import Plan, Step
+from simulations.campaign.plan_effects import check_effects, faults_of, with_faults
+from simulations.campaign.plan_file import save_plan
+from simulations.campaign.shorten import Shortening
+from simulations.cluster.results.record import Record
+from simulations.cluster.virtual import run_virtual
+from simulations.commands import cluster
+from simulations.commands.campaign import on_all_cores
+from simulations.reports import plots
+from tests.support.pages import blocks, section
+
+FIRE = {"at": 1, "do": "fire", "nodes": "node-000", "name": "deploy"}
+KEPT = {"at": 19, "do": "expect", "nodes": "all", "event": "deploy", "label": "kept"}
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder_without_plots(monkeypatch, tmp_path):
+    monkeypatch.setattr(plots, "available", lambda: False)
+    monkeypatch.chdir(tmp_path)
+
+
+def saved(tmp_path, **data):
+    (tmp_path / "plan.json").write_text(json.dumps({"nodes": 3, "seconds": 20} | data))
+    return "plan.json"
+
+
+def repeat_arguments(output):
+    return shlex.split(output.partition("Repeat it with: gossip simulate ")[2].splitlines()[0])
+
+
+def shortened(items, fails, **bound):
+    search = Shortening(items, **bound)
+    for candidate in search:
+        search.report(same_failure=fails(set(candidate)))
+    return search
+
+
+@pytest.mark.parametrize("needed", [(), (0,), (19,), (3, 14), (0, 9, 10)])
+def test_shortening_keeps_exactly_the_items_that_matter(needed):
+    search = shortened(range(20), lambda items: items >= set(needed))
+
+    assert (search.items, search.repeated, search.exhausted) == (needed, True, False)
+    assert search.runs <= 2 + 10 * len(needed)
+
+
+def test_shortening_tells_when_the_failure_does_not_repeat_or_the_bound_ends_it():
+    once = shortened(range(9), lambda _items: False)
+    bounded = shortened(range(9), lambda items: 0 in items, max_runs=3)
+
+    assert (once.runs, once.repeated, len(once.items)) == (1, False, 9)
+    assert (bounded.runs, bounded.exhausted, bounded.items) == (3, True, (0, 1, 2, 3, 4))
+
+
+def test_drawn_faults_stay_in_their_window_and_on_their_nodes():
+    seen = set()
+    for seed in range(200):
+        free_at = {"a": 0, "b": 0}
+        for fault in draw(seed, ["a", "b"], KINDS, 5, 40, others=["c"]):
+            seen.add(fault.kind)
+            end = fault.at + fault.seconds + START_TIME * (fault.kind in {"kill", "restart"})
+            assert 5 < fault.at < end <= 40 + 1e-9
+            assert all(free_at[name] <= fault.at for name in fault.nodes)
+            if fault.kind in {"kill", "restart", "pause"}:
+                free_at |= dict.fromkeys(fault.nodes, end)
+    assert seen == set(KINDS)
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_drawn_faults_leave_the_plans_own_steps_their_nodes(seed):
+    plan = Plan.parse({"nodes": 3, "seconds": 45, "chaos": {"faults": ["kill", "restart"]}, "steps": [
+        FIRE | {"at": 8}, FIRE | {"at": 14, "nodes": "random:2"},
+        {"at": 20, "do": "kill", "nodes": "last:1"}, {"at": 30, "do": "restart", "nodes": "dead:1"},
+        FIRE | {"at": 40, "nodes": "all"},
+    ]})  # fmt: skip
+    drawn = with_faults(plan, faults_of(plan, seed))
+
+    check_effects(drawn)
+    record = run_virtual(drawn, seed)
+
+    whom = {deed.step: deed.whom for deed in record.deeds}
+    assert len(drawn.steps) > len(plan.steps)
+    assert not record.failed_steps
+    assert (whom[2], whom[3], len(whom[4])) == (("node-002",), ("node-002",), 3)
+
+
+@pytest.mark.parametrize(
+    ("chaos", "text"),
+    [
+        ({"faults": ["partiton"]}, "did you mean 'partition'?"),
+        ({"faults": []}, "chaos.faults is empty"),
+        ({"faults": "kill"}, "not list"),
+        ({"until": 21}, "not a window within the plan's 20 s"),
+        ({"from": 9, "until": 9}, "not a window"),
+        ({"from": -1}, "not a window"),
+        ({"untill": 3}, "did you mean 'until'?"),
+        *[({"nodes": bad}, "among the initial nodes") for bad in ("x", "dead:1", "last:4", [])],
+    ],
+)
+def test_invalid_chaos_is_refused_before_anything_starts(tmp_path, capsys, chaos, text):
+    assert main(["cluster", saved(tmp_path, chaos=chaos)]) == 2
+
+    assert text in capsys.readouterr().err
+    assert not (tmp_path / "reports").exists()
+
+
+def test_chaos_and_shrink_are_never_ignored(tmp_path, capsys):
+    assert main(["compare", saved(tmp_path, chaos={})]) == 2
+    assert main(["cluster", saved(tmp_path), "--shrink"]) == 2
+
+    errors = capsys.readouterr().err
+    assert "chaos is for the commands run and cluster" in errors
+    assert "the plan has no [chaos]" in errors
+
+
+def test_a_written_plan_loads_as_the_same_plan_with_the_same_folder(tmp_path):
+    text = 'a "b" \\ \n\x7f é \U0001f600'
+    plan = Plan.parse({
+        "name": text, "settings": {"tags": {text: text}, "probe_interval": 2.5}, "chaos": {},
+        "programs": [{"name": "app", "command": ["./app", text], "env": {"A.B": text}}],
+        "steps": [FIRE, KEPT],
+    }, tmp_path)  # fmt: skip
+
+    save_plan(plan, tmp_path / "a" / "b" / "plan.toml")
+
+    loaded = Plan.load(tmp_path / "a" / "b" / "plan.toml")
+    assert loaded == plan
+    assert loaded.folder.resolve() == tmp_path.resolve()
+
+
+def test_the_manuals_plan_is_shortened_and_both_written_plans_fail_again(tmp_path, capsys):
+    (text,) = blocks("toml", section("simulations", "Find the faults that break it"))
+    (tmp_path / "chaos.toml").write_text(text)
+    own, folder = Plan.load(tmp_path / "chaos.toml"), tmp_path / "reports" / "run"
+
+    assert main(["run", "chaos.toml", "--seeds", "50", "--jobs", "1"]) == 1
+
+    output = capsys.readouterr().out
+    (shown,) = blocks("text", section("simulations", "Find the faults that break it"))
+    assert shown in output
+    report = json.loads((folder / "report.json").read_text())
+    smallest = Plan.load(folder / "smallest.toml")
+    assert smallest.steps[: len(own.steps)] == own.steps
+    assert report["plan"] == smallest.to_dict()
+    assert len(report["deeds"]) < len(Plan.load(folder / "drawn.toml").steps) - 1
+    command, path, *seed = repeat_arguments(output)
+    assert main([command, path, *seed]) == 1
+    assert report["failures"][0] in capsys.readouterr().out
+    assert main([command, str(folder / "drawn.toml"), *seed]) == 1
+
+
+def test_seeds_that_pass_count_their_faults_and_remove_an_earlier_result(tmp_path, capsys):
+    (tmp_path / "smallest.toml").write_text("old")
+    path = saved(tmp_path, chaos={"faults": ["kill", "partition"]})
+
+    assert main(["run", path, "--seeds", "2", "--jobs", "1", "--json", "--out", "."]) == 0
+
+    chaos = json.loads(capsys.readouterr().out)["chaos"]
+    assert chaos["seeds"] == 2
+    assert min(chaos["happened"].values()) > 0
+    assert not (tmp_path / "smallest.toml").exists()
+
+
+def test_a_fault_that_touches_no_packet_is_not_counted_and_proves_nothing(tmp_path, capsys):
+    assert main(["run", saved(tmp_path, nodes=1, chaos={"faults": ["loss"]}), "--json"]) == 1
+
+    report = json.loads(capsys.readouterr().out)
+    assert report["chaos"]["drawn"] > 0
+    assert report["chaos"]["happened"] == {"loss": 0}
+    assert "no drawn fault happened" in report["failures"][0]
+
+
+def test_a_step_that_did_not_work_or_dropped_nothing_had_no_effect():
+    record, step = Record("processes"), Step(at=1, do="loss", rate=0.1, nodes="a")
+    for number in range(3):
+        record.did(1, 2, "loss", ["a"], number)
+    record.packets |= {0: 5, 1: 0}
+    record.step_failed(2, step, "no")
+
+    assert [record.had_effect(number, step) for number in range(4)] == [True, False, False, False]
+
+
+def test_the_lowest_failing_seed_is_the_first_failure_in_any_order(monkeypatch):
+    results = [(seed, "bad" * (seed > 1)) for seed in (4, 1, 2, 0, 3)]
+    monkeypatch.setattr("simulations.commands.campaign.in_processes", lambda *_, **__: results)
+
+    assert on_all_cores(str, range(5), 2, str, fail_fast=True) == ["", "", "bad"]
+
+
+@pytest.mark.parametrize(
+    ("then", "status", "text"),
+    [(None, 1, "The failure did not repeat"), (KeyboardInterrupt, 130, "Its faults:")],
+)
+def test_a_failure_is_reported_when_shortening_finds_nothing(  # noqa: PLR0913, PLR0917
+    tmp_path, capsys, monkeypatch, then, status, text
+):
+    runs = []
+
+    def fails_once(plan, *_args, seed, **_options):
+        runs.append(plan)
+        if len(runs) > 1 and then:
+            raise then
+        record = run_virtual(plan, seed)
+        record.problems += ["bad luck"] * (len(runs) == 1)
+        return record
+
+    monkeypatch.setattr(cluster, "run_processes", fails_once)
+    path = saved(tmp_path, chaos={"faults": ["pause"]})
+
+    assert main(["cluster", path, "--seed", "1", "--seeds", "3", "--shrink"]) == status
+
+    output = capsys.readouterr().out
+    assert text in output
+    assert len(runs) == 2
+    assert repeat_arguments(output) == ["cluster", "reports/cluster/drawn.toml", "--seed", "1"]
+    assert not (tmp_path / "reports/cluster/smallest.toml").exists()
+
+
+@pytest.mark.slow
+def test_a_program_that_cannot_start_twice_is_shortened_to_one_restart(tmp_path):
+    (tmp_path / "app.sh").write_text('mkdir "$GOSSIP_FOLDER/lock" || exit 3\nexec sleep 600\n')
+    path = saved(
+        tmp_path, nodes=1, seconds=4, chaos={"faults": ["pause", "restart"], "from": 0.5},
+        programs=[{"name": "app", "command": ["sh", "app.sh"]}],
+    )  # fmt: skip
+
+    def simulate(*arguments):
+        command = [sys.executable, "-m", "simulations", *arguments]
+        return subprocess.run(command, capture_output=True, text=True, timeout=150, check=False)
+
+    found = simulate("cluster", path, "--seed", "45", "--shrink", "--fail-fast")
+
+    assert found.returncode == 1, found.stdout + found.stderr
+    assert "1 of its 2 faults is enough" in found.stdout
+    assert "File exists" in (tmp_path / "reports/cluster/node-000.app.log").read_text()
+    again = simulate(*repeat_arguments(found.stdout), "--fail-fast")
+    assert again.returncode == 1
+    assert "program app on node-000 ended by itself" in again.stdout
+    assert "with exit status 3" in again.stdout

@@ -143,8 +143,9 @@ def _place(
     chosen = select(selector, free, (), rng) if selector else []
     to: list[str] = []
     if kind in {"partition", "cut"}:
-        chosen = chosen[: len(free) + len(others) - 1]
-        to = select(step.to or "all", [n for n in (*free, *others) if n not in chosen], (), rng)
+        up = [name for name in (*nodes, *others) if name not in taken]
+        chosen = chosen[: len(up) - 1]
+        to = select(step.to or "all", [name for name in up if name not in chosen], (), rng)
     if kind in {"kill", "restart", "pause"}:
         end = min([end, *(since for name, since, _ in busy if name in chosen and since > at)])
     room = round(end - at - (START_TIME if kind in {"kill", "restart"} else _TICK), 1)

@@ -76,6 +76,10 @@ def test_drawn_faults_stay_in_their_window_and_on_their_nodes():
     assert seen == set(KINDS)
 
 
+def test_no_partition_is_drawn_when_the_other_side_may_be_stopped():
+    assert not draw(1, ["a"], ["partition"], 0, 60, others=["b"], spared=[("b", 0, 60)])
+
+
 @pytest.mark.parametrize("seed", range(8))
 def test_drawn_faults_leave_the_plans_own_steps_their_nodes(seed):
     plan = Plan.parse({"nodes": 3, "seconds": 45, "chaos": {"faults": ["kill", "restart"]}, "steps": [
@@ -138,6 +142,7 @@ def test_a_written_plan_loads_as_the_same_plan_with_the_same_folder(tmp_path):
     assert loaded.folder.resolve() == tmp_path.resolve()
 
 
+@pytest.mark.slow
 def test_the_manuals_plan_is_shortened_and_both_written_plans_fail_again(tmp_path, capsys):
     (text,) = blocks("toml", section("simulations", "Find the faults that break it"))
     (tmp_path / "chaos.toml").write_text(text)
@@ -201,7 +206,7 @@ def test_the_lowest_failing_seed_is_the_first_failure_in_any_order(monkeypatch):
     ("then", "status", "text"),
     [(None, 1, "The failure did not repeat"), (KeyboardInterrupt, 130, "Its faults:")],
 )
-def test_a_failure_is_reported_when_shortening_finds_nothing(  # noqa: PLR0913, PLR0917
+def test_a_failure_is_reported_when_shortening_finds_nothing(  # noqa: PLR0917
     tmp_path, capsys, monkeypatch, then, status, text
 ):
     runs = []
@@ -227,23 +232,26 @@ def test_a_failure_is_reported_when_shortening_finds_nothing(  # noqa: PLR0913, 
 
 
 @pytest.mark.slow
-def test_a_program_that_cannot_start_twice_is_shortened_to_one_restart(tmp_path):
-    (tmp_path / "app.sh").write_text('mkdir "$GOSSIP_FOLDER/lock" || exit 3\nexec sleep 600\n')
+def test_a_program_that_keeps_a_stale_pid_file_is_shortened_to_one_restart(tmp_path):
+    (tmp_path / "app.sh").write_text(
+        'cd "$GOSSIP_FOLDER"; test -e pid || echo $$ > pid; exec sleep 600'
+    )
+    check = ["sh", "-c", 'kill -0 "$(cat "$GOSSIP_FOLDER/pid")"']
     path = saved(
         tmp_path, nodes=1, seconds=4, chaos={"faults": ["pause", "restart"], "from": 0.5},
         programs=[{"name": "app", "command": ["sh", "app.sh"]}],
+        steps=[{"at": 4, "do": "expect", "nodes": "node-000", "command": check, "label": "pid"}],
     )  # fmt: skip
 
     def simulate(*arguments):
         command = [sys.executable, "-m", "simulations", *arguments]
         return subprocess.run(command, capture_output=True, text=True, timeout=150, check=False)
 
-    found = simulate("cluster", path, "--seed", "45", "--shrink", "--fail-fast")
+    found = simulate("cluster", path, "--seed", "45", "--shrink")
 
     assert found.returncode == 1, found.stdout + found.stderr
     assert "1 of its 2 faults is enough" in found.stdout
-    assert "File exists" in (tmp_path / "reports/cluster/node-000.app.log").read_text()
-    again = simulate(*repeat_arguments(found.stdout), "--fail-fast")
+    assert (tmp_path / "reports/cluster/node-000.app.log").exists()
+    again = simulate(*repeat_arguments(found.stdout))
     assert again.returncode == 1
-    assert "program app on node-000 ended by itself" in again.stdout
-    assert "with exit status 3" in again.stdout
+    assert "FAILED: expectation pid" in again.stdout

@@ -238,7 +238,7 @@ async def test_a_failure_at_a_member_that_the_token_may_not_read_is_reported(pag
 
 
 async def test_thousands_of_receipts_are_capped_per_state_with_the_bad_ones_first(page):
-    order = "failed missed down silent pending running unsupported filtered received handled"
+    order = "failed missed down silent pending running unsupported filtered received"
     members = {f"web-{number}": {"State": "handled"} for number in range(5000)}
     members |= {state.value * 20: {"State": state.value, "Exit": -9} for state in ReceiptState}
     answer = json.dumps({"Receipts": {"Complete": False, "Members": members}}) + "\n"
@@ -247,10 +247,10 @@ async def test_thousands_of_receipts_are_capped_per_state_with_the_bad_ones_firs
         await page.set_viewport_size({"width": 390, "height": 800})
         await open_events(page, pool.url)
         await fire(page, "W" * 100)
-        await shows(page, "#receipts .group p", order.split())
+        await shows(page, "#receipts .group p", [*order.split(), "superseded", "handled"])
         await shows(page, "#receipts .bar", "5,001 handled")
         await shows(page, "#receipts .group:first-of-type", "signal 9")
-        await counts(page, "#receipts .group li", 9 + 50)
+        await counts(page, "#receipts .group li", 10 + 50)
         assert not await page.evaluate(OVERFLOWS)
         await page.click("#receipts .group > button")
         await counts(page, "#receipts .group li", len(members))

@@ -215,6 +215,11 @@ SHOWS_THE_TIME = {
     # The expiry of a TTL check, which must also pass while the agent is down. A clock step extends
     # the status by at most one TTL, or discards it.
     "agent.local.files": {"time"},
+    # Incidents and alerts have dates, and messages also wait while the agent is down. A clock step
+    # can repeat a notification. Retries use the monotonic clock.
+    "agent.monitoring.notifications.outbox": {"time"},
+    "agent.monitoring.notifications.posting": {"time"},
+    "agent.monitoring.notifications.stored": {"time"},
     "agent.http.api.host": {"time", "time_ns"},  # host information
     "agent.monitoring.metrics.formats": {"gmtime", "strftime"},  # the timestamp of a report
     "agent.monitoring.metrics.reporter": {"time"},

@@ -15,6 +15,7 @@ from __future__ import annotations
 import contextlib
 import inspect
 import traceback
+import warnings
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -31,19 +32,20 @@ _running: dict[pytest.Item, tuple[GossipCluster, Callable[..., Any]]] = {}
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the option that chooses the seed."""
+    """Add the options for seeds and plans."""
     # A conftest.py may name this module although the installed plugin has been loaded.
     with contextlib.suppress(ValueError):
-        parser.getgroup("gossip").addoption(
-            "--gossip-seed", type=int, metavar="N", help="seed of every gossip_cluster"
-        )
+        add = parser.getgroup("gossip").addoption
+        add("--gossip-seed", type=int, metavar="N", help="seed of every gossip_cluster")
+        add("--gossip-seeds", type=int, metavar="N", help="number of seeds of tests with seeds")
+        add("--gossip-plans", metavar="DIR", help="save the shortest failing faults as plans here")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Describe the marker."""
     config.addinivalue_line(
         "markers",
-        "gossip_cluster(kind='virtual', nodes=3, seed=1, config={}, limit=3600): "
+        "gossip_cluster(kind='virtual', nodes=3, seed=1, seeds=None, config={}, limit=3600): "
         "configure the gossip_cluster fixture",
     )
 
@@ -54,10 +56,16 @@ def gossip_cluster(request: pytest.FixtureRequest) -> Iterator[GossipCluster]:
     # Imported lazily, because most pytest runs do not use the fixture.
     import asyncio  # noqa: PLC0415
 
-    options = options_of(request.node, request.config.getoption("--gossip-seed"))
+    run, option = vars(request.node).get("gossip_run"), request.config.getoption
+    seed = run.seed if run else option("--gossip-seed")
+    options = options_of(request.node, seed, option("--gossip-seeds"))
+    if options.seeds and not run and not option("setuponly", default=False):
+        warnings.warn("only one seed runs: another plugin runs this test", stacklevel=1)
     with asyncio.Runner(loop_factory=_loop_factory(options)) as runner:
         loop = runner.get_loop()
         cluster = _make(options, loop)
+        if run:
+            run.cluster, cluster.drawn.only, cluster.drawn.may_be_empty = cluster, run.only, True
         # Another plugin may replace the function by one that runs it on a loop of its own.
         _running[request.node] = (cluster, request.node.obj)
         try:
@@ -65,11 +73,12 @@ def gossip_cluster(request: pytest.FixtureRequest) -> Iterator[GossipCluster]:
             yield cluster
             _raise_crashes(cluster)  # during the teardown of other fixtures
         finally:
+            loop.run_until_complete(cluster.drawn.stop())
             loop.run_until_complete(cluster.close())
 
 
-def options_of(item: pytest.Item, seed: int | None) -> Options:
-    """Merge a test's markers with the command-line seed. Raise UsageError if invalid."""
+def options_of(item: pytest.Item, seed: int | None, seeds: int | None = None) -> Options:
+    """Merge a test's markers with the command line's seeds. Raise UsageError if invalid."""
     from simulations.fixture.base import Options  # noqa: PLC0415
 
     settings: dict[str, Any] = {}
@@ -79,6 +88,8 @@ def options_of(item: pytest.Item, seed: int | None) -> Options:
         settings = {**marker.kwargs, **settings}
     if seed is not None:
         settings["seed"] = seed
+    if settings.get("seeds") is not None and (seed, seeds) != (None, None):
+        settings["seeds"] = 1 if seeds is None else seeds
     if "servers" in settings:
         raise pytest.UsageError(
             f'{item.nodeid}: gossip_cluster has no argument servers. Use kind="processes", and'
@@ -111,6 +122,51 @@ def _make(options: Options, loop: Any) -> GossipCluster:
 
 
 @pytest.hookimpl(tryfirst=True)
+def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
+    """Run a test that has ``seeds`` once for each."""
+    option = item.config.getoption
+    if not _has_seeds(item) or option("setuponly", default=False):
+        return None
+    try:
+        from simulations.fixture.search import Search  # noqa: PLC0415
+
+        options = options_of(item, option("--gossip-seed"), option("--gossip-seeds"))
+    except Exception:  # noqa: BLE001 - here it would end the session; the fixture reports it
+        return None
+    if options.seeds is None or not isinstance(item, pytest.Function):
+        return None
+    item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
+    Search(item, options).run(nextitem)
+    item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
+    return True
+
+
+def _has_seeds(item: pytest.Item) -> bool:
+    return any("seeds" in marker.kwargs for marker in item.iter_markers(MARKER))
+
+
+@pytest.hookimpl(tryfirst=True, optionalhook=True)
+def pytest_timeout_set_timer(item: pytest.Item, settings: Any) -> None:
+    """Keep the settings of pytest-timeout, to restart its timer for each run."""
+    if _has_seeds(item):
+        vars(item)["gossip_timeout"] = settings
+
+
+def pytest_terminal_summary(terminalreporter: Any) -> None:
+    """Show the result of each test that has ``seeds``."""
+    lines = [
+        f"{report.nodeid}: {text}"
+        for outcome in ("passed", "failed", "error")
+        for report in terminalreporter.stats.get(outcome, ())
+        # Removed, because this module may be loaded twice.
+        if (text := getattr(report, "__dict__", {}).pop("gossip_summary", None))
+    ]
+    if lines:
+        terminalreporter.write_sep("=", "gossip seeds")
+        terminalreporter.write_line("\n".join(lines))
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
     """Run a coroutine test on the loop of its cluster."""
     held = _running.get(pyfuncitem)
@@ -118,7 +174,12 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
         return None
     cluster, test = held
     names = pyfuncitem._fixtureinfo.argnames  # noqa: SLF001 - as pytest itself does
-    cluster.run(test(**{name: pyfuncitem.funcargs[name] for name in names}))
+    work = test(**{name: pyfuncitem.funcargs[name] for name in names})
+    try:
+        cluster.run(work)
+    finally:
+        if work.cr_frame and (run := vars(pyfuncitem).get("gossip_run")):
+            run.waiting_at = work.cr_frame.f_lineno
     return True
 
 
@@ -144,6 +205,8 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
         _running.pop(item, None)
     elif call.excinfo is not None and (held := _running.get(item)):
         if (crash := held[0].services.take_crashes()) is not None:
+            if run := vars(item).get("gossip_run"):
+                run.crash = crash
             text = "".join(traceback.format_exception(crash))
             item.add_report_section(call.when, "crash of a service", text)
         item.add_report_section(call.when, "gossip cluster", held[0].report())

@@ -131,12 +131,13 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
         from simulations.fixture.search import Search  # noqa: PLC0415
 
         options = options_of(item, option("--gossip-seed"), option("--gossip-seeds"))
+        if options.seeds is None or not isinstance(item, pytest.Function):
+            return None
+        search = Search(item, options)
     except Exception:  # noqa: BLE001 - here it would end the session; the fixture reports it
         return None
-    if options.seeds is None or not isinstance(item, pytest.Function):
-        return None
     item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
-    Search(item, options).run(nextitem)
+    search.run(nextitem)
     item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
     return True
 

@@ -217,7 +217,7 @@ class VirtualLoop(SocketMethods):
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> asyncio.Handle:
         """Schedule a callback, deferring it while its machine is paused."""
-        context = context or copy_context()
+        context = copy_context() if context is None else context
         if context.get(_machine) is None:
             return super().call_soon(callback, *args, context=context)
         call = _Call(callback, args, context)
@@ -232,7 +232,7 @@ class VirtualLoop(SocketMethods):
         context: Context | None = None,
     ) -> asyncio.TimerHandle:
         """Schedule a callback, deferring it while its machine is paused."""
-        context = context or copy_context()
+        context = copy_context() if context is None else context
         if (machine := context.get(_machine)) is None:
             return super().call_at(when, callback, *args, context=context)
         call = _Call(callback, args, context)

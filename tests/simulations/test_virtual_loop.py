@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import time
+from contextvars import Context, ContextVar
 from random import Random
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -37,6 +38,19 @@ def test_sleeping_takes_no_time() -> None:
     started = time.monotonic()
     assert run(work, limit=1e6) == START + 100_000
     assert time.monotonic() - started < 10
+
+
+def test_a_task_with_an_empty_context_does_not_get_that_of_its_creator() -> None:
+    variable = ContextVar("variable", default="unset")
+
+    async def read() -> str:
+        return variable.get()
+
+    async def work(_loop: VirtualLoop) -> str:
+        variable.set("set")
+        return await asyncio.create_task(read(), context=Context())
+
+    assert run(work) == "unset"
 
 
 def test_a_restarted_member_gets_a_new_run_and_new_cursors() -> None:

@@ -37,7 +37,7 @@ from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings
 from agent.pools.servers import Servers, raft_may_lead, server_of
 from agent.process.file_limit import SpareFiles
-from agent.watches.outcomes import RECEIVED
+from gossip.api.handlers.outcomes import RECEIVED
 from gossip.errors import GossipError
 from gossip.events import (
     MemberFailed,

@@ -42,6 +42,7 @@ __all__ = [
     "VERSION",
     "EventError",
     "FiredEvent",
+    "checked_services",
     "decode_event",
     "encode_event",
     "fired_event",
@@ -136,12 +137,7 @@ def read_event(
         TypeError: `node` or `services` has the wrong type.
     """
     checked_text("node", node)
-    if not isinstance(services, Mapping | None):
-        raise TypeError(f"services are {type(services).__name__}, not a mapping of names to tags")
-    offered = [
-        _Offered(checked_text("service", name), name, checked_names(f"tags of {name}", tags))
-        for name, tags in (services or {}).items()
-    ]
+    offered = checked_services(services)
     if not isinstance(event, UserEvent):
         return None
     try:
@@ -149,6 +145,16 @@ def read_event(
     except (WireError, EventError) as error:
         logger.warning("event dropped name=%r error=%r", event.name, str(error))
         return None
+
+
+def checked_services(services: Mapping[str, Iterable[str]] | None) -> list[Service]:
+    """Return an application's services, given as tags by name. Raise `TypeError`."""
+    if not isinstance(services, Mapping | None):
+        raise TypeError(f"services are {type(services).__name__}, not a mapping of names to tags")
+    return [
+        _Offered(checked_text("service", name), name, checked_names(f"tags of {name}", tags))
+        for name, tags in (services or {}).items()
+    ]
 
 
 def select_event(received: UserEvent, node: str, services: Iterable[Service]) -> FiredEvent | None:

@@ -3,7 +3,7 @@
     SIGINT    leave, unless skip_leave_on_interrupt      SIGTERM   leave if leave_on_terminate
     SIGHUP    read the configuration again               a second SIGINT or SIGTERM: stop at once
 
-A running handler gets some seconds to end after the leave; see `agent.watches.runner`. A second
+A running handler gets some seconds to end after the leave; see `gossip.api.handlers.runner`. A second
 signal sends it SIGTERM at once, and a third SIGKILL.
 
 Exit code 0 means that the agent stopped on request. By default a client leaves the pool and a

@@ -10,9 +10,9 @@ import logging
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from agent.events.ids import KnownIds
 from agent.logs.lines import Value
 from gossip.api.event_feed import EventFeed
+from gossip.api.handlers.ids import KnownIds
 from gossip.consul_events import EVENT_PREFIX, INTERNAL_PREFIX, EventError, select_event
 from gossip.errors import WireError
 from gossip.wire.receipt import Receipt, ReceiptState

@@ -25,9 +25,9 @@ from gossip.patterns import PatternError, compile_pattern, searches
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from agent.events.ids import KnownIds
     from gossip.aio import Cluster
     from gossip.api.firing import Sent
+    from gossip.api.handlers.ids import KnownIds
     from gossip.consul_events import FiredEvent
 
 __all__ = ["EventSender", "Fired"]

@@ -15,9 +15,9 @@ from gossip.events import EventsMissed, Gap
 from gossip.events import UserEvent as SerfEvent
 
 if TYPE_CHECKING:
-    from agent.events.ids import KnownIds
     from agent.events.recent import EventBuffer
     from gossip.aio import Cluster
+    from gossip.api.handlers.ids import KnownIds
 
 __all__ = ["UserEvents"]
 

@@ -16,6 +16,7 @@ import time
 from typing import IO, TYPE_CHECKING, Any
 
 from agent.logs.stream import TRACE, LogEntry, LogStream
+from gossip.system.log_values import Value
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -37,6 +38,14 @@ HIDDEN = "<hidden>"
 MIN_SECRET = 4  # characters; anything shorter would blank out half of the log
 MAX_BUFFERED = 4096
 """Lines that wait for the banner. One more, and they are written ahead of it."""
+SHOWN_NAMES = {
+    "gossip.api.handlers.cursors": "agent.events.cursors",
+    **{
+        f"gossip.api.handlers.{module}": f"agent.watches.{module}"
+        for module in ("event_reader", "holdup", "lookahead", "runner")
+    },
+}
+"""The names that lines show for these loggers of the library. Operators filter by them."""
 
 
 def level_of(name: str) -> int:
@@ -45,22 +54,6 @@ def level_of(name: str) -> int:
         return LEVELS[name.upper()]
     except KeyError:
         raise ValueError(f"Unknown log level: {name}") from None
-
-
-class Value:
-    """Formats the value in ``key=%s``, quoting it unless it is a single word."""
-
-    __slots__ = ("_value",)
-
-    def __init__(self, value: object) -> None:
-        self._value = value
-
-    def __str__(self) -> str:
-        text = " ".join(str(self._value).split()) if self._value is not None else ""
-        if text and all(c.isprintable() and c not in ' "=' for c in text):
-            return text
-        escaped = text.replace("\\", "\\\\").replace('"', '\\"')
-        return f'"{escaped}"'
 
 
 class RepeatFilter(logging.Filter):
@@ -184,7 +177,7 @@ class LogHandler(logging.Handler):
         return LogEntry(
             record.created,
             record.levelno,
-            record.name,
+            SHOWN_NAMES.get(record.name, record.name),
             self._without_secrets(_one_line(message)),
             self._without_secrets(trace),
         )

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from agent.agent import Agent
     from agent.monitoring.survey import Report
     from agent.pools.pool import Pool
-    from agent.watches.holdup import Holdup
+    from gossip.api.handlers.holdup import Holdup
     from gossip.events import Member
 
 __all__ = ["Feed"]

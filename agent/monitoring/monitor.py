@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from agent.monitoring.member_texts import MemberTexts
     from agent.monitoring.notifications.notifier import Notifier
     from agent.monitoring.survey import Survey
-    from agent.watches.holdup import Holdup
     from agent.watches.watcher import Watches
+    from gossip.api.handlers.holdup import Holdup
 
 __all__ = ["Monitor"]
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from agent.monitoring.critical import Critical
     from agent.monitoring.survey import Report
     from agent.pools.pool import Pool
-    from agent.watches.holdup import Holdup
+    from gossip.api.handlers.holdup import Holdup
 
 __all__ = ["MAX_NAMED", "Finding", "Outages", "check_story"]
 

@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from agent.agent import Agent
     from agent.monitoring.survey import Report
     from agent.pools.pool import Pool
-    from agent.watches.holdup import Holdup
     from gossip.aio import Cluster
+    from gossip.api.handlers.holdup import Holdup
     from gossip.swim.evidence import Change
 
 __all__ = ["Overview", "Shows", "round_trip"]

@@ -16,9 +16,9 @@ from agent.watches.serf_handlers import event_variables
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from agent.watches.event_reader import Begin, EventReader
-    from agent.watches.runner import Runner
-    from agent.watches.selection import Taken
+    from agent.watches.plan_runner import PlanRunner
+    from gossip.api.handlers.event_reader import Begin, EventReader
+    from gossip.api.handlers.selection import Taken
     from gossip.consul_events import FiredEvent
     from gossip.wire.receipt import Receipt
 
@@ -37,7 +37,7 @@ BURST = 20
 
 
 async def watch_events(
-    runner: Runner,
+    runner: PlanRunner,
     reader: EventReader,
     rights: Callable[[], Awaitable[Shows]],
     handle: Callable[[News, Begin], Awaitable[Receipt]],

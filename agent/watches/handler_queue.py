@@ -14,18 +14,18 @@ from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from agent.watches.event_reader import warn_missed
-from agent.watches.script import NotStartedError
 from agent.watches.serf_handlers import event_variables, user_event
+from gossip.api.handlers.event_reader import warn_missed
+from gossip.api.handlers.runner import NotStartedError
 from gossip.serf.coalesce import MAX_USER_EVENTS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from agent.watches.event_reader import Begin, EventReader
-    from agent.watches.runner import Runner
-    from agent.watches.selection import Taken
+    from agent.watches.plan_runner import PlanRunner
     from agent.watches.serf_handlers import Invocation
+    from gossip.api.handlers.event_reader import Begin, EventReader
+    from gossip.api.handlers.selection import Taken
     from gossip.wire.receipt import Receipt
 
 __all__ = ["HandlerQueue"]
@@ -49,7 +49,7 @@ class HandlerQueue:
 
     def __init__(
         self,
-        runner: Runner,
+        runner: PlanRunner,
         reader: EventReader | None,
         handle: Callable[[Invocation], Awaitable[Receipt]],
         retention: float,

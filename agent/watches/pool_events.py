@@ -14,18 +14,18 @@ from typing import TYPE_CHECKING
 from agent.events.merged_events import BACKLOG, MEMBER_KINDS, MemberChange, MergedEvents
 from agent.model.watches import ScriptHandler
 from agent.process.captured import Tail
-from agent.watches.event_reader import warn_missed
 from agent.watches.handler_queue import HandlerQueue
 from agent.watches.script import run_logged
 from agent.watches.serf_handlers import ID_VARIABLE, member_event
+from gossip.api.handlers.event_reader import warn_missed
 from gossip.events import Gap, MemberStatus, UserEvent
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
-    from agent.watches.event_reader import EventReader
-    from agent.watches.runner import Runner
+    from agent.watches.plan_runner import PlanRunner
     from agent.watches.serf_handlers import Invocation
     from gossip.aio import Cluster
+    from gossip.api.handlers.event_reader import EventReader
     from gossip.wire.receipt import Receipt
 
 __all__ = ["PoolEvents"]
@@ -48,7 +48,7 @@ class PoolEvents:
         """Stop merging events. Idempotent."""
         await self._tasks.cancel()
 
-    async def handle_all(self, runner: Runner, reader: EventReader | None) -> None:
+    async def handle_all(self, runner: PlanRunner, reader: EventReader | None) -> None:
         """Run an event handler until cancelled."""
         retention = self._cluster.config.event_retention
         queue = HandlerQueue(runner, reader, partial(self._run, runner), retention)
@@ -77,7 +77,7 @@ class PoolEvents:
             self._tasks.spawn(self._merged.run())
         return self._merged
 
-    async def _run(self, runner: Runner, call: Invocation) -> Receipt:
+    async def _run(self, runner: PlanRunner, call: Invocation) -> Receipt:
         """Run a plan's program, log its output, and return its outcome."""
         handler = runner.plan.handler
         assert isinstance(handler, ScriptHandler)  # noqa: S101 - see `agent.model.watches`

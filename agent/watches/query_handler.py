@@ -16,9 +16,10 @@ from agent.logs.lines import Value
 from agent.model.watches import ScriptHandler
 from agent.pools import witnesses
 from agent.process.captured import MAX_OUTPUT, Tail
-from agent.watches.outcomes import FAILED, HANDLED
-from agent.watches.script import NotStartedError, run_logged
+from agent.watches.script import run_logged
 from agent.watches.serf_handlers import query
+from gossip.api.handlers.outcomes import FAILED, HANDLED
+from gossip.api.handlers.runner import NotStartedError
 from gossip.api.queries import unsent
 from gossip.errors import GossipError, LimitError
 from gossip.system.tasks import Tasks

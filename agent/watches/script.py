@@ -14,7 +14,7 @@ from agent.process.captured import Tail
 from agent.process.programs import run_program
 from agent.process.startable import obstacle, shell_could_not_execute
 from agent.secrets.in_urls import hide
-from gossip.errors import GossipError
+from gossip.api.handlers.runner import NotStartedError
 from gossip.wire.receipt import MAX_STDERR, Receipt, ReceiptState
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from agent.model.watches import ScriptHandler
     from agent.watches.progress import News
 
-__all__ = ["NotStartedError", "run_handler", "run_logged"]
+__all__ = ["run_handler", "run_logged"]
 
 log = logging.getLogger(__name__)
 
@@ -37,14 +37,6 @@ _LINES = {
     )
     for kind, field in (("watch", "handler"), ("event", "event"))
 }
-
-
-class NotStartedError(GossipError):
-    """A handler never got its input, so it is safe to try again. The message is the reason."""
-
-    def __init__(self, reason: str) -> None:
-        super().__init__(reason)
-        self.reason = reason
 
 
 async def run_handler(handler: ScriptHandler, news: News, *, event_id: str = "") -> Receipt:

@@ -23,7 +23,7 @@ from agent.watches.progress import MISSED_VARIABLE
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from agent.watches.selection import Taken
+    from gossip.api.handlers.selection import Taken
     from gossip.events import Member
 
 __all__ = ["ID_VARIABLE", "Invocation", "event_variables", "member_event", "query", "user_event"]

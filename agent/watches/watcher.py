@@ -16,24 +16,25 @@ from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple, assert_never
 
-from agent.events.cursors import UNKNOWN, Cursors
 from agent.logs.lines import Value
 from agent.model.watches import EVENT, KV_TYPES, POOL, QUERY, HttpHandler, ScriptHandler
 from agent.net.dial import Dialer
 from agent.net.names import Names
-from agent.watches.event_reader import EventReader, warn_missed
 from agent.watches.event_watch import watch_events
-from agent.watches.holdup import BUSY, NOT_STARTED, REFUSED
 from agent.watches.identity import identity_of, predecessors, traits_of
-from agent.watches.outcomes import FAILED, RECEIVED, RUNNING, worst
+from agent.watches.plan_runner import PlanRunner
 from agent.watches.pool_events import PoolEvents
 from agent.watches.progress import AnswerError, Progress, retry_delay
 from agent.watches.query_handler import QueryHandlers
-from agent.watches.runner import OUTCOMES, Runner
-from agent.watches.script import NotStartedError, run_handler
-from agent.watches.selection import count_unfinished
+from agent.watches.script import run_handler
 from agent.watches.serf_handlers import ID_VARIABLE
 from agent.watches.webhook import call_handler
+from gossip.api.handlers.cursors import UNKNOWN, Cursors
+from gossip.api.handlers.event_reader import EventReader, warn_missed
+from gossip.api.handlers.holdup import BUSY, NOT_STARTED, REFUSED
+from gossip.api.handlers.outcomes import FAILED, RECEIVED, RUNNING, worst
+from gossip.api.handlers.runner import OUTCOMES, NotStartedError
+from gossip.api.handlers.selection import count_unfinished
 from gossip.errors import GossipError
 from gossip.system.tasks import Tasks
 
@@ -41,14 +42,14 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
     from pathlib import Path
 
-    from agent.events.cursors import Cursor
     from agent.forward.messages import Answer
     from agent.model.watches import Plan
-    from agent.watches.event_reader import Begin
     from agent.watches.event_watch import Shows
-    from agent.watches.holdup import Holdup
     from agent.watches.progress import News
     from gossip.aio import Cluster
+    from gossip.api.handlers.cursors import Cursor
+    from gossip.api.handlers.event_reader import Begin
+    from gossip.api.handlers.holdup import Holdup
     from gossip.events import UserEvent
     from gossip.wire.receipt import Receipt
 
@@ -69,7 +70,7 @@ MAX_REMOVED = 16
 
 
 class _Running(NamedTuple):
-    runner: Runner
+    runner: PlanRunner
     cursor: Cursor | None
     reader: EventReader | None
 
@@ -227,7 +228,7 @@ class Watches:
         # It may succeed any stopping plan of its kind. Queries cannot wait, and run side by side.
         stopping = [one.runner for one in self._stopping if plan.kind != QUERY]
         after = [runner.task for runner in stopping if runner.plan.kind == plan.kind]
-        runner, reader = Runner(plan, self._counts, after, self._is_leaving), None
+        runner, reader = PlanRunner(plan, self._counts, after, self._is_leaving), None
         if cursor is not None:
             assert self._cluster is not None  # noqa: S101 - such plans require the pool
             feed = self._cluster.feed
@@ -257,7 +258,7 @@ class Watches:
 
     # Running
 
-    async def _run(self, runner: Runner, reader: EventReader | None) -> None:
+    async def _run(self, runner: PlanRunner, reader: EventReader | None) -> None:
         plan = runner.plan
         if plan.kind != EVENT and not plan.filters:
             await self._watch(runner)
@@ -271,7 +272,7 @@ class Watches:
         else:
             await self._pool.handle_all(runner, reader)
 
-    async def _rights(self, runner: Runner, reader: EventReader) -> Shows:
+    async def _rights(self, runner: PlanRunner, reader: EventReader) -> Shows:
         """Find which events a watch may read. Its events wait while the token is refused."""
         failures = count(1)
         while self._readable is not None:
@@ -284,7 +285,7 @@ class Watches:
                 await self._back_off(runner, error, retry_delay(next(failures)))
         return lambda _name: True
 
-    async def _watch(self, runner: Runner) -> None:
+    async def _watch(self, runner: PlanRunner) -> None:
         plan, clock = runner.plan, asyncio.get_running_loop().time
         progress = Progress(plan, wait=WAIT)
         while True:
@@ -304,7 +305,7 @@ class Watches:
                 runner.rest()
             await asyncio.sleep(progress.pause)
 
-    async def _back_off(self, runner: Runner, error: GossipError, delay: float) -> None:
+    async def _back_off(self, runner: PlanRunner, error: GossipError, delay: float) -> None:
         self._counts["errors"] += 1
         log.error("watch failed type=%s error=%s retry=%gs", runner.plan.kind, Value(error), delay)
         await runner.sleep(delay)
@@ -325,7 +326,7 @@ class Watches:
             return progress.answered(index, answer.body, elapsed)
         return await asyncio.to_thread(progress.answered, index, answer.body, elapsed)
 
-    async def _handle(self, runner: Runner, news: News, begin: Begin) -> Receipt:
+    async def _handle(self, runner: PlanRunner, news: News, begin: Begin) -> Receipt:
         async def connected() -> None:
             runner.holdup.cause = BUSY
             await begin()
@@ -348,7 +349,7 @@ async def _nothing() -> None:
     """Begin the run of a watch that has no cursor."""
 
 
-async def _answer(runner: Runner, answering: Awaitable[Receipt]) -> Receipt:
+async def _answer(runner: PlanRunner, answering: Awaitable[Receipt]) -> Receipt:
     """Run a query's handler once. Only the runner ends the run, so this outlasts a cancellation."""
 
     async def run() -> Receipt | None:

@@ -16,15 +16,15 @@ from agent.net.dial import ClientTls, DialError
 from agent.net.http_client import AnswerError, Request, send
 from agent.process.captured import Tail
 from agent.secrets.in_urls import url_secrets
-from agent.watches.outcomes import HANDLED, failure
 from agent.watches.progress import MISSED_HEADER
-from agent.watches.script import NotStartedError
+from gossip.api.handlers.outcomes import HANDLED, failure
+from gossip.api.handlers.runner import NotStartedError
 
 if TYPE_CHECKING:
     from agent.model.watches import HttpHandler
     from agent.net.dial import Dialer
-    from agent.watches.event_reader import Begin
     from agent.watches.progress import News
+    from gossip.api.handlers.event_reader import Begin
     from gossip.wire.receipt import Receipt
 
 __all__ = ["call_handler"]

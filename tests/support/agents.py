@@ -16,7 +16,7 @@ from agent.config.schema import AgentConfig, HttpConfig, Limits, Ports
 from agent.http.app import HttpServer
 from agent.http.forward_listener import LIMITS, ForwardListener
 from agent.monitoring.monitor import Monitor
-from agent.watches.outcomes import RECEIVED
+from gossip.api.handlers.outcomes import RECEIVED
 from gossip.wire.address import join_host_port
 from simulations.local import wait
 

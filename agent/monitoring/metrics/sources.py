@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from agent.monitoring.metrics.series import Series, counter, gauge
 from agent.monitoring.overview import SCORE_DELAY
-from agent.watches.runner import OUTCOMES
+from gossip.api.handlers.runner import OUTCOMES
 from gossip.consul_events import EVENT_PREFIX
 from gossip.swim.meter import Sample
 

@@ -10,8 +10,8 @@ import sys
 import pytest
 
 from agent.model.watches import event_handler_plans
-from agent.watches import runner
 from agent.watches.identity import describe, predecessors, traits_of
+from gossip.api.handlers import runner
 from tests.agent.daemon.test_run import client, started
 from tests.agent.http.api.test_fire import ID, state
 from tests.agent.watches.test_event_handlers import answers, handling
@@ -201,7 +201,7 @@ def test_a_description_has_no_secrets():
 
 # Processes
 
-PATIENT = "import agent.watches.runner as r\nr.GRACE = 60\n"
+PATIENT = "import gossip.api.handlers.runner as r\nr.GRACE = 60\n"
 
 
 @pytest.mark.slow

@@ -12,9 +12,9 @@ import pytest
 
 from agent.decode import Body, DecodeError
 from agent.events import merged_events
-from agent.events.cursors import Cursors, Place
 from agent.model.watches import PlanError, event_handler_plans, watch_plan
-from agent.watches import lookahead, runner
+from gossip.api.handlers import lookahead, runner
+from gossip.api.handlers.cursors import Cursors, Place
 from gossip.events import UserEvent
 from gossip.system.machine import machine_of
 from simulations.local.agent import DEFAULT_COMMAND, LocalAgent

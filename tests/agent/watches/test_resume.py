@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from agent.events.cursors import Cursors, Place
 from agent.model.watches import event_handler_plans
 from agent.watches.identity import identity_of
+from gossip.api.handlers.cursors import Cursors, Place
 from tests.agent.daemon.test_run import client, started
 from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_missed import busy, counts, fire, losses

@@ -9,7 +9,7 @@ from itertools import pairwise
 import pytest
 
 from agent.net.dial import Dialer, DialError
-from agent.watches import runner
+from gossip.api.handlers import runner
 from tests.agent.http.api.test_fire import ID, state
 from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_missed import counts, fire

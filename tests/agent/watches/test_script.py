@@ -11,7 +11,8 @@ from agent.logs.lines import LogHandler
 from agent.model.watches import PlanError, watch_definition
 from agent.process.captured import Tail
 from agent.watches.progress import News
-from agent.watches.script import NotStartedError, run_handler, run_logged
+from agent.watches.script import run_handler, run_logged
+from gossip.api.handlers.runner import NotStartedError
 from gossip.wire.receipt import ReceiptState
 
 FAILED = ReceiptState.FAILED

@@ -14,9 +14,9 @@ from agent.decode import Body
 from agent.forward.messages import Answer
 from agent.model.watches import watch_definition
 from agent.watches import watcher
-from agent.watches.outcomes import FAILED, HANDLED
 from agent.watches.progress import Progress
 from agent.watches.watcher import LARGE, Watches
+from gossip.api.handlers.outcomes import FAILED, HANDLED
 from tests.support.agents import eventually
 from tests.support.virtual_time import in_virtual_time
 

@@ -15,8 +15,8 @@ import pytest
 from agent.decode import Body
 from agent.http.app import HttpServer
 from agent.model.watches import watch_definition
-from agent.watches import runner
 from agent.watches.watcher import Watches
+from gossip.api.handlers import runner
 from tests.agent.daemon.test_run import client, started
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import join, stats
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from agent.model.watches import Plan
 
-NO_GRACE = "import agent.watches.runner as r\nr.GRACE = 0\n"
+NO_GRACE = "import gossip.api.handlers.runner as r\nr.GRACE = 0\n"
 
 
 def plan(kind: str = "event", **keys: Any) -> Plan:

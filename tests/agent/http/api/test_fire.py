@@ -10,7 +10,7 @@ import pytest
 
 from agent.events import merged_events, sending
 from agent.overload import BusyError
-from agent.watches import outcomes
+from gossip.api.handlers import outcomes
 from gossip.serf.event_log import receipts
 from gossip.serf.event_log.verdict import BAD_STATE, NO_CONFIRMATION, NO_HANDLER, NO_MATCH
 from gossip.wire.messages import Alive

@@ -10,16 +10,16 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING
 
-from agent.logs.lines import Value
 from gossip.events import UserEvent
 from gossip.serf.event_log.latest import Latest
+from gossip.system.log_values import Value
 from gossip.system.machine import machine_of
 
 if TYPE_CHECKING:
-    from agent.events.cursors import Place
-    from agent.watches.runner import Runner
-    from agent.watches.selection import Selection, Taken
-    from gossip.aio import Cluster
+    from gossip.api.handlers.cursors import Place
+    from gossip.api.handlers.runner import Runner
+    from gossip.api.handlers.selection import Selection, Taken
+    from gossip.api.view import PoolView
 
 __all__ = ["Lookahead"]
 
@@ -36,10 +36,10 @@ PAGE = 256
 class Lookahead:
     """The latest events for one reader, which has a saved `place` or starts at position `first`.
 
-    With a place, the whole log counts: the place may be damaged, or from before the plan had `latest`.
+    With a place, the whole log counts: the place may be damaged, or from before the handler had `latest`.
     """
 
-    def __init__(self, cluster: Cluster, runner: Runner, place: Place | None, first: int) -> None:
+    def __init__(self, cluster: PoolView, runner: Runner, place: Place | None, first: int) -> None:
         self._cluster, self._feed = cluster, cluster.feed
         self._runner = runner
         self._first = self._position = 0 if place else first
@@ -74,7 +74,7 @@ class Lookahead:
     def skips(self, taken: Taken) -> bool:
         """Whether the handler must skip a prepared event. If so, log it."""
         event = taken.event
-        if event.name not in self._runner.plan.latest or not self.latest.supersedes(event):
+        if event.name not in self._runner.terms.latest or not self.latest.supersedes(event):
             return False
         name = Value(self._runner.holdup.name)
         log.info("event is superseded id=%s ltime=%d watch=%s", event.id, event.ltime, name)
@@ -87,7 +87,7 @@ class Lookahead:
         for entry in page:
             self._position = feed.position(entry.cursor or "") or 0
             taken = isinstance(entry, UserEvent) and selection.wanted(self._position, entry)
-            if taken and taken.event.name in self._runner.plan.latest:
+            if taken and taken.event.name in self._runner.terms.latest:
                 self.latest.note(taken.event)
                 self._highest = max(self._highest, taken.event.ltime)
         return len(page) < PAGE

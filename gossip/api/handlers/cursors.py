@@ -20,10 +20,10 @@ from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from agent.logs.lines import Value
 from gossip.errors import CursorError
 from gossip.serf.event_log.entries import check_cursor
 from gossip.system.files import make_private_folder
+from gossip.system.log_values import Value
 from gossip.system.machine import machine_of
 
 if TYPE_CHECKING:
@@ -65,9 +65,9 @@ class Place(NamedTuple):
         repeats: how often that run has been repeated.
         delayed_after: the delayed events follow this cursor.
         delayed: the number of those events.
-        traits: identify the plan after an edit; see `agent.watches.identity`.
-        names: the event names that the plan takes; empty if they are unknown.
-        marks: identify the events that the handler has had; see `agent.watches.marks`.
+        traits: identify the handler after an edit.
+        names: the event names that the handler takes; empty if they are unknown.
+        marks: identify the events that the handler has had; see `gossip.api.handlers.marks`.
         is_ahead: nothing was waiting when the reader ended, but writes of the log had failed. If
             the log now ends too early, the handler has lost nothing by that.
         latest: the latest events of the names for which the handler wants no older one.
@@ -111,6 +111,11 @@ class Cursor:
         self._idle = asyncio.Event()
         self._idle.set()
         self._is_failing = self._is_slow = False
+
+    @property
+    def path(self) -> Path | None:
+        """Its file, if it has one."""
+        return self._path
 
     def save(self, place: Place, within: float) -> None:
         """Set the place, and write it after at most `within` seconds."""
@@ -184,10 +189,10 @@ class Cursor:
 
 
 class Cursors:
-    """The cursors of an agent. `folder` is that of its event log, or None to store nothing."""
+    """A member's cursors, in the subfolder `name` of `folder`. None stores nothing."""
 
-    def __init__(self, folder: Path | None) -> None:
-        self._folder = folder and folder / "cursors"
+    def __init__(self, folder: Path | None, name: str = "cursors") -> None:
+        self._folder = folder and folder / name
         self._worker: Worker | None = None
         self._cursors: dict[str, Cursor] = {}
 

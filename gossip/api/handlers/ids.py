@@ -27,8 +27,8 @@ class KnownIds:
 
     def __init__(self, feed: EventFeed) -> None:
         self._feed = feed
-        self._older: set[int] = set()
-        self._newer: set[int] = set()
+        self._older: dict[int, bool] = {}  # whether the hash has come more than once
+        self._newer: dict[int, bool] = {}
         self._indexed = 0  # `EventFeed.appended` at the last search
 
     def is_repeat(self, received: UserEvent) -> bool:
@@ -43,13 +43,22 @@ class KnownIds:
             return ()
         return (e for e in self._feed.events() if e.name == name and id_of(e) == ident)
 
+    def first_copy(self, logged: UserEvent) -> UserEvent:
+        """Return the oldest event in the log with the name and ID of a logged one."""
+        if ident := id_of(logged):
+            self._update_index()
+            if self._newer.get(key := hash(ident)) or self._older.get(key):
+                return [logged, *self.copies(logged.name, ident)][-1]
+        return logged
+
     def _update_index(self) -> None:
         feed, appended = self._feed, self._feed.appended
         if len(self._newer) > MIN_GENERATION and len(self._newer) > feed.size:
-            self._older, self._newer = self._newer, set()
+            self._older, self._newer = self._newer, {}
         for entry in feed.newest(appended - self._indexed):
             if type(entry) is UserEvent and (ident := id_of(entry)):
-                self._newer.add(hash(ident))
+                key = hash(ident)
+                self._newer[key] = key in self._newer or key in self._older
         self._indexed = appended
 
     def visible_copy(self, hidden: UserEvent) -> UserEvent | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 
-from agent.logs.lines import Value
+from gossip.system.log_values import Value
 
 __all__ = ["BUSY", "HOLD_LIMIT", "NOT_STARTED", "REFUSED", "Holdup"]
 

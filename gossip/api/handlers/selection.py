@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from gossip.consul_events import fired_event
 from gossip.events import UserEvent
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
-    from agent.events.cursors import Place
     from gossip.api.event_feed import EventFeed
+    from gossip.api.handlers.cursors import Place
     from gossip.consul_events import FiredEvent
+
+    Accepts: TypeAlias = Callable[[UserEvent], bool]
 
 __all__ = ["Selection", "Taken", "count_unfinished"]
 
 MAX_FORMER = 16
-"""Earlier filters of an edited plan that are kept."""
+"""Earlier filters of an edited handler that are kept."""
 
 
 class Taken(NamedTuple):
@@ -32,11 +34,15 @@ class Taken(NamedTuple):
 class Selection:
     """A filter by `names`, among which an empty one stands for all.
 
-    An event that was logged before an edit must pass the old filter and the new one.
+    An event that was logged before an edit must pass the old filter and the new one. If the feed
+    does not hide damaged events, repeats and those for other members, `accepts` must reject them.
     """
 
-    def __init__(self, feed: EventFeed, names: tuple[str, ...]) -> None:
+    def __init__(
+        self, feed: EventFeed, names: tuple[str, ...], accepts: Accepts | None = None
+    ) -> None:
         self.names = names
+        self.accepts = accepts
         self._feed = feed
         self._former: deque[tuple[int, tuple[str, ...]]] = deque(maxlen=MAX_FORMER)
 
@@ -47,6 +53,8 @@ class Selection:
 
     def wanted(self, position: int, logged: UserEvent) -> Taken | None:
         """Return an event if it is for the handler."""
+        if self.accepts and not self.accepts(logged):
+            return None
         event = fired_event(logged)
         is_wanted = all("" in names or event.name in names for names in self._since(position))
         return Taken(position, event, logged) if is_wanted else None

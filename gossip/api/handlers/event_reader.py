@@ -15,27 +15,25 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
-from agent.events.cursors import Place
-from agent.logs.lines import Value
-from agent.model.watches import POOL
-from agent.watches.arrivals import Arrivals
-from agent.watches.identity import describe, names_of, traits_of
-from agent.watches.lookahead import Lookahead
-from agent.watches.marks import is_marked, marked, unmarked_count
-from agent.watches.outcomes import FAILED, RECEIVED, RUNNING, SUPERSEDED, Outcomes, failure
-from agent.watches.script import NotStartedError
-from agent.watches.selection import Selection
+from gossip.api.handlers.arrivals import Arrivals
+from gossip.api.handlers.cursors import Place
+from gossip.api.handlers.lookahead import Lookahead
+from gossip.api.handlers.marks import is_marked, marked, unmarked_count
+from gossip.api.handlers.outcomes import FAILED, RECEIVED, RUNNING, SUPERSEDED, Outcomes, failure
+from gossip.api.handlers.runner import NotStartedError
+from gossip.api.handlers.selection import Selection
 from gossip.consul_events import fired_event
 from gossip.events import EventsMissed, Gap, UserEvent
+from gossip.system.log_values import Value
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from agent.events.cursors import Cursor
-    from agent.watches.marks import Marks
-    from agent.watches.runner import Runner
-    from agent.watches.selection import Taken
-    from gossip.aio import Cluster
+    from gossip.api.handlers.cursors import Cursor
+    from gossip.api.handlers.marks import Marks
+    from gossip.api.handlers.runner import Runner
+    from gossip.api.handlers.selection import Accepts, Taken
+    from gossip.api.view import PoolView
     from gossip.wire.receipt import Receipt
 
     Begin: TypeAlias = Callable[[], Awaitable[None]]
@@ -56,9 +54,10 @@ PAGE = 256
 
 
 class EventReader:
-    """The events of one runner's plan, until `close`.
+    """The events of one runner's handler, until `close`.
 
     A new reader starts at position `first`. One with a saved place resumes there.
+    `accepts` is as for `Selection`.
 
     Attributes:
         wake: set when the log has new entries, and after an edit.
@@ -68,12 +67,18 @@ class EventReader:
             this up to date, and finds them here again after a restart.
     """
 
-    def __init__(self, cluster: Cluster, cursor: Cursor, runner: Runner, first: int) -> None:
+    def __init__(
+        self,
+        cluster: PoolView,
+        cursor: Cursor,
+        runner: Runner,
+        first: int,
+        accepts: Accepts | None = None,
+    ) -> None:
         self._cluster, self._feed = cluster, cluster.feed
         self._cursor = cursor
         self._runner = runner
-        self._selection = Selection(self._feed, names_of(runner.plan))
-        self._traits = traits_of(runner.plan)
+        self._selection = Selection(self._feed, runner.terms.names, accepts)
         self._position = first
         self._repeats = 0
         # Set while a handler has its input. Its `missed` counts the losses reported to that run.
@@ -130,7 +135,7 @@ class EventReader:
     async def take(
         self, until: int, *, past_losses: bool = True, may_skip: bool = True
     ) -> Taken | None:
-        """Return the plan's next event up to a position, and count the losses on the way.
+        """Return the handler's next event up to a position, and count the losses on the way.
 
         The events of one run must have no loss between them, because they may be put back.
         With `may_skip`, superseded events are passed over.
@@ -174,7 +179,7 @@ class EventReader:
 
     async def _prepare(self, taken: Taken) -> bool:
         """Return whether an event can be judged. If not, look again: an edit may have come."""
-        if taken.event.name not in self._runner.plan.latest:
+        if taken.event.name not in self._runner.terms.latest:
             return True
         return await self._ahead.prepare(taken, self._selection, self.wake.time_of(taken.position))
 
@@ -235,7 +240,7 @@ class EventReader:
             self._put_back(events)
         elif runner.is_stopping:
             await asyncio.Event().wait()  # until cancelled; the next start finds the run unfinished
-        elif runner.plan.idempotent and self._repeats < MAX_REPEATS:
+        elif runner.terms.idempotent and self._repeats < MAX_REPEATS:
             self._begun, self._marks, self._repeats = None, marks, self._repeats + 1
             self._put_back(events)
         else:
@@ -244,9 +249,9 @@ class EventReader:
 
     async def _begin(self, events: Sequence[Taken], missed: int) -> None:
         after = self._feed.cursor(events[0].position - 1 if events else self._position)
-        marks, reported = self._marks, 0 if self._runner.plan.idempotent else missed
+        marks, reported = self._marks, 0 if self._runner.terms.idempotent else missed
         self._begun = Place("", reported, after, len(events), self._repeats)
-        if not self._runner.plan.idempotent:
+        if not self._runner.terms.idempotent:
             self._marks = marked(marks, (taken.logged for taken in events))
         try:
             await self._cursor.save_now(self._place())
@@ -274,7 +279,7 @@ class EventReader:
         self._note_outcome(events[:expired], failure(f"never started: {error.reason}"))
         if expired < len(events):
             await self._runner.pause(left[expired])
-        elif self._runner.plan.idempotent and self.missed:  # it runs for a loss alone
+        elif self._runner.terms.idempotent and self.missed:  # it runs for a loss alone
             await self._runner.pause()
 
     def _put_back(self, events: Sequence[Taken]) -> None:
@@ -288,7 +293,7 @@ class EventReader:
         self._cursor.save(self._place(), 0.0)
 
     def _coalesces(self, logged: UserEvent) -> bool:
-        return logged.coalesce and self._runner.plan.kind == POOL
+        return logged.coalesce and self._runner.terms.coalesces
 
     def _note_outcome(self, events: Sequence[Taken], outcome: Receipt) -> None:
         outcomes, names = self._outcomes, [taken.event.name for taken in events]
@@ -304,8 +309,7 @@ class EventReader:
     def _follow_edit(self) -> None:
         if self.again is not None:
             self._put_back(self.again)
-        self._traits = traits_of(self._runner.plan)
-        self._select(names_of(self._runner.plan), self.end)
+        self._select(self._runner.terms.names, self.end)
         self._ahead.rewind()
         if not self._is_attempting:  # else the place has passed events that may be put back
             self._cursor.save(self._place(), 0.0)
@@ -337,10 +341,10 @@ class EventReader:
             missed=self.missed - begun.missed,  # those were reported to the run
             delayed_after=cursor(delayed[0].position - 1) if delayed else "",
             delayed=len(delayed),
-            traits=self._traits,
+            traits=self._runner.terms.traits,
             names=self._selection.names,
             marks=self._marks,
-            latest=self._ahead.latest.stored(self._runner.plan.latest),
+            latest=self._ahead.latest.stored(self._runner.terms.latest),
         )
 
     def _resume(self, place: Place) -> None:
@@ -355,7 +359,7 @@ class EventReader:
             self._lose(known or int(not place.is_ahead), reason)
             return
         names, self._position = self._selection.names, position
-        self._selection = Selection(feed, place.names or names)
+        self._selection = Selection(feed, place.names or names, self._selection.accepts)
         if place.delayed_after:
             found = self._selection.between(place.delayed_after, position)
             self.delayed = [taken for taken in found if taken.logged.coalesce]
@@ -363,11 +367,11 @@ class EventReader:
         self._select(names, start)
         if not (place.running_after and (place.running or place.missed)):
             return
-        if self._runner.plan.idempotent and place.repeats < MAX_REPEATS:
+        if self._runner.terms.idempotent and place.repeats < MAX_REPEATS:
             self._repeats = place.repeats + 1
             self.again = list(self._selection.between(place.running_after, position))
             self._lose(place.running - len(self.again), "they expired while the agent was down")
-            if self.again and self._runner.plan.latest:  # a newer event may overtake it
+            if self.again and self._runner.terms.latest:  # a newer event may overtake it
                 self._put_back(self.again)
         else:
             self.missed -= place.missed if place.repeats else 0  # they were reported already
@@ -383,7 +387,7 @@ class EventReader:
     # The log
 
     def _waiting(self, until: int | None = None) -> list[Taken]:
-        """Return the plan's events that have not been taken."""
+        """Return the handler's events that have not been taken."""
         until = next(one for one in (until, self._last, self.end) if one is not None)
         found = self._selection.between(self._feed.cursor(self._position), until)
         return [taken for taken in found if not is_marked(self._old_marks, taken.logged)]
@@ -398,11 +402,11 @@ class EventReader:
 
     def _lose(self, count: int, reason: str) -> None:
         self.missed += max(count, 0)
-        warn_missed(describe(self._runner.plan), count, reason)
+        warn_missed(self._runner.terms.description, count, reason)
 
 
 def warn_missed(watch: str, count: int, reason: str) -> None:
-    """Warn that the described plan has missed events, if it has."""
+    """Warn that the described handler has missed events, if it has."""
     if count > 0:
         log.warning(
             "watch missed events count=%d watch=%s reason=%s", count, Value(watch), Value(reason)

@@ -1,7 +1,7 @@
 """Starts, retries and ends the runs of one watch or event handler.
 
-A handler that never got its input is tried again after growing pauses. When its plan is edited or
-stopped, a run gets `GRACE` to end. It is then cancelled, which sends SIGTERM and later SIGKILL.
+A handler that never got its input is tried again after growing pauses. When it is edited or stopped,
+a run gets `GRACE` to end. It is then cancelled, which sends a program SIGTERM and later SIGKILL.
 """
 
 from __future__ import annotations
@@ -10,43 +10,68 @@ import asyncio
 import contextlib
 import logging
 import math
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
-from agent.logs.lines import Value
-from agent.model.watches import QUERY
-from agent.watches.holdup import BUSY, NOT_STARTED, Holdup
-from agent.watches.identity import describe
-from agent.watches.script import NotStartedError
+from gossip.api.handlers.holdup import BUSY, NOT_STARTED, Holdup
+from gossip.errors import GossipError
+from gossip.system.log_values import Value
 
 if TYPE_CHECKING:
     from collections import Counter
     from collections.abc import Awaitable, Callable, Collection
 
-    from agent.model.watches import Plan
     from gossip.wire.receipt import Receipt
 
-__all__ = ["GRACE", "OUTCOMES", "Runner"]
+__all__ = ["GRACE", "OUTCOMES", "NotStartedError", "Runner", "Terms"]
 
 log = logging.getLogger(__name__)
 
 GRACE = 5.0
-"""Seconds that a run may go on after the agent has begun to stop, or a reload has changed its plan."""
+"""Seconds that a run may go on after the member has begun to stop, or its handler was edited."""
 FIRST_PAUSE, LAST_PAUSE = 0.5, 15.0
 """The pause between two attempts doubles between these many seconds."""
 OUTCOMES = ("handled", "failed", "interrupted", "not_started")
 
 
-class Runner:
-    """Every run of one plan passes through here.
+class NotStartedError(GossipError):
+    """A handler never got its input, so it is safe to try again. The message is the reason."""
 
-    Args:
-        plan: `edit` replaces it.
-        counts: counts the runs that are ``begun``, and those that ended by their `OUTCOMES`.
-        after: tasks that must end before the first run.
-        is_leaving: whether the agent is leaving its pool.
+    def __init__(self, reason: str) -> None:
+        super().__init__(reason)
+        self.reason = reason
+
+
+class Terms(NamedTuple):
+    """What the runner and the reader know about a handler.
 
     Attributes:
-        task: follows the plan. The owner sets it, and `stop` cancels it.
+        description: names it in the log, without secrets.
+        names: the names of the user events that it takes. An empty one stands for all.
+        latest: the names of which it gets only the latest event.
+        traits: identify it after an edit. They are stored with its place.
+        idempotent: it gets an interrupted run again.
+        coalesces: it delays coalescable events.
+    """
+
+    description: str
+    names: tuple[str, ...]
+    latest: tuple[str, ...] = ()
+    traits: tuple[str, ...] = ()
+    idempotent: bool = False
+    coalesces: bool = False
+
+
+class Runner:
+    """Every run of one handler passes through here.
+
+    Args:
+        terms: `change` replaces them.
+        counts: counts the runs that are ``begun``, and those that ended by their `OUTCOMES`.
+        after: tasks that must end before the first run.
+        is_leaving: whether the member is leaving its pool.
+
+    Attributes:
+        task: makes the runs. The owner sets it, and `stop` cancels it.
         on_edit: each is called after an edit.
     """
 
@@ -54,13 +79,13 @@ class Runner:
 
     def __init__(
         self,
-        plan: Plan,
+        terms: Terms,
         counts: Counter[str],
         after: Collection[asyncio.Task[None]],
         is_leaving: Callable[[], bool],
     ) -> None:
-        self.plan = plan
-        self.holdup = Holdup(describe(plan))
+        self.terms = terms
+        self.holdup = Holdup(terms.description)
         self.on_edit: list[Callable[[], None]] = []
         self.is_stopping = False
         self._counts = counts
@@ -76,7 +101,7 @@ class Runner:
     ) -> Receipt | None:
         """Make one attempt. Return its outcome, or None if it outlasted `GRACE`.
 
-        Once the plan stops or the agent leaves, this starts nothing and waits to be cancelled.
+        After `stop`, or once the member leaves, this starts nothing and waits to be cancelled.
 
         Raises:
             NotStartedError: the handler did not get its input.
@@ -117,7 +142,7 @@ class Runner:
         await self.sleep(min(self._pause, max(at_most, FIRST_PAUSE)))
 
     async def sleep(self, seconds: float) -> None:
-        """Wait, but not beyond an edit, which may have repaired the plan."""
+        """Wait, but not beyond an edit, which may have repaired the handler."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._edited.wait()
@@ -128,24 +153,20 @@ class Runner:
         self._pause = 0.0
         self.holdup.release()
 
-    def edit(self, plan: Plan) -> None:
-        """Use another plan from the next run on."""
-        self.plan, self.holdup.name, self._pause = plan, describe(plan), 0.0
+    def change(self, terms: Terms) -> None:
+        """Note an edit of the handler, which applies from the next run on."""
+        self.terms, self.holdup.name, self._pause = terms, terms.description, 0.0
         self._limit_runs(GRACE)
         self._edited.set()
         for notify in self.on_edit:
             notify()
 
     def stop(self) -> None:
-        """Start no more runs, and cancel `task` when none is left. Idempotent.
-
-        The task of a query plan is cancelled at once, so that it accepts no further query. Its runs
-        have tasks of their own.
-        """
+        """Start no more runs, and cancel `task` when none is left. Idempotent."""
         if not self.is_stopping:
             self.is_stopping = True
             self._limit_runs(GRACE)
-            if not self._runs or self.plan.kind == QUERY:
+            if not self._runs:
                 self.task.cancel()
 
     def hurry(self) -> None:

@@ -1,0 +1,57 @@
+"""Puts a plan into the terms of the library's runner and reader."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from agent.model.watches import POOL, QUERY
+from agent.watches.identity import describe, names_of, traits_of
+from gossip.api.handlers.runner import Runner, Terms
+
+if TYPE_CHECKING:
+    import asyncio
+    from collections import Counter
+    from collections.abc import Callable, Collection
+
+    from agent.model.watches import Plan
+
+__all__ = ["PlanRunner"]
+
+
+class PlanRunner(Runner):
+    """Every run of one plan passes through here."""
+
+    def __init__(
+        self,
+        plan: Plan,
+        counts: Counter[str],
+        after: Collection[asyncio.Task[None]],
+        is_leaving: Callable[[], bool],
+    ) -> None:
+        super().__init__(_terms_of(plan), counts, after, is_leaving)
+        self.plan = plan
+
+    def edit(self, plan: Plan) -> None:
+        """Use another plan from the next run on."""
+        self.plan = plan
+        self.change(_terms_of(plan))
+
+    def stop(self) -> None:
+        """Also cancel the task of a query plan at once, so that it accepts no further query.
+
+        Its runs have tasks of their own.
+        """
+        if self.plan.kind == QUERY and self._runs and not self.is_stopping:
+            self.task.cancel()
+        super().stop()
+
+
+def _terms_of(plan: Plan) -> Terms:
+    return Terms(
+        describe(plan),
+        names_of(plan),
+        plan.latest,
+        traits_of(plan),
+        idempotent=plan.idempotent,
+        coalesces=plan.kind == POOL,
+    )

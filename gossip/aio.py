@@ -8,13 +8,16 @@ node's output goes to subscribers and waiting callers.
 from __future__ import annotations
 
 import asyncio
+import os
 import random
+from contextvars import Context, copy_context
 from math import inf
 from operator import index
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
 from gossip.api.admission import Admission
+from gossip.api.event_feed import EventFeed
 from gossip.api.firing import Firing
 from gossip.api.insight import PoolInsight
 from gossip.api.keys import KeyManager
@@ -46,13 +49,15 @@ from gossip.serf.outgoing_queries import Question
 from gossip.system.machine import machine_of
 from gossip.wire.address import normal_ip, parse_ip
 from gossip.wire.keyring import Keyring
+from gossip.wire.receipt import Receipt, ReceiptState
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
     from types import TracebackType
 
-    from gossip.api.event_feed import EventFeed
+    from gossip.api.handlers.functions import EventHandlers
     from gossip.api.queries import QueryHandler
+    from gossip.consul_events import FiredEvent
     from gossip.events import Admit, Event, OldFailure
     from gossip.serf.event_log.receipts import Receipts
     from gossip.serf.key_queries import KeyChange
@@ -80,7 +85,8 @@ class Cluster(PoolInsight):
         snapshot: file that stores members and clocks, in Serf's format. After a restart the node
             rejoins its pool and delivers the events that it missed, but not the earlier ones.
         event_log: file that stores recent user events with their payloads. After a restart no event
-            is repeated, and cursors stay valid. None keeps the log in memory only.
+            is repeated, and cursors stay valid. None keeps the log in memory only. The handlers of
+            `on_event` keep their places in a folder beside it, whose name adds ``.cursors``.
         keyring_file: file that stores the keys, as in Serf and Consul. An existing file overrides
             the configured keys; a missing one is created from them. None keeps keys in memory only.
         rng: random choices; None seeds one from the system.
@@ -100,7 +106,7 @@ class Cluster(PoolInsight):
     ) -> None:
         if not isinstance(config, Config):
             raise TypeError(f"config is {type(config).__name__}, not a gossip.Config")
-        super().__init__(config, feed)
+        super().__init__(config, feed or EventFeed(judges=self._receipt))
         self._admit = None if admit is None else Admission(admit)
         self._rng = rng
         self._recorder = Recorder(config.record_size) if config.record_size else None
@@ -112,6 +118,11 @@ class Cluster(PoolInsight):
         self._snapshot: SnapshotWriter | None = None
         self._history = JoinHistory()
         self._event_log_path = None if event_log is None else Path(event_log)
+        self._cursors_path = (
+            None if event_log is None or feed else Path(f"{Path(event_log)}.cursors")
+        )
+        self._event_handlers: EventHandlers | None = None
+        self._context: Context | None = None  # that of `start`, once it has succeeded
         self._publisher = Publisher(self.feed, self._subscriptions)
         self._keyring_file = (
             KeyringFile(Path(keyring_file), self._clock, self._driver.wake)
@@ -184,6 +195,7 @@ class Cluster(PoolInsight):
             event_log = self.feed.new_log(self.config, machine.nonce())
             if self._event_log_path is not None:
                 await self._publisher.open(self._event_log_path, event_log, self._stats, machine)
+            await self._load_cursors()
             port = await self._driver.bind(machine, normal_ip(self.config.bind), self.config.port)
             if self._closed:
                 raise GossipError("the cluster was closed while it started")
@@ -219,14 +231,21 @@ class Cluster(PoolInsight):
         self.feed.open(event_log)
         if self._recorder is not None:
             self._recorder.attach(self._node, self._clock())
+        self._context = copy_context()
+        self._start_handlers()
         self.joiner.start(self._node, self._history, machine)
         self._driver.run(self._node)
         if not self.config.advertise:
             self._own_address.follow(self._node)
 
     async def close(self) -> None:
-        """Stop at once; every task has ended when this returns. Idempotent."""
+        """Stop at once; every task has ended when this returns. Idempotent.
+
+        Only a running handler of `on_event` gets time to end: 5 s, after which it is cancelled.
+        """
         self._closed = True
+        if self._event_handlers is not None:
+            self._event_handlers.stop()
         self._own_address.close()
         await self._driver.close()
         await self.joiner.close()
@@ -237,6 +256,8 @@ class Cluster(PoolInsight):
             self._node.close_queries(self._clock())
             self._publish_events(self._node)
             self._history.note_contact(self._node)  # or the next start would repeat those events
+        if self._event_handlers is not None:
+            await self._event_handlers.close()
         await self._publisher.close()
         for subscription in list(self._subscriptions):
             subscription.close()
@@ -398,7 +419,7 @@ class Cluster(PoolInsight):
 
         The call ends when every state is final, after `timeout` seconds, or when the cluster closes.
         Unlike `fire`, it coalesces only if asked to. With `handled`, it also waits for the handlers
-        of agents, and the receipts are complete only if at least one member ran a handler.
+        of agents and of `on_event`, and the receipts are complete only if at least one has run.
 
         Raises:
             LimitError: as for `fire`, or 256 events wait for receipts; nothing was sent.
@@ -412,6 +433,46 @@ class Cluster(PoolInsight):
         with collection:
             await collection.wait()
             return collection.receipts()
+
+    def on_event(
+        self,
+        name: str,
+        handler: Callable[[FiredEvent], object],
+        *,
+        on_missed: Callable[[int], object] | None = None,
+        latest: bool = False,
+        services: Mapping[str, Iterable[str]] | None = None,
+        send_error: bool = False,
+    ) -> None:
+        """Run a handler for each user event of a name, one at a time, in the order of the log.
+
+        It gets the events since `start`, also if it is registered later. With `event_log` it
+        resumes after a restart. A run that failed or was interrupted is not repeated.
+
+        Args:
+            name: the event's name. A second handler for it replaces the first.
+            handler: a coroutine function or a plain function. A plain function runs in a thread, so
+                it may block but must not use the cluster. An exception is logged, and makes the
+                event's receipt `failed`.
+            on_missed: is called in the same way, with the number of events that were lost.
+            latest: skip an event if a newer one of this name has arrived.
+            services: the tags of this member's services by name, for the filters of an event.
+            send_error: add an exception's text to the receipt. By default it has only the class.
+
+        Raises:
+            TypeError: an argument has the wrong type.
+            ValueError: the name is empty.
+            GossipError: the cluster is closed.
+        """
+        from gossip.api.handlers.functions import Registration  # noqa: PLC0415 - see `_handlers`
+
+        if self._closed:
+            raise GossipError("the cluster is closed")
+        if self._context is not None:
+            self._usable()
+        given = Registration(name, handler, on_missed, latest, services, send_error)
+        self._handlers().register(given)
+        self._start_handlers()
 
     def query(
         self,
@@ -566,6 +627,30 @@ class Cluster(PoolInsight):
         if not here:
             raise GossipError("the cluster may be used only on the event loop that started it")
         return node
+
+    def _handlers(self) -> EventHandlers:
+        """Return the part behind `on_event`. A member without handlers never loads it."""
+        from gossip.api.handlers.functions import EventHandlers  # noqa: PLC0415
+
+        if self._event_handlers is None:
+            self._event_handlers = EventHandlers(
+                self, self._cursors_path, lambda: self._left is not None
+            )
+        return self._event_handlers
+
+    async def _load_cursors(self) -> None:
+        """Learn which handlers an earlier start had, before any member can ask for a receipt."""
+        if self._cursors_path and os.path.isdir(self._cursors_path):  # noqa: ASYNC240, PTH112 - one call that never raises
+            await self._handlers().open()
+
+    def _start_handlers(self) -> None:
+        if self._event_handlers is not None and self._context is not None:
+            self._event_handlers.start(self._context)
+
+    def _receipt(self, logged: UserEvent, handled: bool) -> Receipt:  # noqa: FBT001 - as `judges`
+        if self._event_handlers is None:
+            return Receipt(ReceiptState.RECEIVED)
+        return self._event_handlers.receipt(logged, handled=handled)
 
     async def _keyring(self) -> Keyring | None:
         keys = self.config.keys

@@ -26,12 +26,21 @@ from gossip.aio import Cluster
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
+    from collections.abc import (
+        Awaitable,
+        Callable,
+        Coroutine,
+        Iterable,
+        Iterator,
+        Mapping,
+        Sequence,
+    )
     from pathlib import Path
     from types import TracebackType
 
     from gossip.api.subscriptions import Subscription
     from gossip.config import Config
+    from gossip.consul_events import FiredEvent
     from gossip.events import (
         Admit,
         Event,
@@ -411,6 +420,32 @@ class SyncCluster:
             if self._thread is None and not self._closed:
                 return SyncSubscription(self, self._cluster.subscribe(**options))
         return SyncSubscription(self, self._get(lambda c: c.subscribe(**options)))
+
+    def on_event(
+        self,
+        name: str,
+        handler: Callable[[FiredEvent], object],
+        *,
+        on_missed: Callable[[int], object] | None = None,
+        latest: bool = False,
+        services: Mapping[str, Iterable[str]] | None = None,
+        send_error: bool = False,
+    ) -> None:
+        """Run a handler for each user event of a name; see `gossip.Cluster.on_event`.
+
+        A plain function runs in a worker thread and may use this cluster.
+        """
+
+        async def register(cluster: Cluster) -> None:
+            cluster.on_event(name, handler, **options)
+
+        options: dict[str, Any] = {"on_missed": on_missed, "latest": latest}
+        options |= {"services": services, "send_error": send_error}
+        with self._lock:
+            if self._thread is None and not self._closed:
+                self._cluster.on_event(name, handler, **options)
+                return
+        self.call(register)
 
 
 class SyncSubscription(Generic[_Item]):

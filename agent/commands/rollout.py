@@ -73,6 +73,7 @@ def roll_out(context: Context, name: str, payload: bytes, query: Mapping[str, An
     )
     with heading("Error retrieving members"):
         members = _selected(context, selector)
+        unconfirming = _unconfirming(context, selector, members)
     room = filter_room(event, SIZE_LIMIT)
     for member in members:
         # JSON has a replacement character for each byte that is not UTF-8.
@@ -84,7 +85,7 @@ def roll_out(context: Context, name: str, payload: bytes, query: Mapping[str, An
         context,
         [names[first : first + size] for first in range(0, len(names), size)],
         down=[one["Name"] for one in members if one["Status"] == MemberStatus.FAILED],
-        unconfirming=[one["Name"] for one in members if not _confirms(one["Tags"])],
+        unconfirming=unconfirming,
     )
     if context.flags.on("dry-run"):
         report.plan()
@@ -113,14 +114,28 @@ def _options(flags: ParsedFlags, query: Mapping[str, Any]) -> _Options:
     return _Options(ident, size, is_share, max_failures)
 
 
-def _selected(context: Context, selector: Selector) -> list[dict[str, Any]]:
-    members = context.client().get("/v1/agent/members").objects()
+def _selected(
+    context: Context, selector: Selector, query: Mapping[str, str] | None = None
+) -> list[dict[str, Any]]:
+    members = context.client().get("/v1/agent/members", query).objects()
     try:
         present = (one for one in members if one["Status"] != MemberStatus.LEFT)
         chosen = [one for one in present if selector.selects(one["Name"], one["Tags"])]
     except (KeyError, TypeError, AttributeError):
         raise ApiError("the answer is not a list of members") from None
     return sorted(chosen, key=lambda one: name_order(one["Name"]))
+
+
+def _unconfirming(context: Context, selector: Selector, members: list[dict[str, Any]]) -> list[str]:
+    """Return the members that give no receipts.
+
+    Only the agent can tell a library member from a Serf agent. An older one ignores the question
+    and lists all members, so the tags decide.
+    """
+    names = [one["Name"] for one in members if not _confirms(one["Tags"])]
+    listed = _selected(context, selector, {"without-receipts": "1"}) if names else []
+    without = {one["Name"] for one in listed}
+    return [name for name in names if name in without]
 
 
 def _confirms(tags: Mapping[str, str]) -> bool:

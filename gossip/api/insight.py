@@ -6,7 +6,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from gossip.api.view import PoolView
-from gossip.serf.tags import is_our_kind
+from gossip.serf.tags import is_capable, is_our_kind
 from gossip.serf.views import Views
 from gossip.swim.suspicion import suspicion_bounds
 
@@ -30,6 +30,11 @@ class PoolInsight(PoolView):
         """Whether a member runs this software, as an agent or as a library."""
         member = self.node.members.get(name)
         return member is not None and is_our_kind(member.info.meta)
+
+    def gives_receipts(self, name: str) -> bool:
+        """Whether a member can say what became of an event."""
+        member = self.node.members.get(name)
+        return member is not None and is_capable(member.info.meta)
 
     def count(self, status: MemberStatus) -> int:
         """Return how many members have this status."""

@@ -68,6 +68,12 @@ def test_the_query_example_is_answered() -> None:
     assert printed == ["QueryAck(node='one')", "QueryAnswer(node='one', payload=b'42')"]
 
 
+def test_the_handler_example_is_confirmed() -> None:
+    (program,) = blocks("python", section("library", "Handle events"))
+
+    assert output_of(program) == ["installing v2", "handled"]
+
+
 def test_the_example_for_http_events_prints_a_fired_event() -> None:
     (program,) = blocks("python", section("library", "Events fired over HTTP"))
     driver = """

@@ -9,9 +9,11 @@ import shlex
 import signal
 import subprocess
 import sys
+from uuid import uuid4
 
 import pytest
 
+from gossip import Cluster, Config
 from gossip.wire.address import join_host_port
 from simulations.cluster.cluster import all_see
 from simulations.local.agent import DEFAULT_COMMAND, our_agent
@@ -84,6 +86,23 @@ async def pool(tmp_path, ports, release_0_3_0):
         )
         await pool.join()
         yield pool
+
+
+async def test_a_rollout_covers_a_library_member(tmp_path, ports):
+    config, ran = Config.lan("app", bind="127.0.0.1", port=0, tags={"app": "web"}), []
+    async with contextlib.AsyncExitStack() as stack, Cluster(config) as member:
+        pool = Pool(tmp_path, ports, stack)
+        await pool.add("web-1")
+        member.on_event("deploy", lambda event: ran.append(event.payload))
+        await pool.agents["web-1"].join([member.local_address])
+        command = f"gossip event -tag=app=web -batch=1 -wait={WITHIN}s -id={uuid4()} deploy v2"
+        results = [await pool.run(command) for _ in range(2)]
+
+    for status, output in results:
+        assert status == 0, output
+        assert "batch 1 of 2  app handled" in output
+        assert "Cannot confirm" not in output
+    assert ran == [b"v2"]
 
 
 async def test_a_rollout_stops_at_a_failure_and_goes_on_at_any_agent(pool):

@@ -65,10 +65,10 @@ async def members(call: Call) -> Reply:
     """List the members, or with ``?wan=1`` those of the WAN pool (none if this agent is outside it).
 
     ``Status`` is 1 alive, 2 leaving, 3 left or 4 failed. Unlike in Consul, the answer has an index
-    and supports blocking queries.
+    and supports blocking queries, and ``?without-receipts`` lists only the members that give none.
     """
     query = blocking(call.parameters, default=MEMBERS_WAIT)
-    segment = call.get("segment")
+    segment, without_receipts = call.get("segment"), call.has("without-receipts")
     pool: Pool | None = call.agent.lan
     if call.get("wan"):
         if segment not in {"", ALL_SEGMENTS}:
@@ -85,6 +85,8 @@ async def members(call: Call) -> Reply:
     def select(found: Sequence[Member]) -> Sequence[Member]:
         if segment not in {"", ALL_SEGMENTS}:
             found = [one for one in found if one.tags.get("segment") == segment]
+        if without_receipts:
+            found = [one for one in found if not cluster.gives_receipts(one.name)]
         return call.filtered(found, render_member)
 
     def make() -> Rows:
@@ -95,7 +97,7 @@ async def members(call: Call) -> Reply:
     return Reply(
         make,
         {"X-Consul-Index": str(index)},
-        version=(pool.name, index, segment, call.get("filter")),
+        version=(pool.name, index, segment, call.get("filter"), without_receipts),
     )
 
 

@@ -44,11 +44,12 @@ class KnownIds:
         return (e for e in self._feed.events() if e.name == name and id_of(e) == ident)
 
     def first_copy(self, logged: UserEvent) -> UserEvent:
-        """Return the oldest event in the log with the name and ID of a logged one."""
+        """Return the oldest visible event with the name and ID of a logged one."""
         if ident := id_of(logged):
             self._update_index()
             if self._newer.get(key := hash(ident)) or self._older.get(key):
-                return [logged, *self.copies(logged.name, ident)][-1]
+                visible = (one for one in self.copies(logged.name, ident) if one.cursor)
+                return [logged, *visible][-1]
         return logged
 
     def _update_index(self) -> None:

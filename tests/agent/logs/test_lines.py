@@ -12,6 +12,7 @@ import pytest
 
 from agent.logs.lines import MAX_BUFFERED, TRACE, LogHandler, RepeatFilter, Value, level_of, set_up
 from gossip.api import publishing
+from gossip.api.handlers import cursors, event_reader
 from gossip.driver.notices import NoticeLog
 from gossip.swim.outbox import Routine
 from tests.support import internals
@@ -208,3 +209,15 @@ def test_a_success_notice_is_not_a_warning(stream: io.StringIO) -> None:
     logger_to(stream)
     NoticeLog(lambda: 0.0, Counter()).write([Routine("done"), "refused"])
     assert [line.split()[1] for line in stream.getvalue().splitlines()] == ["[INFO]", "[WARN]"]
+
+
+def test_the_lines_of_handlers_carry_the_agents_names() -> None:
+    stream = io.StringIO()
+    handler = LogHandler(stream)
+    handler.open()
+
+    for module in (event_reader, cursors):
+        handler.emit(logging.makeLogRecord({"name": module.log.name, "levelno": logging.CRITICAL}))
+
+    names = [line.split()[2] for line in stream.getvalue().splitlines()]
+    assert names == ["agent.watches.event_reader:", "agent.events.cursors:"]

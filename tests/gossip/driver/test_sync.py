@@ -45,6 +45,19 @@ def pair() -> Iterator[tuple[SyncCluster, SyncCluster]]:
         yield one, two
 
 
+def test_event_handlers_run_in_threads_and_may_use_the_cluster() -> None:
+    cluster, seen = SyncCluster(config("one")), []
+    cluster.on_event("early", lambda event: seen.append((event.payload, len(cluster.members()))))
+    with cluster:
+        cluster.on_event("late", lambda _: next(iter(())))
+
+        assert cluster.deliver("early", b"v2", handled=True).complete
+        assert cluster.deliver("late", handled=True).members["one"].state == "failed"
+    assert seen == [(b"v2", 1)]
+    with pytest.raises(GossipError, match="closed"):
+        cluster.on_event("early", print)
+
+
 def test_threads_can_join_fire_and_subscribe(pair: tuple[SyncCluster, SyncCluster]) -> None:
     one, two = pair
     with one.subscribe(kinds=(UserEvent,)) as events:

@@ -1,0 +1,269 @@
+"""Carries out `Cluster.on_event`: each of the application's functions gets a runner and a reader.
+
+An agent's feed hides the events that are damaged, repeated or meant for other members. An
+application's feed hides nothing, because its subscriptions get every event. Here the readers and
+the receipts apply those rules instead.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from hashlib import blake2b
+from traceback import format_exception_only
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from gossip.api.handlers.cursors import Cursors
+from gossip.api.handlers.event_reader import EventReader
+from gossip.api.handlers.ids import KnownIds
+from gossip.api.handlers.outcomes import FAILED, HANDLED, RECEIVED, RUNNING, failure
+from gossip.api.handlers.runner import Runner, Terms
+from gossip.arguments import checked_text
+from gossip.consul_events import (
+    EVENT_PREFIX,
+    EventError,
+    checked_services,
+    select_event,
+)
+from gossip.errors import WireError
+from gossip.system.log_values import Value
+from gossip.system.tasks import Tasks
+from gossip.wire.receipt import Receipt, ReceiptState
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+    from contextvars import Context
+    from pathlib import Path
+
+    from gossip.api.handlers.cursors import Cursor
+    from gossip.api.handlers.event_reader import Begin
+    from gossip.api.view import PoolView
+    from gossip.consul_events import FiredEvent, Service
+    from gossip.events import UserEvent
+
+__all__ = ["EventHandlers", "Registration"]
+
+log = logging.getLogger(__name__)
+
+
+class Registration(NamedTuple):
+    """The arguments of `Cluster.on_event`."""
+
+    name: str
+    handler: Callable[[FiredEvent], object]
+    on_missed: Callable[[int], object] | None
+    latest: bool
+    services: Mapping[str, Iterable[str]] | None
+    send_error: bool
+
+    @property
+    def terms(self) -> Terms:
+        """What the runner and the reader need of them."""
+        return Terms(f"handler for {self.name}", (self.name,), (self.name,) if self.latest else ())
+
+
+class EventHandlers:
+    """The application's handlers, by event name. `folder` stores their cursors, if it is given."""
+
+    def __init__(
+        self, cluster: PoolView, folder: Path | None, is_leaving: Callable[[], bool]
+    ) -> None:
+        self._cluster = cluster
+        self._is_leaving = is_leaving
+        self._cursors = Cursors(folder.parent, folder.name) if folder else Cursors(None)
+        self._ids = KnownIds(cluster.feed)
+        self._handlers: dict[str, _Handler] = {}
+        self._tasks = Tasks(log)
+        self._unclaimed: set[Cursor] = set()  # those that a warning has named
+
+    def register(self, given: Registration) -> None:
+        """Add a handler, which `start` starts. One that replaces another goes on in its place."""
+        if not checked_text("event name", given.name):
+            raise ValueError("the event name is empty")
+        if not callable(given.handler):
+            raise TypeError(f"handler is {type(given.handler).__name__}, not a function")
+        if not (given.on_missed is None or callable(given.on_missed)):
+            raise TypeError(f"on_missed is {type(given.on_missed).__name__}, not a function")
+        services = checked_services(given.services)
+        if handler := self._handlers.get(given.name):
+            handler.replace(given, services)
+        else:
+            node = self._cluster.config.name
+            self._handlers[given.name] = _Handler(given, services, node, self._ids)
+
+    async def open(self) -> None:
+        """Load the cursors of the previous start."""
+        await self._cursors.open()
+
+    def start(self, context: Context) -> None:
+        """Start the new handlers in the cluster's context, so that simulated faults reach them."""
+        for name, handler in self._handlers.items():
+            if handler.reader is None:
+                context.copy().run(self._start, handler, _identity(name))
+
+    def _start(self, handler: _Handler, identity: str) -> None:
+        feed, cursors = self._cluster.feed, self._cursors
+        cursor = cursors.find(identity, ()) or cursors.create(identity)
+        runner = handler.runner = Runner(handler.given.terms, Counter(), (), self._is_leaving)
+        first = feed.position(feed.start) or 0
+        handler.reader = EventReader(self._cluster, cursor, runner, first, handler.accepts)
+        runner.task = self._tasks.spawn(handler.follow(runner, handler.reader))
+
+    def stop(self) -> None:
+        """Start no more runs, and limit the time of the current ones."""
+        self._cursors.keep_stored()
+        for handler in self._handlers.values():
+            if handler.runner is not None:
+                handler.runner.stop()
+
+    async def close(self) -> None:
+        """After `stop`, wait for the current runs and write the cursors. Idempotent."""
+        handlers, current = self._handlers.values(), asyncio.current_task()
+        is_handler = any(one.call is current for one in handlers)  # it may close its own cluster
+        tasks = [one.runner.task for one in handlers if one.runner and one.call is not current]
+        try:
+            if tasks:
+                await asyncio.wait(tasks)
+        except asyncio.CancelledError:
+            if not is_handler:  # else its time is up like the others', but it must finish closing
+                await self._tasks.cancel()
+                raise
+        finally:
+            while self._handlers:
+                self._handlers.popitem()[1].close()
+            await self._cursors.close()
+
+    def receipt(self, logged: UserEvent, *, handled: bool) -> Receipt:
+        """Return this member's receipt for an event. A repeat has the receipt of the first copy."""
+        name = logged.name.removeprefix(EVENT_PREFIX)
+        handler = self._handlers.get(name)
+        if handler is None or handler.reader is None:
+            return RUNNING if handled and self._is_expected(name) else RECEIVED
+        if not handler.selects(logged):
+            return Receipt(ReceiptState.FILTERED)
+        if not handled:
+            return RECEIVED
+        first = self._ids.first_copy(logged) if logged.cursor else self._ids.visible_copy(logged)
+        return handler.reader.outcome_of(first) if first and handler.selects(first) else FAILED
+
+    def _is_expected(self, name: str) -> bool:
+        """Whether an earlier start had a handler for a name, which may yet be registered."""
+        cursor = self._cursors.find(_identity(name), ())
+        if cursor is not None and cursor not in self._unclaimed:
+            self._unclaimed.add(cursor)
+            log.warning(
+                "receipts wait for a handler that is not registered since the restart; if it is"
+                " gone for good, delete its cursor and restart event=%s cursor=%s",
+                Value(name),
+                Value(cursor.path),
+            )
+        return cursor is not None
+
+
+class _Handler:
+    """The handler for one name. It has a runner and a reader once it has started."""
+
+    def __init__(
+        self, given: Registration, services: list[Service], node: str, ids: KnownIds
+    ) -> None:
+        self.given, self._services = given, services
+        self.runner: Runner | None = None
+        self.reader: EventReader | None = None
+        self.call: asyncio.Task[None] | None = None
+        self._node = node
+        self._ids = ids
+        self._thread = ThreadPoolExecutor(1, "gossip-event")  # it starts at first use
+        self._damaged: UserEvent | None = None
+
+    def replace(self, given: Registration, services: list[Service]) -> None:
+        self.given, self._services = given, services
+        if self.runner is not None and self.runner.terms != given.terms:
+            self.runner.change(given.terms)
+
+    def close(self) -> None:
+        self._thread.shutdown(wait=False, cancel_futures=True)
+        if self.runner is not None and self.reader is not None:
+            self.runner.holdup.close()
+            self.reader.close()
+
+    def selects(self, logged: UserEvent) -> bool:
+        """Whether an event is intact, has this handler's name, and passes its own filters."""
+        if logged.name.removeprefix(EVENT_PREFIX) != self.given.name:
+            return False
+        try:
+            event = select_event(logged, self._node, self._services)
+        except (WireError, EventError) as error:
+            if logged is not self._damaged:
+                self._damaged = logged
+                log.warning("event dropped name=%s error=%s", Value(logged.name), Value(error))
+            return False
+        return event is not None and event.name == self.given.name
+
+    def accepts(self, logged: UserEvent) -> bool:
+        return self.selects(logged) and self._ids.first_copy(logged) is logged
+
+    async def follow(self, runner: Runner, reader: EventReader) -> None:
+        """Make one run after the other, until cancelled."""
+        while True:
+            reader.wake.clear()
+            taken = await reader.take(reader.end)
+            if reader.missed and (on_missed := self.given.on_missed):
+                if taken:
+                    reader.put_back()
+                await reader.run([], partial(self._report_losses, on_missed))
+            elif taken:
+                await reader.run([taken], partial(self._handle, taken.event))
+            else:
+                reader.rest()
+                runner.rest()
+                await reader.wake.wait()
+
+    async def _handle(self, event: FiredEvent, _missed: int, begin: Begin) -> Receipt:
+        await begin()
+        return await self._call(self.given.handler, event)
+
+    async def _report_losses(
+        self, on_missed: Callable[[int], object], missed: int, _begin: Begin
+    ) -> Receipt:
+        """Skip `begin`, so that the next start reports them again if this is interrupted."""
+        return await self._call(on_missed, missed)
+
+    async def _call(self, function: Callable[[Any], object], argument: object) -> Receipt:
+        # In a task of its own, a function cannot change the reader's context or cancel the reader.
+        self.call = asyncio.create_task(self._run(function, argument))
+        try:
+            await self.call
+        except (Exception, asyncio.CancelledError) as error:
+            task = asyncio.current_task()
+            if isinstance(error, asyncio.CancelledError) and task and task.cancelling():
+                raise
+            log.exception("event handler failed event=%s", Value(self.given.name))
+            # The text may hold secrets, and a receipt goes to any member that asks.
+            text = "".join(format_exception_only(error)) if self.given.send_error else ""
+            return failure(text or type(error).__name__)
+        return HANDLED
+
+    async def _run(self, function: Callable[[Any], object], argument: object) -> None:
+        if inspect.iscoroutinefunction(function):
+            result = function(argument)
+        else:
+            loop = asyncio.get_running_loop()
+            result = await loop.run_in_executor(self._thread, _in_thread, function, argument)
+        if inspect.isawaitable(result):  # a plain function can return one too
+            await result
+
+
+def _in_thread(function: Callable[[Any], object], argument: object) -> object:
+    try:
+        return function(argument)
+    except StopIteration as error:  # a future cannot carry it, and would never end
+        raise RuntimeError("the handler raised StopIteration") from error
+
+
+def _identity(name: str) -> str:
+    """Return the hash that names a handler's cursor. It is part of the stored format."""
+    return blake2b(name.encode("utf-8", "surrogatepass"), digest_size=12).hexdigest()

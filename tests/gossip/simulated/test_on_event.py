@@ -1,0 +1,224 @@
+"""`Cluster.on_event` runs each event once, resumes after a restart, and tells the truth in receipts."""
+
+import asyncio
+from uuid import uuid4
+
+import pytest
+
+from gossip import Cluster, Config, FiredEvent, GossipError, UserEvent
+from gossip.api.handlers.runner import GRACE
+from gossip.consul_events import EVENT_PREFIX, encode_event
+
+pytestmark = pytest.mark.gossip_cluster(nodes=1)
+
+
+class Service:
+    """The member "web", and what its handler has seen."""
+
+    def __init__(self, pool, folder):
+        self.pool, self.folder, self.seen = pool, folder, []
+        self.cluster = None
+
+    def new(self, *, stored=True, **config):
+        log = self.folder / "log" if stored else None
+        self.cluster = Cluster(Config.lan("web", **config), event_log=log)
+        return self.cluster
+
+    async def start(self):
+        with self.pool.on("web"):
+            await self.cluster.start()
+            await self.cluster.join([self.pool.address("node1")])
+        await self.pool.settled("web")
+
+    async def run(self, **options):
+        self.new().on_event("deploy", self.handle, on_missed=self.seen.append, **options)
+        await self.start()
+
+    async def handle(self, event):
+        self.seen.append(event.payload)
+        if event.payload.isdigit():
+            await asyncio.sleep(int(event.payload))
+
+    async def fire(self, *payloads):
+        for payload in payloads:
+            await self.pool["node1"].fire("deploy", payload)
+        await asyncio.sleep(1)
+
+    async def deliver(self, payload=b"", name="deploy"):
+        return (await self.pool["node1"].deliver(name, payload, handled=True)).members["web"]
+
+    async def over_http(self, payload, ident=None, **filters):
+        event = FiredEvent(ident or str(uuid4()), "deploy", payload, **filters)
+        return (await self.deliver(encode_event(event), EVENT_PREFIX + "deploy")).state
+
+
+@pytest.fixture
+def web(gossip_cluster, tmp_path):
+    service = Service(gossip_cluster, tmp_path)
+    yield service
+    gossip_cluster.run(service.cluster.close())
+
+
+async def test_events_run_one_at_a_time_and_the_receipt_waits(web):
+    await web.run()
+    await web.fire(b"15", b"a", b"b")
+
+    assert (await web.deliver(b"c")).state == "running"
+    assert (await web.deliver(name="other")).state == "received"
+    assert web.seen == [b"15"]
+    assert (await web.deliver(b"d")).state == "handled"
+    assert web.seen == [b"15", b"a", b"b", b"c", b"d"]
+
+
+async def test_a_late_handler_gets_the_events_since_the_start_and_obeys_faults(web):
+    web.new(stored=False)
+    await web.start()
+    assert (await web.deliver(b"2")).state == "received"
+    web.cluster.on_event("deploy", web.handle)
+    await web.fire(b"a")
+    await web.pool.pause("web", 3)
+    await asyncio.sleep(2)
+
+    assert web.seen == [b"2"]
+    web.cluster.on_event("deploy", lambda event: web.seen.append(event.name))
+    assert (await web.deliver()).state == "handled"
+    assert web.seen == [b"2", "deploy", "deploy"]
+
+
+async def test_filters_and_repeated_ids_apply_to_the_handler_but_not_to_subscriptions(web, caplog):
+    await web.run(services={"shop": ["v2"]})
+    events, ident = web.cluster.subscribe(kinds=(UserEvent,)), str(uuid4())
+
+    assert await web.over_http(b"a", ident, node_filter="^web$") == "handled"
+    assert await web.over_http(b"again", ident) == "handled"
+    assert await web.over_http(b"b", node_filter="^db$") == "filtered"
+    assert await web.over_http(b"c", service_filter="shop", tag_filter="v2") == "handled"
+    assert await web.over_http(b"d", service_filter="shop", tag_filter="v1") == "filtered"
+    assert (await web.deliver(b"\xc1", EVENT_PREFIX + "deploy")).state == "filtered"
+    await web.cluster.close()
+    assert len([event async for event in events]) == 6
+    assert caplog.text.count("event dropped") == 1
+
+    await web.run()
+    assert await web.over_http(b"after a restart", ident) == "failed"  # the outcome is forgotten
+    assert web.seen == [b"a", b"c"]
+
+
+@pytest.mark.parametrize(
+    ("error", "send_error", "text"),
+    [
+        (ValueError("secret"), False, "ValueError"),
+        (TimeoutError("no\x1b disk"), True, "TimeoutError: no? disk"),
+        (StopIteration(), False, "RuntimeError"),
+        (None, False, "CancelledError"),
+    ],
+)
+async def test_an_exception_fails_only_its_own_event(web, error, send_error, text):
+    async def cancelled():
+        raise asyncio.CancelledError
+
+    def handle(event):
+        if event.payload and error:
+            raise error
+        return cancelled() if event.payload else None
+
+    web.new().on_event("deploy", handle, send_error=send_error)
+    await web.start()
+    receipt = await web.deliver(b"bad")
+
+    assert (receipt.state, receipt.stderr) == ("failed", text)
+    assert (await web.deliver()).state == "handled"
+
+
+async def test_after_a_kill_it_resumes_and_claims_nothing_until_it_is_registered(web, caplog):
+    await web.run()
+    await web.fire(b"a", b"99", b"waiting")
+    await web.pool.kill("web")
+    await web.fire(b"while down")
+    web.new()
+    await web.start()
+
+    assert (await web.deliver(b"early")).state == "running"
+    assert (await web.deliver(name="other")).state == "received"
+    assert caplog.text.count(str(next((web.folder / "log.cursors").iterdir()))) == 1
+    web.cluster.on_event("deploy", web.handle, on_missed=web.seen.append)
+    assert (await web.deliver(b"z")).state == "handled"
+    assert web.seen == [b"a", b"99", 1, b"waiting", b"while down", b"early", b"z"]
+
+
+@pytest.mark.parametrize(("payload", "waits", "missed"), [(b"3", 2, []), (b"99", GRACE, [1])])
+async def test_close_gives_a_run_some_time_and_starts_no_other(web, payload, waits, missed):
+    await web.run()
+    await web.fire(payload, b"next")
+    began = web.pool.now
+    await web.cluster.close()
+
+    assert web.pool.now - began == pytest.approx(waits, abs=0.5)
+    assert web.seen == [payload]
+    await web.run()
+    assert web.seen == [payload, *missed, b"next"]
+
+
+@pytest.mark.parametrize("other", [b"0", b"99"])
+async def test_a_handler_may_close_its_cluster(web, other):
+    async def stop(_event):
+        await web.cluster.close()
+        web.seen.append("closed")
+
+    await web.run()
+    web.cluster.on_event("stop", stop)
+    await web.fire(other)
+    await web.pool.fire("node1", "stop")
+
+    await web.pool.until(lambda: web.seen == [other, "closed"])
+    assert web.cluster.closed.done()
+
+
+async def test_a_failed_task_group_does_not_end_the_handler(web):
+    async def fail():
+        raise ValueError
+
+    async def handle(_event):
+        async with asyncio.TaskGroup() as group:  # before Python 3.13, its task stays `cancelling`
+            group.create_task(fail())
+
+    web.new().on_event("deploy", handle)
+    await web.start()
+
+    assert [(await web.deliver()).stderr for _ in range(2)] == ["ExceptionGroup"] * 2
+
+
+async def test_a_loss_is_reported_without_a_further_event(web):
+    await web.run()
+    await web.pool.kill("web")
+    next((web.folder / "log.cursors").iterdir()).write_text("damaged")
+    await web.run()
+
+    assert web.seen == [1]
+
+
+async def test_latest_skips_the_older_waiting_events(web):
+    await web.run(latest=True)
+    await web.fire(b"5")
+    older = asyncio.create_task(web.deliver(b"old"))
+    await asyncio.sleep(1)
+
+    assert (await web.deliver(b"new")).state == "handled"
+    assert (await older).state == "superseded"
+    assert web.seen == [b"5", b"new"]
+
+
+async def test_wrong_calls_are_refused_and_leave_nothing(web):
+    cluster = web.new()
+    await web.start()
+    for wrong in ({"name": b"x"}, {"handler": 1}, {"on_missed": 1}, {"services": ["shop"]}):
+        with pytest.raises(TypeError):
+            cluster.on_event(**{"name": "deploy", "handler": print} | wrong)
+    with pytest.raises(ValueError, match="empty"):
+        cluster.on_event("", print)
+
+    assert (await web.deliver()).state == "received"
+    await cluster.close()
+    assert not (web.folder / "log.cursors").exists()
+    with pytest.raises(GossipError, match="closed"):
+        cluster.on_event("deploy", print)

@@ -90,18 +90,20 @@ async def pool(tmp_path, ports, release_0_3_0):
 
 async def test_a_rollout_covers_a_library_member(tmp_path, ports):
     config, ran = Config.lan("app", bind="127.0.0.1", port=0, tags={"app": "web"}), []
+    tags = {"app": "web", "x": "x" * 493}  # they leave no room for the mark of receipts
     async with contextlib.AsyncExitStack() as stack, Cluster(config) as member:
+        full = await stack.enter_async_context(Cluster(config.replace(name="full", tags=tags)))
         pool = Pool(tmp_path, ports, stack)
         await pool.add("web-1")
         member.on_event("deploy", lambda event: ran.append(event.payload))
-        await pool.agents["web-1"].join([member.local_address])
+        await pool.agents["web-1"].join([member.local_address, full.local_address])
         command = f"gossip event -tag=app=web -batch=1 -wait={WITHIN}s -id={uuid4()} deploy v2"
         results = [await pool.run(command) for _ in range(2)]
 
     for status, output in results:
         assert status == 0, output
-        assert "batch 1 of 2  app handled" in output
-        assert "Cannot confirm" not in output
+        assert "batch 1 of 3  app handled" in output
+        assert "no batch waits for it: full\n" in output
     assert ran == [b"v2"]
 
 

@@ -248,6 +248,7 @@ class _Handler:
         return HANDLED
 
     async def _run(self, function: Callable[[Any], object], argument: object) -> None:
+        result: object
         if inspect.iscoroutinefunction(function):
             result = function(argument)
         else:

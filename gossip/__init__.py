@@ -27,14 +27,23 @@ if TYPE_CHECKING:
     from gossip.config import Config
     from gossip.consul_events import FiredEvent, read_event
     from gossip.errors import (
+        AnswerLostError,
+        AskError,
+        AskTimeoutError,
+        AskUnsupportedError,
+        BusyError,
         ConfigError,
         ConfigTypeError,
         CursorError,
         GossipError,
+        HandlerFailedError,
         JoinError,
         LimitError,
+        MemberUnavailableError,
+        NoHandlerError,
         QueryError,
         RecordError,
+        TooLargeError,
         WireError,
     )
     from gossip.events import (
@@ -65,6 +74,11 @@ if TYPE_CHECKING:
     from gossip.wire.receipt import Receipt, ReceiptState
 
 __all__ = [
+    "AnswerLostError",
+    "AskError",
+    "AskTimeoutError",
+    "AskUnsupportedError",
+    "BusyError",
     "Change",
     "Cluster",
     "Config",
@@ -78,6 +92,7 @@ __all__ = [
     "FiredEvent",
     "Gap",
     "GossipError",
+    "HandlerFailedError",
     "JoinError",
     "KeyManager",
     "KeyResult",
@@ -89,8 +104,10 @@ __all__ = [
     "MemberReaped",
     "MemberStatus",
     "MemberSuspected",
+    "MemberUnavailableError",
     "MemberUpdated",
     "NameConflictLost",
+    "NoHandlerError",
     "OldFailure",
     "QueryAck",
     "QueryAnswer",
@@ -107,6 +124,7 @@ __all__ = [
     "Subscription",
     "SyncCluster",
     "SyncSubscription",
+    "TooLargeError",
     "UserEvent",
     "WireError",
     "__version__",
@@ -121,6 +139,15 @@ _HOMES = {
     "gossip.config": {"Config"},
     "gossip.consul_events": {"FiredEvent", "read_event"},
     "gossip.errors": {
+        "AnswerLostError",
+        "AskError",
+        "AskTimeoutError",
+        "AskUnsupportedError",
+        "BusyError",
+        "HandlerFailedError",
+        "MemberUnavailableError",
+        "NoHandlerError",
+        "TooLargeError",
         "ConfigError",
         "ConfigTypeError",
         "CursorError",

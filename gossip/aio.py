@@ -15,6 +15,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
 from gossip.api.admission import Admission
+from gossip.api.answering import Answering
+from gossip.api.asking import Asking
 from gossip.api.firing import Firing
 from gossip.api.insight import PoolInsight
 from gossip.api.keys import KeyManager
@@ -30,6 +32,7 @@ from gossip.arguments import (
     checked_text,
 )
 from gossip.config import Config
+from gossip.driver.channel import Channel
 from gossip.driver.driver import Driver
 from gossip.driver.history import JoinHistory
 from gossip.driver.keyring_file import KeyringFile
@@ -37,9 +40,9 @@ from gossip.driver.notices import NoticeLog
 from gossip.driver.own_address import OwnAddress
 from gossip.driver.snapshot_file import SnapshotWriter
 from gossip.errors import GossipError, LimitError, RecordError, config_error
-from gossip.events import EventsMissed, MemberStatus, QueryReceived, UserEvent
+from gossip.events import EventsMissed, MemberFailed, MemberStatus, QueryReceived, UserEvent
 from gossip.recording.recorder import Recorder
-from gossip.serf.incoming_queries import NOTIFY_QUERY
+from gossip.serf.incoming_queries import INTERNAL_PREFIX, NOTIFY_QUERY
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
 from gossip.serf.outgoing_queries import Question
@@ -135,6 +138,11 @@ class Cluster(PoolInsight):
         self.query_handlers.is_subscribed = lambda _name: any(
             one.takes(QueryReceived) for one in self._subscriptions
         )
+        self._answering = Answering(self.query_handlers, self._clock, self._stats)
+        self._asking = Asking(
+            config, self.member, self._driver.streams.connect, self._answering, self._stats
+        )
+        self._driver.streams.on_channel = self._serve_channel
         self._notices = NoticeLog(self._clock, self._stats)
         self._left: asyncio.Future[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -220,6 +228,7 @@ class Cluster(PoolInsight):
         if self._recorder is not None:
             self._recorder.attach(self._node, self._clock())
         self.joiner.start(self._node, self._history, machine)
+        self._asking.start(self._node.membership.stream_codec, machine.nonce)
         self._driver.run(self._node)
         if not self.config.advertise:
             self._own_address.follow(self._node)
@@ -230,6 +239,8 @@ class Cluster(PoolInsight):
         self._own_address.close()
         await self._driver.close()
         await self.joiner.close()
+        await self._asking.close()
+        await self._answering.close()
         await self.query_handlers.close()
         if self._keyring_file is not None:
             await self._keyring_file.close()
@@ -491,6 +502,31 @@ class Cluster(PoolInsight):
         """
         self.query_handlers.register(name, handler)
 
+    async def ask(
+        self,
+        name: str,
+        query: str,
+        payload: bytes = b"",
+        *,
+        timeout: float = 10.0,  # noqa: ASYNC109 - the handler gets it too
+    ) -> bytes:
+        """Call one member's `on_query` handler over TCP, at most once, and return its answer.
+
+        Args:
+            name: the member, which may be this one.
+            query: selects the handler. If it returns None, the answer is empty.
+            payload: up to 1 MiB, like the answer.
+            timeout: seconds for the whole call. A coroutine handler is cancelled when they end.
+
+        Raises:
+            AskError: there is no answer. The subclass says why, and whether the handler ran.
+            GossipError: the query name is reserved, or the cluster is closed.
+        """
+        self._usable()
+        if checked_text("query name", query).startswith(INTERNAL_PREFIX):
+            raise GossipError(f"queries {INTERNAL_PREFIX}... belong to the protocol, {query!r} too")
+        return await self._asking.ask(name, query, payload, timeout)
+
     def handles_query(self, name: str) -> bool:
         """Whether `on_query` was given a handler for queries of that name."""
         return name in self.query_handlers
@@ -574,6 +610,12 @@ class Cluster(PoolInsight):
             self.config.replace(keys=keys)  # validates the keys against the other settings
         return Keyring(keys) if keys else None
 
+    async def _serve_channel(
+        self, nonce: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        codec, session = self.node.membership.stream_codec, nonce + self._machine.nonce()
+        await self._answering.serve(Channel(reader, writer, codec, session))
+
     async def _reserve_time(self) -> None:
         if self._snapshot is not None:
             await self._snapshot.reserve()
@@ -597,6 +639,8 @@ class Cluster(PoolInsight):
                 subscription.publish(event)
         if isinstance(event, QueryReceived):
             self.query_handlers.receive(event)
+        elif isinstance(event, MemberFailed):
+            self._asking.member_failed(event.member.name)
 
     def _publish(self, node: Node) -> None:
         """Deliver the node's output to subscribers, handlers and waiting callers."""

@@ -8,14 +8,23 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 __all__ = [
+    "AnswerLostError",
+    "AskError",
+    "AskTimeoutError",
+    "AskUnsupportedError",
+    "BusyError",
     "ConfigError",
     "ConfigTypeError",
     "CursorError",
     "GossipError",
+    "HandlerFailedError",
     "JoinError",
     "LimitError",
+    "MemberUnavailableError",
+    "NoHandlerError",
     "QueryError",
     "RecordError",
+    "TooLargeError",
     "UnfitRecordError",
     "WireError",
     "config_error",
@@ -72,6 +81,42 @@ class LimitError(GossipError, ValueError):
 
 class QueryError(GossipError):
     """A query cannot be answered: its deadline has passed, or it has been answered."""
+
+
+class AskError(GossipError):
+    """A call of one member's handler brought no answer. Each subclass says whether the handler ran."""
+
+
+class MemberUnavailableError(AskError):
+    """The member is unknown, has failed or left, or cannot be reached. The handler did not run."""
+
+
+class AskUnsupportedError(AskError):
+    """The member runs Serf, Consul or a release before 0.4.0. The handler did not run."""
+
+
+class NoHandlerError(AskError):
+    """The member has no handler for the query."""
+
+
+class BusyError(AskError):
+    """The caller or the member has too many open calls. The handler did not run."""
+
+
+class HandlerFailedError(AskError):
+    """The handler raised an exception or returned no bytes. Its member logs the details."""
+
+
+class TooLargeError(AskError):
+    """The request is too large and was not sent, or the handler ran and its answer is too large."""
+
+
+class AskTimeoutError(AskError, TimeoutError):
+    """No answer came in time. The handler may have run."""
+
+
+class AnswerLostError(AskError):
+    """The connection broke or the member failed during the call. The handler may have run."""
 
 
 def config_error(error: TypeError | LimitError) -> ConfigError:

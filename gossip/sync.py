@@ -331,6 +331,10 @@ class SyncCluster:
         """
         self._cluster.on_query(name, handler)
 
+    def ask(self, name: str, query: str, payload: bytes = b"", *, timeout: float = 10.0) -> bytes:
+        """Call one member's handler and return its answer; see `gossip.Cluster.ask`."""
+        return self.call(lambda c: c.ask(name, query, payload, timeout=timeout))
+
     def set_tags(self, tags: Mapping[str, str]) -> None:
         """Change our tags; see `gossip.Cluster.set_tags`."""
         self.call(lambda c: c.set_tags(tags))

@@ -182,6 +182,9 @@ class QueryHandlers:
     def __contains__(self, name: str) -> bool:
         return name in self._handlers
 
+    def __getitem__(self, name: str) -> QueryHandler:
+        return self._handlers[name]
+
     def receive(self, query: QueryReceived) -> None:
         """Start the handlers of a query, and report their outcome if its sender wants it."""
         others = () if query.name.startswith(INTERNAL_PREFIX) else self.others
@@ -216,7 +219,7 @@ class QueryHandlers:
         answer = None
         try:
             async with limit:
-                answer = await self._call(handler, query)
+                answer = await self.call(handler, query)
             if answer is None:
                 return QueryOutcome(QueryState.NO_ANSWER)
             await self._respond(query, answer)
@@ -258,7 +261,8 @@ class QueryHandlers:
             self._usable().report_query(query.ltime, query.id, outcome.flags, self._clock())
             self._wake()
 
-    async def _call(self, handler: QueryHandler, query: QueryReceived) -> bytes | None:
+    async def call(self, handler: QueryHandler, query: QueryReceived) -> bytes | None:
+        """Return a handler's result. A plain function runs in a thread."""
         answer: bytes | Awaitable[bytes | None] | None
         if inspect.iscoroutinefunction(handler):
             answer = handler(query)

@@ -62,7 +62,7 @@ class Driver:
         zones = Zones()
         self._datagrams = Datagrams(stats, zones)
         self._inbox = Inbox(stats)
-        self._streams = Streams(clock, self._accept, self.wake, zones)
+        self.streams = Streams(clock, self._accept, self.wake, zones)
         self._node: Node | None = None
         self._next_turn: asyncio.Handle | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -77,11 +77,11 @@ class Driver:
             OSError: it cannot be bound.
         """
         for attempt in range(PORT_ATTEMPTS):
-            bound = await self._streams.listen(machine, ip, port)
+            bound = await self.streams.listen(machine, ip, port)
             try:
                 await self._datagrams.open(machine, ip, bound)
             except OSError:
-                await self._streams.stop_listening()
+                await self.streams.stop_listening()
                 if port or attempt == PORT_ATTEMPTS - 1:
                     raise
             else:
@@ -101,7 +101,7 @@ class Driver:
             if handle is not None:
                 handle.cancel()
         self._datagrams.close()
-        await self._streams.close()  # first, because an exchange that ends may queue another
+        await self.streams.close()  # first, because an exchange that ends may queue another
         if self._node is not None:
             for exchange in self._node.take_dials():  # callers may be waiting for these
                 exchange.fail("the node is closing", self._clock())
@@ -153,7 +153,7 @@ class Driver:
                 if counters.get("gossip_packets") != gossiped:
                     self.meter.observe("gossip", self._clock() - now)
             for exchange in node.take_dials():
-                self._streams.dial(exchange)
+                self.streams.dial(exchange)
             if has_news or is_woken:
                 self._publish(node)
         except Exception:  # a bug must not stop the receive task or the timers

@@ -15,12 +15,14 @@ from gossip.system.sockets import ACCEPTS, BACKLOG, stop_listening
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from gossip.swim.exchange import Exchange
     from gossip.system.machine import Machine
     from gossip.system.zones import Zones
     from gossip.wire.address import Address
+
+    _OnChannel = Callable[[bytes, asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 __all__ = ["Streams"]
 
@@ -37,6 +39,9 @@ class Streams:
         accept: returns the exchange for an inbound connection, or None to close it.
         wake: called whenever an exchange was fed.
         zones: the zones of link-local addresses.
+
+    Attributes:
+        on_channel: runs and closes a connection whose ping asked for a channel, given its nonce.
     """
 
     def __init__(
@@ -46,6 +51,7 @@ class Streams:
         wake: Callable[[], None],
         zones: Zones,
     ) -> None:
+        self.on_channel: _OnChannel | None = None
         self._clock = clock
         self._accept = accept
         self._wake = wake
@@ -97,12 +103,19 @@ class Streams:
             await stop_listening(self._server)
         await self._tasks.cancel()
 
-    async def _dial(self, exchange: Exchange) -> None:
-        ip, port = exchange.address
+    async def connect(self, address: Address) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        """Open a connection to a member's address.
+
+        Raises:
+            OSError: it cannot be opened.
+        """
         assert self._machine is not None  # noqa: S101 - set by listen()
+        return await self._machine.connect(self._zones.with_zone(address[0]), address[1])
+
+    async def _dial(self, exchange: Exchange) -> None:
         try:
             async with asyncio.timeout(max(exchange.deadline - self._clock(), 0)):
-                reader, writer = await self._machine.connect(self._zones.with_zone(ip), port)
+                reader, writer = await self.connect(exchange.address)
         except OSError as error:  # includes TimeoutError
             _report(error, exchange, self._clock())
             self._wake()
@@ -139,6 +152,9 @@ class Streams:
     ) -> None:
         try:
             while True:
+                if exchange.channel and self.on_channel is not None:
+                    await self.on_channel(exchange.channel, reader, writer)
+                    break
                 if data := exchange.data_to_send():
                     writer.write(data)
                     async with asyncio.timeout(max(exchange.deadline - self._clock(), 0)):

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING
 from gossip.errors import GossipError, WireError
 from gossip.swim.evidence import Tcp, Way
 from gossip.swim.slices import CHANGES, Job
+from gossip.wire.limits import SESSION_MAX
 from gossip.wire.messages import Ack, ErrorReply, Message, Ping, PushPull, UserMessage
 from gossip.wire.stream import StreamReader
 
@@ -46,9 +47,12 @@ class Exchange:
         port_closed: it was refused by a reset, so nothing listens there.
         filtered: it was refused by an ICMP message, which says nothing about the process.
         displaced: the connection was evicted while silent. The driver aborts it.
+        channel: the nonce of a ping that asks to keep the connection; see `gossip.wire.ask`. A
+            driver that can do so takes the connection over instead of sending the ack.
     """
 
     dialer = True
+    channel = b""
 
     def __init__(self, membership: Membership, address: Address, deadline: float) -> None:
         self.address = address
@@ -386,6 +390,8 @@ class InboundExchange(Exchange):
                     self._fail(f"ping for {message.node!r}", now)
                     return
                 membership.examiner.drop(message.source_node)
+                if message.node and 0 < len(message.channel) <= SESSION_MAX // 2:
+                    self.channel = message.channel
                 self._send(Ack(message.seq_no, digest=membership.delegate.ack_digest()).encode())
             case UserMessage():
                 if answer := membership.delegate.answer_request(message.payload, self, now):

@@ -10,11 +10,13 @@ from __future__ import annotations
 from typing import Final
 
 __all__ = [
+    "ASK_PAYLOAD_MAX",
     "COMPOUND_PARTS_MAX",
     "ENCRYPTED_STREAM_MAX",
     "EVENTS_MAX",
     "FAILURES_MAX",
     "FILTER_NODES_MAX",
+    "FRAME_MAX",
     "KEY_SIZES",
     "LABEL_MAX",
     "LIST_MAX",
@@ -27,6 +29,7 @@ __all__ = [
     "PULL_RUNS_MAX",
     "PUSH_PULL_NODES_MAX",
     "RECORD_MAX",
+    "SESSION_MAX",
     "STREAM_COMPRESSED_MAX",
     "STREAM_DECOMPRESSED_MAX",
     "STREAM_SLICE",
@@ -71,6 +74,12 @@ RECORD_MAX: Final = 64 * KIB
 """Bytes of one header or node record on a stream (ours: a genuine record has less than 1,000)."""
 STREAM_SLICE: Final = 32 * KIB
 """Bytes of a stream message handled per call, so that one exchange cannot hold up the others."""
+ASK_PAYLOAD_MAX: Final = MIB
+"""Bytes of the payload of a call to one member, and of its answer (ours)."""
+FRAME_MAX: Final = ASK_PAYLOAD_MAX + 4 * KIB
+"""Bytes of one message on a kept connection (ours: such a payload and its wrappers)."""
+SESSION_MAX: Final = 64
+"""Bytes that identify a kept connection, half from each side (ours: each side uses 12)."""
 
 # Values
 META_MAX: Final = 512

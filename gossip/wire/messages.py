@@ -76,6 +76,7 @@ class Ping:
     """Liveness probe; `node` is the intended receiver, empty for anybody.
 
     The source fields tell where the ack goes; empty ones mean the datagram's source.
+    `channel` is our extension, which memberlist ignores; see `gossip.wire.ask`.
     """
 
     seq_no: int
@@ -83,9 +84,13 @@ class Ping:
     source_addr: bytes = b""
     source_port: int = 0
     source_node: str = ""
+    channel: bytes = b""
 
     def encode(self) -> bytes:
         """Write the message with its type byte; empty source fields are left out."""
+        if self.channel:
+            fields = {"Channel": self.channel, "Node": self.node, "SeqNo": self.seq_no}
+            return b"\x00" + pack(fields | _source(self))
         if self.source_addr and self.source_port and self.source_node:
             return b"\x00" + pack(
                 {
@@ -273,6 +278,7 @@ def ping_from(f: Fields) -> Ping:
         raw(f, b"SourceAddr"),
         u16(f, b"SourcePort"),
         name(f, b"SourceNode"),
+        raw(f, b"Channel"),
     )
 
 

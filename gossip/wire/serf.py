@@ -11,6 +11,7 @@ from enum import IntEnum
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from gossip.errors import WireError
+from gossip.wire.ask import AskAnswer, AskRequest, decode_ask
 from gossip.wire.codec import (
     FieldError,
     Fields,
@@ -77,6 +78,8 @@ class SerfType(IntEnum):
     """Ours; see `gossip.wire.pull`."""
     FAILURES = 65
     """Ours; see `gossip.wire.failures`."""
+    ASK = 66
+    """Ours; see `gossip.wire.ask`."""
 
 
 class QueryFlag(IntEnum):
@@ -279,6 +282,8 @@ SerfMessage: TypeAlias = (
     | KeyResponse
     | Relay
     | PullMessage
+    | AskRequest
+    | AskAnswer
     | FailureRequest
     | FailureAnswer
 )
@@ -414,4 +419,5 @@ _DECODERS: Final[dict[int, Callable[[bytes], SerfMessage]]] = {
     SerfType.RELAY.value: _decode_relay,
     SerfType.PULL.value: decode_pull,
     SerfType.FAILURES.value: decode_failures,
+    SerfType.ASK.value: decode_ask,
 }

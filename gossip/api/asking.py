@@ -1,0 +1,299 @@
+"""The calling side of `gossip.Cluster.ask`. All calls to one member share a channel.
+
+A request is written once. It is written again only if the member has said that it will not run.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextvars import copy_context
+from math import ceil
+from typing import TYPE_CHECKING
+
+from gossip.arguments import checked_payload, checked_text
+from gossip.driver.channel import IDLE_TIMEOUT, MAX_CHANNELS, Channel
+from gossip.errors import (
+    AnswerLostError,
+    AskError,
+    AskTimeoutError,
+    AskUnsupportedError,
+    BusyError,
+    GossipError,
+    HandlerFailedError,
+    MemberUnavailableError,
+    NoHandlerError,
+    TooLargeError,
+    WireError,
+)
+from gossip.events import MemberStatus
+from gossip.system.tasks import Tasks
+from gossip.wire.ask import AskAnswer, AskRequest, AskState
+from gossip.wire.limits import ASK_PAYLOAD_MAX, NAME_MAX, RECORD_MAX, U32_MAX
+from gossip.wire.messages import Ack, ErrorReply, Ping, UserMessage
+from gossip.wire.serf import decode_serf
+from gossip.wire.stream import StreamReader
+
+if TYPE_CHECKING:
+    from collections import Counter
+    from collections.abc import Awaitable, Callable
+
+    from gossip.api.answering import Answering
+    from gossip.config import Config
+    from gossip.events import Member
+    from gossip.wire.address import Address
+    from gossip.wire.stream import StreamCodec
+
+    _Connect = Callable[[Address], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
+
+__all__ = ["Asking"]
+
+logger = logging.getLogger(__name__)
+
+MAX_ASKING = 1024
+"""Open calls to all members. More are refused."""
+MAX_SENT = 64
+"""Calls to one member that have been sent. Others wait for their turn."""
+
+_ERRORS: dict[AskState, tuple[type[AskError], str]] = {
+    AskState.NO_HANDLER: (NoHandlerError, "has no handler for {query!r}"),
+    AskState.FAILED: (HandlerFailedError, "failed to handle {query!r}; see its log"),
+    AskState.TOO_LARGE: (TooLargeError, f"has an answer of over {ASK_PAYLOAD_MAX} bytes"),
+    AskState.TIMED_OUT: (AskTimeoutError, "did not answer {query!r} within {timeout:g} s"),
+    AskState.BUSY: (BusyError, "has too many open requests"),
+}
+
+
+class _Line:
+    """The calls to one member at one address, and their channel once it is open.
+
+    Attributes:
+        error: why it could not be opened.
+        calls: how many calls use it or wait for it.
+        sent: the calls that wait for an answer. None says that the request will not run.
+    """
+
+    def __init__(self, name: str, address: Address) -> None:
+        self.name, self.address = name, address
+        self.task: asyncio.Task[None] | None = None
+        self.channel: Channel | None = None
+        self.error: GossipError | None = None
+        self.settled = asyncio.Event()
+        self.places = asyncio.Semaphore(MAX_SENT)
+        self.calls = self.number = 0
+        self.sent: dict[int, asyncio.Future[AskAnswer | GossipError | None]] = {}
+
+    def end(self, error: GossipError | None) -> None:
+        """Close the channel and wake all calls. Those that were not sent try another line."""
+        if not self.settled.is_set():
+            self.error = error
+            self.settled.set()
+        for future in self.sent.values():
+            if not future.done():
+                future.set_result(error)
+        if self.channel is not None:
+            self.channel.close()
+        if self.task is not None:
+            self.task.cancel()
+
+
+class Asking:
+    """Calls the handlers of members. `ask` also takes the reserved names of `Answering.internal`."""
+
+    def __init__(
+        self,
+        config: Config,
+        member: Callable[[str], Member | None],
+        connect: _Connect,
+        answering: Answering,
+        stats: Counter[str],
+    ) -> None:
+        self._config = config
+        self._member = member
+        self._connect = connect
+        self._answering = answering
+        self._stats = stats
+        self._tasks = Tasks(logger)
+        self._lines: dict[str, _Line] = {}  # those that take new calls; the last used is last
+        self._calls = 0
+        self._closed = False
+
+    def start(self, codec: StreamCodec, nonce: Callable[[], bytes]) -> None:
+        """Allow calls. Channels run in the present context; see `Driver.wake`."""
+        self._codec, self._nonce, self._context = codec, nonce, copy_context()
+
+    async def ask(self, name: str, query: str, payload: bytes, timeout: float) -> bytes:  # noqa: ASYNC109 - the member gets it too
+        """Return a member's answer; see `gossip.Cluster.ask`."""
+        request = self._request(checked_text("query name", query), payload, timeout)
+        checked_text("member name", name)
+        if self._calls >= MAX_ASKING:
+            self._stats["asks_over_limit"] += 1
+            raise BusyError(f"this member already has {MAX_ASKING} open calls")
+        self._calls += 1
+        answer, deadline = None, asyncio.get_running_loop().time() + timeout
+        try:
+            async with asyncio.timeout_at(deadline):
+                while answer is None and not self._closed:
+                    if name == self._config.name:
+                        answer = await self._answering.answer_own(request)
+                    else:
+                        answer = await self._call(self._line_to(name), request, deadline)
+        except TimeoutError:
+            answer = AskAnswer(b"", 0, AskState.TIMED_OUT)
+        finally:
+            self._calls -= 1
+        if answer is not None and answer.state is AskState.ANSWERED:
+            return answer.payload
+        if answer is None or self._closed:
+            raise GossipError("the cluster is closed")
+        kind, text = _ERRORS[answer.state]
+        raise kind(f"member {name!r} {text.format(query=query, timeout=timeout)}")
+
+    def member_failed(self, name: str) -> None:
+        """End the calls to a member, which would otherwise wait for their timeouts."""
+        if line := self._lines.pop(name, None):
+            kind = AnswerLostError if line.settled.is_set() else MemberUnavailableError
+            line.end(kind(f"member {name!r} failed during the call"))
+
+    async def close(self) -> None:
+        """End all calls and channels."""
+        self._closed = True
+        await self._tasks.cancel()
+
+    def _request(self, query: str, payload: bytes, timeout: float) -> AskRequest:
+        payload = checked_payload("payload", payload)
+        if not 0 < timeout <= U32_MAX // 1000:
+            raise ValueError(f"timeout {timeout} is not above 0 and at most {U32_MAX // 1000} s")
+        if len(payload) > ASK_PAYLOAD_MAX:
+            raise TooLargeError(f"{len(payload)} bytes exceed the limit of {ASK_PAYLOAD_MAX}")
+        if len(query.encode("utf-8", "surrogateescape")) > NAME_MAX:
+            raise TooLargeError(f"the query name exceeds the limit of {NAME_MAX} bytes")
+        return AskRequest(b"", 0, self._config.name, query, ceil(timeout * 1000), payload)
+
+    def _line_to(self, name: str) -> _Line:
+        member = self._member(name)
+        if member is None or member.status not in {MemberStatus.ALIVE, MemberStatus.LEAVING}:
+            reason = "is unknown" if member is None else f"has {member.status.name.lower()}"
+            raise MemberUnavailableError(f"member {name!r} {reason}")
+        line = self._lines.get(name)
+        if line is not None and line.address != (member.addr, member.port):
+            self._retire(line)
+        line = self._lines[name] = self._lines.pop(name, None) or self._new_line(member)
+        return line
+
+    def _new_line(self, member: Member) -> _Line:
+        if len(self._lines) >= MAX_CHANNELS:
+            if idle := next((line for line in self._lines.values() if not line.calls), None):
+                self._retire(idle)
+        line = _Line(member.name, (member.addr, member.port))
+        line.task = self._context.run(self._tasks.spawn, self._keep(line))
+        # Whatever ends the task, also before it starts, no call may send its request again.
+        line.task.add_done_callback(lambda _: self._end(line, GossipError("the cluster is closed")))
+        return line
+
+    def _retire(self, line: _Line) -> None:
+        """Give a line no new calls, and close it after its last one."""
+        if self._lines.get(line.name) is line:
+            del self._lines[line.name]
+        if not line.calls:
+            line.end(None)
+
+    def _end(self, line: _Line, error: GossipError | None) -> None:
+        line.end(error)
+        self._retire(line)
+
+    async def _call(self, line: _Line, request: AskRequest, deadline: float) -> AskAnswer | None:
+        """Return the answer, or None if the request is certain not to run."""
+        line.calls += 1
+        try:
+            await line.settled.wait()
+            result: AskAnswer | GossipError | None = line.error
+            if line.channel is not None:
+                async with line.places:
+                    result = await self._send(line, line.channel, request, deadline)
+        finally:
+            line.calls -= 1
+            if self._lines.get(line.name) is not line or len(self._lines) > MAX_CHANNELS:
+                self._retire(line)
+        if isinstance(result, GossipError):
+            raise type(result)(*result.args)  # several calls share it
+        return result
+
+    async def _send(
+        self, line: _Line, channel: Channel, request: AskRequest, deadline: float
+    ) -> AskAnswer | GossipError | None:
+        loop = asyncio.get_running_loop()
+        async with channel.turn:
+            try:
+                await channel.room(len(request.payload))
+            except OSError:
+                self._retire(line)
+                return None
+            line.number = number = line.number + 1
+            request.session, request.number = channel.session, number
+            request.timeout_ms = max(ceil((deadline - loop.time()) * 1000), 0)
+            channel.write(request)
+        received, line.sent[number] = channel.received, loop.create_future()
+        try:
+            return await line.sent[number]
+        except asyncio.CancelledError:
+            if channel.received == received:  # a firewall may have forgotten the connection
+                self._retire(line)
+            raise
+        finally:
+            del line.sent[number]
+
+    async def _keep(self, line: _Line) -> None:
+        """Open a line's channel, and pass on its answers until it ends."""
+        try:
+            async with asyncio.timeout(self._config.tcp_timeout):
+                channel = line.channel = await self._open(line)
+            line.settled.set()
+            self._close_if_idle(line, channel, -1)
+            while (answer := await channel.read(AskAnswer)).state is not AskState.CLOSING:
+                if (future := line.sent.get(answer.number)) and not future.done():
+                    future.set_result(answer)
+            self._end(line, None)
+        except AskError as error:
+            self._end(line, error)
+        except (EOFError, OSError, WireError) as error:
+            if isinstance(error, WireError):
+                self._stats[f"streams_refused_{error.layer}"] += 1
+            reason = "it closed the connection" if isinstance(error, EOFError) else str(error)
+            kind = MemberUnavailableError if line.channel is None else AnswerLostError
+            self._end(line, kind(f"no connection to member {line.name!r}: {reason or 'timed out'}"))
+
+    async def _open(self, line: _Line) -> Channel:
+        reader, writer = await self._connect(line.address)
+        try:
+            nonce, greeting = self._nonce(), StreamReader(self._codec, dialer=True)
+            ping = Ping(0, line.name, channel=nonce).encode()
+            writer.write(self._codec.encode(ping, dialer=True, may_compress=False))
+            size = 0
+            while (message := greeting.read()) is None and size < RECORD_MAX:
+                if greeting.busy:
+                    await asyncio.sleep(0)
+                elif data := await reader.read(RECORD_MAX):
+                    greeting.feed(data)
+                    size += len(data)
+                else:
+                    raise ConnectionError("no node with this name, key and label accepts the call")
+            match decode_serf(message.payload) if isinstance(message, UserMessage) else message:
+                case AskAnswer(session, 0, AskState.ANSWERED) if session.startswith(nonce):
+                    return Channel(reader, writer, self._codec, session)
+                case AskAnswer(state=AskState.BUSY):
+                    raise BusyError(f"member {line.name!r} has too many callers")
+                case Ack():
+                    raise AskUnsupportedError(f"member {line.name!r} runs software without ask")
+                case ErrorReply(error):
+                    raise ConnectionError(f"it refused: {error!r:.200}")
+            raise WireError("ask: the first answer is not meant for this channel", layer="ask")
+        except BaseException:
+            writer.transport.abort()
+            raise
+
+    def _close_if_idle(self, line: _Line, channel: Channel, number: int) -> None:
+        if line.number == number and not line.calls:
+            self._retire(line)
+        else:
+            channel.later(IDLE_TIMEOUT, self._close_if_idle, line, channel, line.number)

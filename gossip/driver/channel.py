@@ -1,0 +1,106 @@
+"""A channel: a kept connection that carries the calls of one member to another.
+
+The node sees only the ping that opens it. Calls therefore take none of its connection slots, and
+they are not in its flight record. `gossip.wire.ask` describes the messages.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, TypeVar
+
+from gossip.errors import WireError
+from gossip.wire.ask import AskAnswer, AskRequest
+from gossip.wire.frames import HEAD_SIZE, decode_frame, encode_frame, frame_size
+from gossip.wire.limits import STREAM_SLICE
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from gossip.wire.stream import StreamCodec
+
+__all__ = ["IDLE_TIMEOUT", "MAX_CHANNELS", "Channel"]
+
+MAX_CHANNELS = 256
+"""Channels that a member keeps in each direction. The longest idle one makes room for another."""
+IDLE_TIMEOUT = 30.0
+"""A caller closes a channel that it has not used for one to two such periods, in seconds."""
+BATCH = 16
+"""Messages read before yielding to the event loop."""
+
+_M = TypeVar("_M", AskRequest, AskAnswer)
+
+
+class Channel:
+    """One end of a channel.
+
+    Attributes:
+        session: what every message must repeat.
+        received: the number of messages read.
+    """
+
+    def __init__(
+        self,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+        codec: StreamCodec,
+        session: bytes,
+    ) -> None:
+        self.session = session
+        self.received = 0
+        self._reader = reader
+        self._writer = writer
+        self._codec = codec
+        self._timer: asyncio.TimerHandle | None = None
+        self.turn = asyncio.Lock()
+        """Held around `room` and `write`, so that at most one large frame is buffered."""
+
+    async def room(self, size: int = 0) -> None:
+        """Wait until the peer has taken most of what was written, and `size` bytes may follow.
+
+        Raises:
+            OSError: the connection is broken.
+        """
+        if size > STREAM_SLICE:  # one large frame per round of the event loop
+            await asyncio.sleep(0)
+        if not self._writer.is_closing():
+            await self._writer.drain()
+        if self._writer.is_closing():
+            raise ConnectionResetError("the connection is closed")
+
+    def write(self, message: AskRequest | AskAnswer) -> None:
+        """Send a message without waiting."""
+        if not self._writer.is_closing():
+            self._writer.write(encode_frame(self._codec, message.encode()))
+
+    async def read(self, kind: type[_M]) -> _M:
+        """Return the next message.
+
+        Raises:
+            EOFError, OSError: the connection has ended.
+            WireError: the message is refused.
+        """
+        if self.received % BATCH == BATCH - 1:
+            await asyncio.sleep(0)
+        head = await self._reader.readexactly(HEAD_SIZE)
+        rest = await self._reader.readexactly(frame_size(head) - HEAD_SIZE)
+        message = decode_frame(self._codec, head + rest)
+        if not isinstance(message, kind) or message.session != self.session:
+            raise WireError("ask: the message does not belong to this channel", layer="ask")
+        self.received += 1
+        return message
+
+    def later(self, delay: float, call: Callable[..., None], *arguments: object) -> None:
+        """Call a function after a delay, unless the channel is closed before."""
+        self._timer = asyncio.get_running_loop().call_later(delay, call, *arguments)
+
+    def close(self) -> None:
+        """Close without waiting for a peer that does not read."""
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._writer.is_closing():
+            return
+        if self._writer.transport.get_write_buffer_size():
+            self._writer.transport.abort()
+        else:
+            self._writer.close()

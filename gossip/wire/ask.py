@@ -1,0 +1,111 @@
+"""The messages with which one member calls another's handler; see `gossip.api.asking`.
+
+::
+
+    caller                                    member
+    ping {Node, Channel: nonce}    -->
+                                   <--        answer 0, with the session: that nonce and its own
+    request 1, request 2, ...      -->
+                                   <--        answers, in any order
+
+Serf, Consul and older releases ignore `Channel` and send an ack. A node with another name closes
+the connection. Each later message repeats the session, and requests have rising numbers, so that a
+recorded message cannot be used again. They travel in `gossip.wire.frames`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Final
+
+from gossip.errors import WireError
+from gossip.wire.codec import FieldError, decode_text, pack_large, unpack
+from gossip.wire.limits import ASK_PAYLOAD_MAX, NAME_MAX, SESSION_MAX, U32_MAX, U64_MAX
+from gossip.wire.messages import field_error
+
+__all__ = ["AskAnswer", "AskRequest", "AskState", "decode_ask"]
+
+_TYPE: Final = b"\x42"
+_REQUEST, _ANSWER = 0, 1
+_LAYER: Final = "ask"
+
+
+class AskState(IntEnum):
+    """What became of a request."""
+
+    ANSWERED = 0
+    NO_HANDLER = 1
+    FAILED = 2
+    TOO_LARGE = 3
+    TIMED_OUT = 4
+    BUSY = 5
+    CLOSING = 6
+    """The member closes an idle channel. No request that still lacks an answer will run."""
+
+
+@dataclass(slots=True)
+class AskRequest:
+    """Asks for one run of the handler for `name`, which may take `timeout_ms`."""
+
+    session: bytes
+    number: int
+    source: str
+    name: str
+    timeout_ms: int
+    payload: bytes
+
+    def encode(self) -> bytes:
+        """Write the message with its Serf type byte."""
+        head = [_REQUEST, self.session, self.number, self.source, self.name]
+        return _TYPE + pack_large([*head, self.timeout_ms, self.payload])
+
+
+@dataclass(slots=True)
+class AskAnswer:
+    """The result of the request with this number. Number 0 speaks of the channel itself."""
+
+    session: bytes
+    number: int
+    state: AskState
+    payload: bytes = b""
+
+    def encode(self) -> bytes:
+        """Write the message with its Serf type byte."""
+        fields = [_ANSWER, self.session, self.number, self.state.value, self.payload]
+        return _TYPE + pack_large(fields)
+
+
+def decode_ask(body: bytes) -> AskRequest | AskAnswer:
+    """Decode what follows the Serf type byte. Later releases may append to each list.
+
+    A state of a later release counts as a failure.
+
+    Raises:
+        WireError: it is malformed or beyond the limits.
+    """
+    try:
+        match unpack(body, _LAYER)[0]:
+            case [
+                0, bytes(session), int(number), bytes(source), bytes(name), int(timeout),
+                bytes(payload), *_,
+            ] if (
+                _fits(session, number, payload)
+                and max(len(source), len(name)) <= NAME_MAX
+                and 0 <= timeout <= U32_MAX
+            ):  # fmt: skip
+                names = decode_text(source, b"Source"), decode_text(name, b"Name")
+                return AskRequest(session, number, *names, timeout, payload)
+            case [1, bytes(session), int(number), int(state), bytes(payload), *_]:
+                if _fits(session, number, payload):
+                    known = AskState(state) if 0 <= state < len(AskState) else AskState.FAILED
+                    return AskAnswer(session, number, known, payload)
+    except FieldError as error:
+        raise field_error(error, _LAYER, 0) from None
+    raise WireError("ask: it is neither a request nor an answer within the limits", layer=_LAYER)
+
+
+def _fits(session: bytes, number: int, payload: bytes) -> bool:
+    return (
+        len(session) <= SESSION_MAX and 0 <= number <= U64_MAX and len(payload) <= ASK_PAYLOAD_MAX
+    )

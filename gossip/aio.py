@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from functools import partial
 from math import inf
 from operator import index
 from pathlib import Path
@@ -32,7 +33,6 @@ from gossip.arguments import (
     checked_text,
 )
 from gossip.config import Config
-from gossip.driver.channel import Channel
 from gossip.driver.driver import Driver
 from gossip.driver.history import JoinHistory
 from gossip.driver.keyring_file import KeyringFile
@@ -142,7 +142,8 @@ class Cluster(PoolInsight):
         self._asking = Asking(
             config, self.member, self._driver.streams.connect, self._answering, self._stats
         )
-        self._driver.streams.on_channel = self._serve_channel
+        self.takes_calls = True
+        """Set before `start`: whether other members may `ask` this one. The agent turns it off."""
         self._notices = NoticeLog(self._clock, self._stats)
         self._left: asyncio.Future[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -228,7 +229,7 @@ class Cluster(PoolInsight):
         if self._recorder is not None:
             self._recorder.attach(self._node, self._clock())
         self.joiner.start(self._node, self._history, machine)
-        self._asking.start(self._node.membership.stream_codec, machine.nonce)
+        self._start_calls()
         self._driver.run(self._node)
         if not self.config.advertise:
             self._own_address.follow(self._node)
@@ -610,11 +611,11 @@ class Cluster(PoolInsight):
             self.config.replace(keys=keys)  # validates the keys against the other settings
         return Keyring(keys) if keys else None
 
-    async def _serve_channel(
-        self, nonce: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-    ) -> None:
-        codec, session = self.node.membership.stream_codec, nonce + self._machine.nonce()
-        await self._answering.serve(Channel(reader, writer, codec, session))
+    def _start_calls(self) -> None:
+        codec, nonce = self.node.membership.stream_codec, self._machine.nonce
+        self._asking.start(codec, nonce)
+        if self.takes_calls:
+            self._driver.streams.on_channel = partial(self._answering.serve, codec, nonce)
 
     async def _reserve_time(self) -> None:
         if self._snapshot is not None:

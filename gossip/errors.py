@@ -92,7 +92,7 @@ class MemberUnavailableError(AskError):
 
 
 class AskUnsupportedError(AskError):
-    """The member runs Serf, Consul or a release before 0.4.0. The handler did not run."""
+    """The member takes no calls: it is an agent, also of Serf or Consul, or older than 0.4.0."""
 
 
 class NoHandlerError(AskError):

@@ -86,6 +86,7 @@ class Pool:
         # Indexes must grow across restarts, or a client with an old index would keep waiting.
         self._index_base = int(time.time() * 1000)
         self.history = History(self.cluster, self._index_base, wan=name == "wan")
+        self.cluster.takes_calls = False  # its share of open files has no room for their channels
         self.cluster.on_query(witnesses.QUERY, partial(witnesses.testify, self.cluster))
         self._joining: asyncio.Task[None] | None = None
         self._tasks = Tasks(self.log)

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from gossip.api.queries import QueryHandler, QueryHandlers
+    from gossip.wire.stream import StreamCodec
 
 __all__ = ["Answering"]
 
@@ -45,11 +46,20 @@ class Answering:
         self._clock = clock
         self._stats = stats
         self._tasks = Tasks(logger)
+        self._pacing = asyncio.Lock()
         self._running = 0
         self._channels: dict[Channel, int] = {}  # their open requests; the last used is last
 
-    async def serve(self, channel: Channel) -> None:
+    async def serve(
+        self,
+        codec: StreamCodec,
+        new_nonce: Callable[[], bytes],
+        theirs: bytes,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+    ) -> None:
         """Accept a channel if there is room, and answer its requests until it ends."""
+        channel = Channel(reader, writer, codec, theirs + new_nonce(), self._pacing)
         try:
             if not self._make_room():
                 self._stats["asks_refused_busy"] += 1

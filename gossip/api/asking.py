@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import suppress
 from contextvars import copy_context
 from math import ceil
 from typing import TYPE_CHECKING
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
     from gossip.config import Config
     from gossip.events import Member
     from gossip.wire.address import Address
+    from gossip.wire.messages import Message
     from gossip.wire.stream import StreamCodec
 
     _Connect = Callable[[Address], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
@@ -115,6 +117,7 @@ class Asking:
         self._stats = stats
         self._tasks = Tasks(logger)
         self._lines: dict[str, _Line] = {}  # those that take new calls; the last used is last
+        self._pacing = asyncio.Lock()
         self._calls = 0
         self._closed = False
 
@@ -182,9 +185,9 @@ class Asking:
         return line
 
     def _new_line(self, member: Member) -> _Line:
-        if len(self._lines) >= MAX_CHANNELS:
-            if idle := next((line for line in self._lines.values() if not line.calls), None):
-                self._retire(idle)
+        idle = (line for line in self._lines.values() if not line.calls)
+        if len(self._lines) >= MAX_CHANNELS and (oldest := next(idle, None)):
+            self._retire(oldest)
         line = _Line(member.name, (member.addr, member.port))
         line.task = self._context.run(self._tasks.spawn, self._keep(line))
         # Whatever ends the task, also before it starts, no call may send its request again.
@@ -266,31 +269,38 @@ class Asking:
     async def _open(self, line: _Line) -> Channel:
         reader, writer = await self._connect(line.address)
         try:
-            nonce, greeting = self._nonce(), StreamReader(self._codec, dialer=True)
+            nonce = self._nonce()
             ping = Ping(0, line.name, channel=nonce).encode()
             writer.write(self._codec.encode(ping, dialer=True, may_compress=False))
-            size = 0
-            while (message := greeting.read()) is None and size < RECORD_MAX:
-                if greeting.busy:
-                    await asyncio.sleep(0)
-                elif data := await reader.read(RECORD_MAX):
-                    greeting.feed(data)
-                    size += len(data)
-                else:
-                    raise ConnectionError("no node with this name, key and label accepts the call")
+            message = await self._first_answer(reader)
             match decode_serf(message.payload) if isinstance(message, UserMessage) else message:
                 case AskAnswer(session, 0, AskState.ANSWERED) if session.startswith(nonce):
-                    return Channel(reader, writer, self._codec, session)
+                    return Channel(reader, writer, self._codec, session, self._pacing)
                 case AskAnswer(state=AskState.BUSY):
                     raise BusyError(f"member {line.name!r} has too many callers")
                 case Ack():
-                    raise AskUnsupportedError(f"member {line.name!r} runs software without ask")
+                    raise AskUnsupportedError(
+                        f"member {line.name!r} takes no calls: it is an agent or an older release"
+                    )
                 case ErrorReply(error):
                     raise ConnectionError(f"it refused: {error!r:.200}")
             raise WireError("ask: the first answer is not meant for this channel", layer="ask")
         except BaseException:
             writer.transport.abort()
             raise
+
+    async def _first_answer(self, reader: asyncio.StreamReader) -> Message:
+        """Read the answer to the ping. It is no frame if the member takes no calls."""
+        answer, size = StreamReader(self._codec, dialer=True), 0
+        with suppress(ConnectionResetError):
+            while size < RECORD_MAX and (data := await reader.read(RECORD_MAX)):
+                answer.feed(data)
+                size += len(data)
+                while answer.busy:
+                    if (message := answer.read()) is not None:
+                        return message
+                    await asyncio.sleep(0)
+        raise ConnectionError("it has another name, key or label, or too many connections")
 
     def _close_if_idle(self, line: _Line, channel: Channel, number: int) -> None:
         if line.number == number and not line.calls:

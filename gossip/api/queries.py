@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Awaitable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import TYPE_CHECKING, Self, TypeAlias
+from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from gossip.arguments import checked_text
 from gossip.errors import GossipError, LimitError
@@ -164,6 +164,8 @@ class QueryHandlers:
         self._tasks = Tasks(logger)
         self._running = 0
         self._threads: ThreadPoolExecutor | None = None
+        self._free_threads = asyncio.Semaphore(HANDLER_THREADS)
+        self._in_threads: set[asyncio.Future[Any]] = set()
 
     def register(self, name: str, handler: QueryHandler) -> None:
         """Register the handler for a query name, replacing any earlier one.
@@ -196,8 +198,16 @@ class QueryHandlers:
     async def close(self) -> None:
         """Stop handling; threads that still run are left to end by themselves."""
         await self._tasks.cancel()
+        for run in self._in_threads:
+            run.cancel()
         if self._threads is not None:
             self._threads.shutdown(wait=False, cancel_futures=True)
+
+    def _thread_ended(self, run: asyncio.Future[Any]) -> None:
+        self._in_threads.remove(run)
+        self._free_threads.release()
+        if not run.cancelled():
+            run.exception()  # or asyncio would log that of a late run
 
     def _handled(self, _task: object) -> None:
         self._running -= 1
@@ -267,10 +277,15 @@ class QueryHandlers:
         if inspect.iscoroutinefunction(handler):
             answer = handler(query)
         else:
+            # Wait here: the executor's queue would keep the payloads of cancelled runs.
+            await self._free_threads.acquire()
             if self._threads is None:
                 self._threads = ThreadPoolExecutor(HANDLER_THREADS, "gossip-query")
-            loop = asyncio.get_running_loop()
-            answer = await loop.run_in_executor(self._threads, handler, query)
+            run = asyncio.get_running_loop().run_in_executor(self._threads, handler, query)
+            self._in_threads.add(run)
+            run.add_done_callback(self._thread_ended)
+            await asyncio.wait([run])  # a cancellation does not free the thread
+            answer = run.result()
         # A plain function can return an awaitable too.
         return await answer if isinstance(answer, Awaitable) else answer
 

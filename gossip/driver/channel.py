@@ -34,6 +34,9 @@ _M = TypeVar("_M", AskRequest, AskAnswer)
 class Channel:
     """One end of a channel.
 
+    Channels that share `pacing` handle, all together, one large frame or one batch of small ones
+    per round of the event loop. The node therefore gets its turns during a flood.
+
     Attributes:
         session: what every message must repeat.
         received: the number of messages read.
@@ -45,12 +48,14 @@ class Channel:
         writer: asyncio.StreamWriter,
         codec: StreamCodec,
         session: bytes,
+        pacing: asyncio.Lock,
     ) -> None:
         self.session = session
         self.received = 0
         self._reader = reader
         self._writer = writer
         self._codec = codec
+        self._pacing = pacing
         self._timer: asyncio.TimerHandle | None = None
         self.turn = asyncio.Lock()
         """Held around `room` and `write`, so that at most one large frame is buffered."""
@@ -61,8 +66,8 @@ class Channel:
         Raises:
             OSError: the connection is broken.
         """
-        if size > STREAM_SLICE:  # one large frame per round of the event loop
-            await asyncio.sleep(0)
+        if size > STREAM_SLICE:
+            await self._pace()
         if not self._writer.is_closing():
             await self._writer.drain()
         if self._writer.is_closing():
@@ -80,15 +85,19 @@ class Channel:
             EOFError, OSError: the connection has ended.
             WireError: the message is refused.
         """
-        if self.received % BATCH == BATCH - 1:
-            await asyncio.sleep(0)
         head = await self._reader.readexactly(HEAD_SIZE)
         rest = await self._reader.readexactly(frame_size(head) - HEAD_SIZE)
+        if len(rest) > STREAM_SLICE or self.received % BATCH == BATCH - 1:
+            await self._pace()
         message = decode_frame(self._codec, head + rest)
         if not isinstance(message, kind) or message.session != self.session:
             raise WireError("ask: the message does not belong to this channel", layer="ask")
         self.received += 1
         return message
+
+    async def _pace(self) -> None:
+        async with self._pacing:
+            await asyncio.sleep(0)
 
     def later(self, delay: float, call: Callable[..., None], *arguments: object) -> None:
         """Call a function after a delay, unless the channel is closed before."""

@@ -152,13 +152,7 @@ class Streams:
     ) -> None:
         try:
             while True:
-                if exchange.channel and self.on_channel is not None:
-                    await self.on_channel(exchange.channel, reader, writer)
-                    break
-                if data := exchange.data_to_send():
-                    writer.write(data)
-                    async with asyncio.timeout(max(exchange.deadline - self._clock(), 0)):
-                        await writer.drain()
+                await self._send(exchange, reader, writer)
                 if exchange.done:
                     break
                 if exchange.busy:
@@ -183,6 +177,17 @@ class Streams:
                 writer.close()
             else:
                 writer.transport.abort()
+
+    async def _send(
+        self, exchange: Exchange, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        """Send what the exchange has queued, or run the channel that takes the place of its ack."""
+        if exchange.channel and self.on_channel is not None:
+            await self.on_channel(exchange.channel, reader, writer)
+        elif data := exchange.data_to_send():
+            writer.write(data)
+            async with asyncio.timeout(max(exchange.deadline - self._clock(), 0)):
+                await writer.drain()
 
     async def _work(self, exchange: Exchange) -> None:
         """Run one slice. All exchanges together get one per round of the event loop."""

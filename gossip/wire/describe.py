@@ -20,6 +20,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
 from gossip.errors import WireError
+from gossip.wire.ask import AskAnswer, AskRequest
 from gossip.wire.body import BodyReader
 from gossip.wire.codec import MapStream, StateScanner, decode_fields, unpack
 from gossip.wire.failures import FailureAnswer, FailureRequest
@@ -47,7 +48,7 @@ if TYPE_CHECKING:
 __all__ = ["BINARY_FIELDS", "describe_packet", "describe_stream"]
 
 BINARY_FIELDS: Final = frozenset(
-    {"Addr", "Meta", "Vsn", "Payload", "Target", "SourceAddr", "Key", "IP", "Filters"}
+    {"Addr", "Meta", "Vsn", "Payload", "Target", "SourceAddr", "Key", "IP", "Filters", "Channel"}
 )
 
 _DEPTH_MAX: Final = 32  # nesting limit, since unknown fields can hold anything
@@ -182,8 +183,9 @@ def _serf(data: bytes) -> dict[str, Any]:
             for one in message.failures
         ]
         return {"serf_type": data[0], "serf_name": "failureAnswer", "body": {"Failures": rows}}
-    if isinstance(message, PullMessage):
-        return {"serf_type": data[0], **_pull(message)}
+    if isinstance(message, PullMessage | AskRequest | AskAnswer):
+        ours = _pull(message) if isinstance(message, PullMessage) else _ask(message)
+        return {"serf_type": data[0], **ours}
     described: dict[str, Any] = {"serf_type": data[0], "serf_name": _SERF_NAMES[SerfType(data[0])]}
     if data[0] == SerfType.PUSH_PULL:
         return described | {"body": _state(StateScanner(data[1:], "pushPull"))}
@@ -194,6 +196,16 @@ def _serf(data: bytes) -> dict[str, Any]:
         return described | {"body": _plain(header), "relayed": relayed}
     value, _ = unpack(data[1:], described["serf_name"])
     return described | {"body": _plain(value)} | _extras(message)
+
+
+def _ask(message: AskRequest | AskAnswer) -> dict[str, Any]:
+    body: dict[str, Any] = {"Session": message.session.hex(), "Number": message.number}
+    if isinstance(message, AskRequest):
+        name = "askRequest"
+        body |= {"From": message.source, "Name": message.name, "TimeoutMs": message.timeout_ms}
+    else:
+        name, body["State"] = "askAnswer", message.state.name.lower()
+    return {"serf_name": name, "body": body | {"Payload": message.payload.hex()}}
 
 
 def _pull(message: PullMessage) -> dict[str, Any]:

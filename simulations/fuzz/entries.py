@@ -24,7 +24,9 @@ from gossip.swim.exchange import RequestExchange
 from gossip.swim.members import NodeInfo
 from gossip.swim.membership import own_versions
 from gossip.wire.address import parse_ip
+from gossip.wire.ask import AskAnswer, AskRequest, AskState
 from gossip.wire.failures import Failure, FailureAnswer, FailureRequest
+from gossip.wire.frames import HEAD_SIZE, decode_frame, encode_frame, frame_size
 from gossip.wire.keyring import Keyring
 from gossip.wire.lzw import compress, decompress
 from gossip.wire.messages import (
@@ -71,7 +73,9 @@ if TYPE_CHECKING:
 
 __all__ = ["NAMES", "targets"]
 
-NAMES = ("packet", "compound", "message", "lzw", "sealed", "stream", "snapshot", "pull", "events")
+NAMES = (
+    "packet", "compound", "message", "lzw", "sealed", "stream", "snapshot", "pull", "events", "frame",
+)  # fmt: skip
 
 LIFE = 500
 """The number of inputs after which a node is replaced."""
@@ -194,6 +198,7 @@ def targets() -> list[Target]:
         Target("snapshot", _snapshots(), _replay),
         Target("pull", [answer.encode() for answer in _answers()], FuzzedNode().answer),
         Target("events", _event_logs(), _load),
+        Target("frame", _frames(), _frame),
     ]
 
 
@@ -217,6 +222,13 @@ def _message(data: bytes) -> bool:
 
 _READERS = (decode_message, decode_serf, decode_filter)
 """The strict decoders. The others read invalid input as a legacy role or a missing coordinate."""
+
+
+def _frame(data: bytes) -> bool:
+    """Read the input as a channel does, with a codec that also accepts plain frames."""
+    codec = StreamCodec(keyring=Keyring([KEY]), verify_incoming=False, new_nonce=bytes)
+    decode_frame(codec, data[: frame_size(data[:HEAD_SIZE])])
+    return False
 
 
 def _expand(data: bytes) -> bool:
@@ -330,6 +342,7 @@ def _values() -> list[bytes]:
         TagFilter("role", "^w").encode(),
         _sync().encode(),
         _answers()[0].encode(),
+        *_asks(),
         *(m.payload for m in _messages() if isinstance(m, UserMessage)),
     ]
 
@@ -374,6 +387,8 @@ def _streams() -> list[bytes]:
         *states,
         PushPull(join=False, nodes=[], user_state=b"").encode(),
         Ping(1, "me", FIRST, PORT, "ann").encode(),
+        Ping(0, "me", channel=RUN).encode(),
+        *(UserMessage(ask).encode_stream() for ask in _asks()),
         UserMessage(UserEvent(3, "deploy", b"v2", coalesce=True).encode()).encode_stream(),
         UserMessage(PullRequest("me", {RUN: 1}).encode()).encode_stream(),
         UserMessage(PullRequest("me", {}, 4).encode()).encode_stream(),
@@ -385,6 +400,20 @@ def _streams() -> list[bytes]:
     bare = StreamCodec(new_nonce=lambda: bytes(12))
     squeezing = StreamCodec(compress=True, new_nonce=lambda: bytes(12))
     return [codec.encode(m, dialer=True) for codec in (bare, squeezing) for m in messages]
+
+
+def _frames() -> list[bytes]:
+    bare = _codec(StreamCodec, open_=True)
+    sealing = StreamCodec(keyring=Keyring([KEY]), new_nonce=lambda: bytes(12))
+    return [encode_frame(codec, ask) for codec in (bare, sealing) for ask in _asks()]
+
+
+def _asks() -> list[bytes]:
+    return [
+        AskRequest(RUN, 1, "ann", "resize", 5000, b"image").encode(),
+        AskAnswer(RUN, 1, AskState.ANSWERED, b"smaller").encode(),
+        AskAnswer(RUN, 0, AskState.CLOSING).encode(),
+    ]
 
 
 def _failure(name: str) -> Failure:

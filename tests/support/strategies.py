@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from hypothesis import strategies as st
 
+from gossip.wire.ask import AskAnswer, AskRequest, AskState
 from gossip.wire.limits import META_MAX, U8_MAX, U16_MAX, U32_MAX, U64_MAX
 from gossip.wire.messages import (
     Ack,
@@ -85,6 +86,7 @@ push_pulls = st.builds(
 
 stream_messages: st.SearchStrategy[Message] = st.one_of(
     st.builds(Ping, u32, texts, addresses, ports, texts),
+    st.builds(Ping, u32, texts, channel=payloads),
     st.builds(Ack, u32, payloads),
     st.builds(UserMessage, payloads),
     st.builds(ErrorReply, texts),
@@ -138,6 +140,11 @@ pull_messages = st.one_of(
     st.builds(ReceiptAnswer, names, subjects, receipts),
 )  # fmt: skip
 
+ask_messages = st.one_of(
+    st.builds(AskRequest, payloads, u64, names, texts, u32, payloads),
+    st.builds(AskAnswer, payloads, u64, st.sampled_from(AskState), payloads),
+)
+
 serf_messages: st.SearchStrategy[SerfMessage] = st.one_of(
     st.builds(LeaveIntent, u64, texts, st.booleans()),
     st.builds(JoinIntent, u64, texts),
@@ -145,6 +152,7 @@ serf_messages: st.SearchStrategy[SerfMessage] = st.one_of(
     stamped_states,
     stamped_events,
     pull_messages,
+    ask_messages,
     st.builds(UserEvent, u64, texts, payloads, st.booleans()),
     st.builds(
         Query,

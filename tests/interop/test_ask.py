@@ -1,0 +1,46 @@
+"""A member that takes no calls says so at once, and logs no error."""
+
+import re
+
+import pytest
+
+from gossip import AskUnsupportedError
+from simulations.local.agent import DEFAULT_COMMAND, LocalAgent
+from simulations.local.wait import eventually
+
+pytestmark = pytest.mark.interop
+
+
+async def refuses(ours, peer):
+    host, port = peer.gossip
+    await ours.join([f"{host}:{port}"])
+    await eventually(lambda: ours.member(peer.name), within=30)
+
+    with pytest.raises(AskUnsupportedError):
+        await ours.ask(peer.name, "who", b"x", timeout=60)
+
+    await ours.join([f"{host}:{port}"])  # the peer has then dealt with the earlier connection
+    assert not re.findall(
+        r"\[(?:ERR|WARN).*(?:memberlist|serf|gossip)\b.*", peer.process.log.read_text()
+    )
+
+
+async def test_serf(start_ours, start_serf):
+    await refuses(await start_ours("ours"), await start_serf("serf"))
+
+
+async def test_consul(start_ours, start_consul):
+    await refuses(await start_ours("ours"), await start_consul("consul", server=False))
+
+
+@pytest.mark.parametrize("is_old", [True, False])
+async def test_our_agents(start_ours, release_0_3_0, ports, tmp_path, is_old):
+    command = release_0_3_0 if is_old else DEFAULT_COMMAND
+    agent = LocalAgent(
+        "agent", command, http_port=ports.take(), gossip_port=ports.take(), folder=tmp_path / "a"
+    )
+    try:
+        await agent.restart(30)
+        await refuses(await start_ours("ours"), agent)
+    finally:
+        await agent.process.close()

@@ -181,7 +181,8 @@ class Asking:
         line = self._lines.get(name)
         if line is not None and line.address != (member.addr, member.port):
             self._retire(line)
-        line = self._lines[name] = self._lines.pop(name, None) or self._new_line(member)
+        line = self._lines.pop(name) if name in self._lines else self._new_line(member)
+        self._lines[name] = line
         return line
 
     def _new_line(self, member: Member) -> _Line:

@@ -241,6 +241,28 @@ async def test_a_channel_is_kept_while_it_is_used(gossip_cluster):
     assert list(numbers) == [1, 2, 3, 4, 1]
 
 
+async def test_a_caller_keeps_a_bounded_number_of_channels(gossip_cluster, monkeypatch):
+    monkeypatch.setattr(asking, "MAX_CHANNELS", 1)
+    names = ["node2", "node2", "node3", "node2"]
+    for name in names:
+        gossip_cluster[name].on_query("number", lambda query: bytes([query.id]))
+
+    numbers = [await gossip_cluster["node1"].ask(name, "number") for name in names]
+
+    assert list(b"".join(numbers)) == [1, 2, 1, 1]
+
+
+async def test_a_member_closes_the_channel_of_a_silent_caller(gossip_cluster):
+    codec = stream_codec(KEY, label="east")
+    reader, writer = await asyncio.open_connection(*gossip_cluster["node2"].local_address)
+    writer.write(codec.encode(Ping(0, "node2", channel=b"nonce").encode(), dialer=True))
+
+    data = await asyncio.wait_for(reader.read(), 200)
+
+    assert decode_frame(codec, data[frame_size(data[:HEAD_SIZE]) :]).state is AskState.CLOSING
+    writer.close()
+
+
 @pytest.mark.parametrize("turns", [0, 1, 2, None])
 async def test_closing_ends_the_calls(gossip_cluster, turns):
     caller = gossip_cluster["node1"]

@@ -68,6 +68,12 @@ def test_the_query_example_is_answered() -> None:
     assert printed == ["QueryAck(node='one')", "QueryAnswer(node='one', payload=b'42')"]
 
 
+def test_the_example_of_a_call_prints_its_answer() -> None:
+    (program,) = blocks("python", section("library", "Call one member"))
+
+    assert "b'HELLO'" in output_of(program)
+
+
 def test_the_example_for_http_events_prints_a_fired_event() -> None:
     (program,) = blocks("python", section("library", "Events fired over HTTP"))
     driver = """

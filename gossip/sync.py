@@ -359,6 +359,16 @@ class SyncCluster:
         """Return the member with this name, or None."""
         return self._get(lambda c: c.member(name))
 
+    def owner(self, key: str | bytes, *, tags: Mapping[str, str] | None = None) -> Member | None:
+        """Return the live member that owns a key, or None; see `gossip.Cluster.owner`."""
+        return self._get(lambda c: c.owner(key, tags=tags))
+
+    def owners(
+        self, key: str | bytes, count: int, *, tags: Mapping[str, str] | None = None
+    ) -> list[Member]:
+        """Return a key's owner and its successors; see `gossip.Cluster.owners`."""
+        return self._get(lambda c: c.owners(key, count, tags=tags))
+
     def changes(self, since: int = 0) -> list[Change]:
         """Return the status changes with their evidence; see `gossip.Cluster.changes`."""
         return self._get(lambda c: c.changes(since))

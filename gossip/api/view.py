@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
+from functools import cached_property
+from operator import index
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from gossip.api.event_feed import EventFeed, LogSubscription
@@ -21,8 +23,9 @@ from gossip.wire.address import join_host_port
 from gossip.wire.serf import LeaveIntent
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
+    from gossip.api.owners import Owners
     from gossip.config import Config
     from gossip.events import Event, EventsMissed, Member, OptInEvent, UserEvent
     from gossip.serf.coordinates import Coordinate
@@ -99,6 +102,37 @@ class PoolView:
         members = self.node.members
         member = members.get(name)
         return None if member is None else members.view(member)
+
+    def owner(self, key: str | bytes, *, tags: Mapping[str, str] | None = None) -> Member | None:
+        """Return the live member that owns a key, or None if no live member has these tags.
+
+        Members with the same view agree, and when a member goes, only its keys move. The two sides
+        of a partition each choose an owner, so work that must never have two needs a lock.
+
+        Args:
+            key: any text or bytes. Text is the same key as its UTF-8.
+            tags: choose only among the members whose tags have exactly these values.
+        """
+        found = self._owners.find(key, 1, tags)
+        return found[0] if found else None
+
+    def owners(
+        self, key: str | bytes, count: int, *, tags: Mapping[str, str] | None = None
+    ) -> list[Member]:
+        """Return up to `count` members: a key's `owner`, then those that would take over in turn.
+
+        Raises:
+            ValueError: `count` is negative.
+        """
+        if index(count) < 0:
+            raise ValueError(f"count {count} is negative")
+        return self._owners.find(key, count, tags)
+
+    @cached_property
+    def _owners(self) -> Owners:
+        from gossip.api.owners import Owners  # noqa: PLC0415 - agents never need it
+
+        return Owners(self.node.members, self._stats)
 
     def leave_announced(self, name: str) -> bool:
         """Whether the pool recently said that a member left, which this node has never listed."""

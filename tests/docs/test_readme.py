@@ -94,6 +94,12 @@ def test_the_retry_join_example_waits_for_its_seed() -> None:
     assert output_of(program.replace("basicConfig", "disable")) == ["1"]
 
 
+def test_the_example_of_owners_runs() -> None:
+    (program,) = blocks("python", section("library", "Who owns a key"))
+
+    assert output_of(program) == ["one", "None"]
+
+
 def test_programs_without_asyncio_work_as_the_documentation_says() -> None:
     (threads,) = blocks("python", section("library", "Threads, Flask, Django, Celery"))
 

@@ -20,6 +20,7 @@ from gossip.api.asking import Asking
 from gossip.api.firing import Firing
 from gossip.api.insight import PoolInsight
 from gossip.api.keys import KeyManager
+from gossip.api.member_data import DATA_QUERY, DATA_TAG, MemberData, without_digest
 from gossip.api.publishing import Publisher
 from gossip.api.queries import QueryHandlers, QueryReplies
 from gossip.api.retry import Joiner
@@ -103,6 +104,8 @@ class Cluster(PoolInsight):
     ) -> None:
         if not isinstance(config, Config):
             raise TypeError(f"config is {type(config).__name__}, not a gossip.Config")
+        if DATA_TAG in config.tags:
+            config = config.replace(tags=without_digest(config.tags))
         super().__init__(config, feed)
         self._admit = None if admit is None else Admission(admit)
         self._rng = rng
@@ -144,6 +147,10 @@ class Cluster(PoolInsight):
         )
         self._driver.streams.on_channel = self._serve_channel
         self._notices = NoticeLog(self._clock, self._stats)
+        self._data = MemberData(
+            config.name, self.member, self._announce_tags, self._asking.ask, self._stats
+        )
+        self._answering.internal[DATA_QUERY] = self._data.answer
         self._left: asyncio.Future[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._closing: asyncio.Task[None] | None = None
@@ -532,20 +539,46 @@ class Cluster(PoolInsight):
         return name in self.query_handlers
 
     async def set_tags(self, tags: Mapping[str, str]) -> None:
-        """Change our tags.
+        """Change our tags. The digest of `set_data` stays among them.
 
         Raises:
             ConfigTypeError: a name or value is not a string; nothing was changed.
             ConfigError: the encoded tags exceed 512 bytes; nothing was changed.
             GossipError: the cluster is closed.
         """
-        node = self._usable()
+        self._usable()
         try:
             wanted = checked_tags("tags", tags)
         except (TypeError, LimitError) as error:
             raise config_error(error) from None
-        node.set_tags(wanted, self._clock())
-        self._driver.wake()
+        self._data.set_tags(wanted)
+
+    async def set_data(self, data: bytes) -> None:
+        """Publish up to 64 KiB that belong to this member and end with it. ``b""`` removes them.
+
+        Only a digest is gossiped, as a tag, so every member sees a change as a `MemberUpdated`.
+
+        Raises:
+            LimitError: the data is too large, or the tags have no room for the digest's 48 bytes;
+                nothing was changed.
+            GossipError: the cluster is closed.
+        """
+        self._usable()
+        self._data.set_data(data, self.local_member().tags)
+
+    async def data_of(self, name: str, *, timeout: float = 10.0) -> bytes:  # noqa: ASYNC109 - as in `ask`
+        """Return what a member gave to `set_data`, or ``b""`` if it has no data.
+
+        The result is at least as new as the member's tags in `members`. It is fetched from the
+        member, within `timeout` seconds, unless it is cached.
+
+        Raises:
+            MemberUnavailableError: the member is unknown, has failed or left, or cannot be reached.
+            AskError: the fetch failed otherwise.
+            GossipError: the cluster is closed.
+        """
+        self._usable()
+        return await self._data.data_of(name, timeout)
 
     def set_reconnect_timeout(self, seconds: float) -> None:
         """Change how long failed members are kept.
@@ -602,6 +635,10 @@ class Cluster(PoolInsight):
         if not here:
             raise GossipError("the cluster may be used only on the event loop that started it")
         return node
+
+    def _announce_tags(self, tags: Mapping[str, str]) -> None:
+        self.node.set_tags(tags, self._clock())
+        self._driver.wake()
 
     async def _keyring(self) -> Keyring | None:
         keys = self.config.keys

@@ -339,6 +339,14 @@ class SyncCluster:
         """Change our tags; see `gossip.Cluster.set_tags`."""
         self.call(lambda c: c.set_tags(tags))
 
+    def set_data(self, data: bytes) -> None:
+        """Publish up to 64 KiB that belong to this member; see `gossip.Cluster.set_data`."""
+        self.call(lambda c: c.set_data(data))
+
+    def data_of(self, name: str, *, timeout: float = 10.0) -> bytes:
+        """Return a member's data; see `gossip.Cluster.data_of`."""
+        return self.call(lambda c: c.data_of(name, timeout=timeout))
+
     def record(self, *, payloads: bool = False, anonymous: bool = False) -> bytes:
         """Return the flight recorder's file; see `gossip.Cluster.record`."""
         return self.call(lambda c: c.record(payloads=payloads, anonymous=anonymous))

@@ -100,6 +100,12 @@ def test_the_example_of_owners_runs() -> None:
     assert output_of(program) == ["one", "None"]
 
 
+def test_the_example_of_a_members_data_runs() -> None:
+    (program,) = blocks("python", section("library", "Data of a member"))
+
+    assert output_of(program) == ["b'shards 1-4000'"]
+
+
 def test_programs_without_asyncio_work_as_the_documentation_says() -> None:
     (threads,) = blocks("python", section("library", "Threads, Flask, Django, Celery"))
 

@@ -172,3 +172,23 @@ async def test_tags_that_change_at_run_time_are_seen_on_the_other_side(
         return member is not None and member.tags == {"role": "genuine", "zone": "us"}
 
     await eventually(seen, within=TOLD, what="the tags of go at ours")
+
+
+async def test_serf_carries_the_digest_of_a_members_data(
+    start_serf: StartSerf, start_ours: StartOurs
+) -> None:
+    serf = await start_serf("go")
+    writer = await start_ours("writer")
+    await writer.join([join_host_port(*serf.gossip)])
+    await writer.set_data(b"shards")
+
+    async def serf_has_the_digest() -> bool:
+        tags = {member["Name"]: member["Tags"] for member in await serf.rpc.members()}
+        return tags.get("writer") == writer.local_member().tags
+
+    await eventually(serf_has_the_digest, within=20, what="Serf shows the digest")
+    reader = await start_ours("reader")
+    await reader.join([join_host_port(*serf.gossip)])  # its member list comes from Serf
+
+    assert await reader.data_of("writer", timeout=60) == b"shards"
+    assert await reader.data_of("go") == b""

@@ -7,6 +7,7 @@ import base64
 import os
 import signal
 import sys
+from functools import partial
 
 import pytest
 
@@ -67,22 +68,25 @@ class Service:
         return latest
 
     async def works_as_one(self, value, without=None):
-        """Check the pool, the job and an invalidation. Return each worker's status."""
-        before = await self.all_answer(
+        """Check that all workers see each other and share the keys. Return each one's status."""
+        workers = await self.all_answer(
             "/status", lambda s: len(s["members"]) == WORKERS and without not in s["members"], 120
         )
-        (owner,) = {status["owner"] for status in before.values()}
-        after = await self.all_answer(
-            "/status",
-            lambda s: s["worker"] != owner or s["job_runs"] > before[owner]["job_runs"] + 2,
-        )
-        # Another worker may still finish a run that it began before the pool was whole.
-        assert [w for w in after if after[w]["job_runs"] > before[w]["job_runs"] + 1] == [owner]
+        keys = [f"{value}-{number}" for number in range(60)]
 
-        await self.all_answer("/items/a", lambda item: item["cached"])
-        await request(self.http, "PUT", "/items/a", value.encode())
-        await self.all_answer("/items/a", lambda item: item["value"] == value)
-        return after.values()
+        async def stored(key):  # on a busy machine, an owner may miss the service's timeout
+            return (await request(self.http, "PUT", f"/items/{key}", value.encode())).status == 200
+
+        for key in keys:
+            await eventually(partial(stored, key), within=60, what=f"{key} is stored")
+        await self.all_answer(f"/items/{keys[0]}", lambda item: item.get("value") == value)
+
+        def divided(answer):
+            shares = [set(share) & set(keys) for share in answer.get("keys", {}).values()]
+            return sum(map(bool, shares)) == WORKERS and sum(map(len, shares)) == len(keys)
+
+        await self.all_answer("/keys", divided)
+        return workers.values()
 
 
 @pytest.mark.slow

@@ -348,6 +348,14 @@ class SyncCluster:
         """Change our tags; see `gossip.Cluster.set_tags`."""
         self.call(lambda c: c.set_tags(tags))
 
+    def set_data(self, data: bytes) -> None:
+        """Publish up to 64 KiB that belong to this member; see `gossip.Cluster.set_data`."""
+        self.call(lambda c: c.set_data(data))
+
+    def data_of(self, name: str, *, timeout: float = 10.0) -> bytes:
+        """Return a member's data; see `gossip.Cluster.data_of`."""
+        return self.call(lambda c: c.data_of(name, timeout=timeout))
+
     def record(self, *, payloads: bool = False, anonymous: bool = False) -> bytes:
         """Return the flight recorder's file; see `gossip.Cluster.record`."""
         return self.call(lambda c: c.record(payloads=payloads, anonymous=anonymous))
@@ -371,6 +379,16 @@ class SyncCluster:
     def member(self, name: str) -> Member | None:
         """Return the member with this name, or None."""
         return self._get(lambda c: c.member(name))
+
+    def owner(self, key: str | bytes, *, tags: Mapping[str, str] | None = None) -> Member | None:
+        """Return the live member that owns a key, or None; see `gossip.Cluster.owner`."""
+        return self._get(lambda c: c.owner(key, tags=tags))
+
+    def owners(
+        self, key: str | bytes, count: int, *, tags: Mapping[str, str] | None = None
+    ) -> list[Member]:
+        """Return a key's owner and its successors; see `gossip.Cluster.owners`."""
+        return self._get(lambda c: c.owners(key, count, tags=tags))
 
     def changes(self, since: int = 0) -> list[Change]:
         """Return the status changes with their evidence; see `gossip.Cluster.changes`."""

@@ -81,7 +81,7 @@ class _Line:
         self.channel: Channel | None = None
         self.error: GossipError | None = None
         self.settled = asyncio.Event()
-        self.places = asyncio.Semaphore(MAX_SENT)
+        self.slots = asyncio.Semaphore(MAX_SENT)
         self.calls = self.number = 0
         self.sent: dict[int, asyncio.Future[AskAnswer | GossipError | None]] = {}
 
@@ -213,7 +213,7 @@ class Asking:
             await line.settled.wait()
             result: AskAnswer | GossipError | None = line.error
             if line.channel is not None:
-                async with line.places:
+                async with line.slots:
                     result = await self._send(line, line.channel, request, deadline)
         finally:
             line.calls -= 1

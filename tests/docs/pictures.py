@@ -26,7 +26,7 @@ async def take_page():
         await cluster.complete(within=20)
         await first.fire("deploy", b"v2.4.1")
         async with chromium() as browser:
-            page = await browser.new_page(viewport={"width": 1100, "height": 890})
+            page = await browser.new_page(viewport={"width": 1100, "height": 1080})
             await page.goto("http://{}:{}/ui/".format(*first.http))
             await expect(page.locator("#rows tr", has_text=" ms")).to_have_count(len(agents) - 1)
             await victim.process.kill()

@@ -11,6 +11,7 @@ import base64
 import re
 import shlex
 import signal
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -90,7 +91,13 @@ def roll_out(context: Context, name: str, payload: bytes, query: Mapping[str, An
     if context.flags.on("dry-run"):
         report.plan()
         return 0 if names else INCOMPLETE
-    return _Rollout(context, event, report, parse_duration(query["wait"])).run(options.max_failures)
+    rollout = _Rollout(context, event, report, parse_duration(query["wait"]))
+    try:
+        status = rollout.run(options.max_failures)
+        sys.stdout.flush()
+    except BrokenPipeError:  # other commands then exit with 0, but members may be left out here
+        raise OSError("its reader has ended, so the rollout has stopped") from None
+    return status
 
 
 def _options(flags: ParsedFlags, query: Mapping[str, Any]) -> _Options:

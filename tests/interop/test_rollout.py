@@ -55,11 +55,11 @@ class Pool:
     def ran(self):
         return {name: (self.folder / f"{name}.ran").read_text().split() for name in self.agents}
 
-    async def start(self, command, at):
+    async def start(self, command, at, output=None):
         return await asyncio.create_subprocess_exec(
             sys.executable, "-m", "agent", *shlex.split(command)[1:],
             env=os.environ | {"CONSUL_HTTP_ADDR": join_host_port(*self.agents[at].http)},
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+            stdout=output or subprocess.PIPE, stderr=subprocess.PIPE if output else subprocess.STDOUT,
         )  # fmt: skip
 
     async def run(self, command, at="web-1"):
@@ -164,6 +164,20 @@ async def test_a_rollout_stops_at_a_paused_member_and_at_ctrl_c(pool):
     report = json.loads(output[output.index("{\n") :])
     assert (status, report["Complete"], report["Resume"]) == (0, True, None)
     assert pool.ran() == {name: ["v2"] * (name != "db") for name in pool.agents}
+
+
+async def test_a_rollout_that_a_closed_pipe_stops_does_not_report_success(pool):
+    reader, writer = os.pipe()
+    os.close(reader)
+    process = await pool.start(
+        "gossip event -tag=app=web -batch=1 -wait=45s deploy v2", "web-1", writer
+    )
+    os.close(writer)
+    _, errors = await process.communicate()
+
+    assert process.returncode == 1
+    assert b"so the rollout has stopped" in errors
+    assert pool.ran() == {name: ["v2"] * (name == "web-1") for name in pool.agents}
 
 
 async def test_only_selected_members_run_an_event_and_an_older_agent_fires_nothing(

@@ -100,6 +100,7 @@ async def test_a_busy_name_is_marked_stale_if_a_server_that_gossips_is_silent(mo
             await eventually(is_stale)
 
 
+@pytest.mark.usefixtures("no_sync")  # or "two" removes the service that its agent does not have
 async def test_a_remote_server_that_failed_in_the_wan_pool_is_left_out():
     async with (
         server("one", "dc1", bootstrap=True, pool=HASTY) as one,

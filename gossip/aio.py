@@ -63,8 +63,10 @@ if TYPE_CHECKING:
     from gossip.api.queries import QueryHandler
     from gossip.consul_events import FiredEvent
     from gossip.events import Admit, Event, OldFailure
+    from gossip.serf.event_log.log import EventLog
     from gossip.serf.event_log.receipts import Receipts
     from gossip.serf.key_queries import KeyChange
+    from gossip.system.machine import Machine
 
 __all__ = ["Cluster", "Subscription"]
 
@@ -130,6 +132,7 @@ class Cluster(PoolInsight):
         self._event_handlers: EventHandlers | None = None
         self._context: Context | None = None  # that of `start`, once it has succeeded
         self._publisher = Publisher(self.feed, self._subscriptions)
+        self.feed.on_wanted = self._driver.wake
         self._keyring_file = (
             KeyringFile(Path(keyring_file), self._clock, self._driver.wake)
             if keyring_file
@@ -200,17 +203,7 @@ class Cluster(PoolInsight):
         machine.on_kill(self.close)
         try:
             keyring = await self._keyring()
-            if (path := self._snapshot_path) is not None:  # before anything is sent or received
-                rejoin = self.config.rejoin_after_leave
-                self._snapshot = await SnapshotWriter.open(
-                    path, self._stats, rejoin_after_leave=rejoin, machine=machine
-                )
-                self._snapshot.meter = self._meter
-                self._snapshot.snapshot.set_epoch(machine.wall() - self._clock())
-                self._history = self._snapshot.history
-            event_log = self.feed.new_log(self.config, machine.nonce())
-            if self._event_log_path is not None:
-                await self._publisher.open(self._event_log_path, event_log, self._stats, machine)
+            event_log = await self._load_files(machine)  # before anything is sent or received
             await self._load_cursors()
             port = await self._driver.bind(machine, normal_ip(self.config.bind), self.config.port)
             if self._closed:
@@ -708,6 +701,25 @@ class Cluster(PoolInsight):
             )
         return self._event_handlers
 
+    async def _load_files(self, machine: Machine) -> EventLog:
+        """Open the snapshot and the event log's file, if there are any. Return the log."""
+        if (path := self._snapshot_path) is not None:
+            self._snapshot = await SnapshotWriter.open(
+                path,
+                self._stats,
+                rejoin_after_leave=self.config.rejoin_after_leave,
+                machine=machine,
+            )
+            self._snapshot.meter = self._meter
+            self._snapshot.snapshot.set_epoch(machine.wall() - self._clock())
+            self._history = self._snapshot.history
+        event_log = self.feed.new_log(self.config, machine.nonce())
+        if self._event_log_path is not None:
+            await self._publisher.open(self._event_log_path, event_log, self._stats, machine)
+        if self._snapshot is not None:
+            self._snapshot.log = self._publisher.writer
+        return event_log
+
     async def _load_cursors(self) -> None:
         """Learn which handlers an earlier start had, before any member can ask for a receipt."""
         if self._cursors_path and os.path.isdir(self._cursors_path):  # noqa: ASYNC240, PTH112 - one call that never raises
@@ -744,7 +756,7 @@ class Cluster(PoolInsight):
             await self._snapshot.reserve()
 
     async def _stored(self) -> None:
-        await self._publisher.stored(self.node.event_log.entries.extent)
+        await self._publisher.stored(self.node)
 
     def _publish_events(self, node: Node) -> None:
         for event in node.take_events():

@@ -63,6 +63,7 @@ class Reloader:
         async with self._lock:  # an older read must not overwrite a newer one
             config = await asyncio.to_thread(self._read)
             news = [note for note in config.notes if note not in self._agent.config.notes]
+            await self._agent.cluster.feed.stored()  # or a new handler would run earlier events
             restart = await take_over(self._agent, config)
             self._follow()
         for note in news:

@@ -62,7 +62,10 @@ class Screening:
         self._sends_stderr = sends_stderr
         self._on_new_leader = on_new_leader
         self.feed = EventFeed(
-            hides=self._reason_to_hide, judges=self._receipt, on_hidden=self._read_hidden
+            hides=self._reason_to_hide,
+            judges=self._receipt,
+            on_hidden=self._read_hidden,
+            early=True,
         )
         self.ids = KnownIds(self.feed)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import aclosing
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -11,7 +12,7 @@ from agent.events.recent import RING_SIZE, UserEvent
 from agent.events.sending import EventSender
 from agent.logs.lines import Value
 from gossip.consul_events import VERSION, fired_event
-from gossip.events import EventsMissed, Gap
+from gossip.events import Gap
 from gossip.events import UserEvent as SerfEvent
 
 if TYPE_CHECKING:
@@ -43,12 +44,13 @@ class UserEvents:
     async def fill_list(self) -> None:
         """Copy the log's entries of this start to the list, until the cluster closes."""
         self._after = self._cluster.feed.start
-        async with self._cluster.subscribe(after=self._after) as entries:
+        async with aclosing(self._cluster.feed.follow(self._after)) as entries:
             async for entry in entries:
                 self._after = entry.cursor or ""
-                if isinstance(entry, SerfEvent) and not entry.large:
-                    self._receive(entry)
-                elif isinstance(entry, EventsMissed | Gap):
+                if isinstance(entry, SerfEvent):
+                    if not entry.large:
+                        self._receive(entry)
+                else:
                     if isinstance(entry, Gap):
                         self._recent.skip(entry.missed)
                     self._recent.note(entry)

@@ -17,7 +17,7 @@ from gossip.system.waiters import Waiters
 from gossip.wire.receipt import Receipt, ReceiptState
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 
     from gossip.config import Config
     from gossip.serf.event_log.entries import Entries, Entry, Extent
@@ -44,9 +44,11 @@ class EventFeed:
         judges: returns this member's receipt for a delivered event. Its second argument says
             whether the sender wants the outcome of handlers.
         on_hidden: gets each event that `hides` hid, with the reason, after the node's input.
+        early: subscriptions without a cursor get withheld events too, so a kill can repeat these.
+            The log is then written a little later, unless somebody waits for its entries.
 
     Attributes:
-        listeners: set whenever entries are released.
+        on_wanted: called when somebody begins to wait for withheld entries.
     """
 
     def __init__(
@@ -55,16 +57,22 @@ class EventFeed:
         hides: Callable[[UserEvent], str] | None = None,
         judges: Callable[[UserEvent, bool], Receipt] | None = None,
         on_hidden: Callable[[UserEvent, str], None] = lambda _event, _reason: None,
+        early: bool = False,
     ) -> None:
+        self.early = early
+        self.on_wanted: Callable[[], None] = lambda: None
         self.hides = hides
         self.judges = judges
         self._on_hidden = on_hidden
-        self._hidden: deque[tuple[UserEvent, str]] = deque()  # until `report_hidden`
-        self.listeners: set[asyncio.Event] = set()
+        self._hidden: deque[tuple[UserEvent, str]] = deque()  # until `report`
+        self._listeners: set[asyncio.Event] = set()
         self._entries: Entries | None = None
         self._start = 0
         self._released: Extent = 0, 0
+        self._wanted: Extent = 0, 0
         self._waiters: Waiters[None] = Waiters()
+        self._followers: Waiters[None] = Waiters()
+        self._followed = 0  # the position of which the followers know
         self._closed = False
 
     @property
@@ -126,13 +134,55 @@ class EventFeed:
         return self._log.newest(count)
 
     def withholds(self, event: UserEvent) -> bool:
-        """Whether a logged event is still being written, so that `read` does not return it yet."""
-        return event.cursor is not None and (self.position(event.cursor) or 0) > self._until
+        """Whether `read` does not return a logged event yet. If so, its write is hurried."""
+        is_withheld = event.cursor is not None and (self.position(event.cursor) or 0) > self._until
+        if is_withheld:
+            self._want()
+        return is_withheld
+
+    def listen(self, listener: asyncio.Event) -> None:
+        """Set an event whenever entries are released, until `unlisten`."""
+        self._listeners.add(listener)
+        self._want()
+
+    def unlisten(self, listener: asyncio.Event) -> None:
+        """Undo `listen`."""
+        self._listeners.discard(listener)
 
     async def wait(self, after: str = "", seconds: float | None = None) -> bool:
         """Wait until `read` has something. Return False after `seconds`, or if the cluster closes."""
+        self._want()
         await self._waiters.until(None, lambda: self._closed or bool(self.read(after, 1)), seconds)
         return bool(self.read(after, 1))
+
+    async def stored(self) -> None:
+        """Wait until the entries that the log has now are released."""
+        extent = self._log.extent
+        self._want()
+        while extent > self._released and not self._closed:
+            await self._waiters.wait(None)
+
+    async def follow(self, after: str) -> AsyncGenerator[Entry]:
+        """Yield the entries after a cursor until the cluster closes, without waiting for the disk.
+
+        A cursor among them may not survive a kill. Pass it on only after `stored`.
+        """
+        while True:
+            page = self._log.read(after, self._log.end, PAGE)
+            for entry in page:
+                after = entry.cursor or ""
+                yield entry
+            if len(page) == PAGE:
+                await asyncio.sleep(0)
+            elif self._log.position(after) == self._log.end:
+                if self._closed:
+                    return
+                await self._followers.wait(None)
+
+    def _want(self) -> None:
+        if self.early and self.is_open and self._log.extent > max(self._wanted, self._released):
+            self._wanted = self._log.extent
+            self.on_wanted()
 
     @property
     def _log(self) -> Entries:
@@ -163,8 +213,19 @@ class EventFeed:
         self._released = log.entries.extent
         self._wake()
 
-    def report_hidden(self) -> None:
-        """Pass the events that were hidden since the last call to `on_hidden`."""
+    def is_awaited(self) -> bool:
+        """Whether somebody waits, or may wait, for the withheld entries."""
+        return (
+            not self.early
+            or self._wanted > self._released
+            or bool(self._listeners or self._waiters)
+        )
+
+    def report(self) -> None:
+        """Wake those who `follow` if there are new entries, and pass hidden events to `on_hidden`."""
+        if self._log.end != self._followed:
+            self._followed = self._log.end
+            self._followers.wake(None)
         while self._hidden:
             try:
                 self._on_hidden(*self._hidden.popleft())
@@ -197,22 +258,18 @@ class EventFeed:
 
     def _wake(self) -> None:
         self._waiters.wake(None)
-        for listener in self.listeners:
+        for listener in self._listeners:
             listener.set()
 
     def has_released(self, extent: Extent) -> bool:
         """Whether the entries up to an extent are released."""
         return extent <= self._released
 
-    async def released(self, extent: Extent) -> None:
-        """Wait until the entries up to an extent are released."""
-        while extent > self._released and not self._closed:
-            await self._waiters.wait(None)
-
     def close(self) -> None:
         """End all waits."""
         self._closed = True
         self._waiters.wake(None)
+        self._followers.wake(None)
 
 
 class LogSubscription(Subscription[Any]):
@@ -244,7 +301,7 @@ class LogSubscription(Subscription[Any]):
         self._last: int | None = None  # the position at which it was closed
         self._page: deque[Entry] = deque()
         self._is_behind = False
-        feed.listeners.add(self._ready)
+        feed.listen(self._ready)
         self._ready.set()
 
     async def __anext__(self) -> Any:
@@ -283,7 +340,7 @@ class LogSubscription(Subscription[Any]):
         feed = self._feed
         if not self._closed:
             self._last = feed.position(feed.end) if feed.is_open else -1
-            feed.listeners.discard(self._ready)
+            feed.unlisten(self._ready)
         super().close()
 
     def publish(self, event: Any) -> None:

@@ -1,4 +1,4 @@
-"""Writes user events to the log's file, then passes them to the feed and the subscriptions.
+"""Writes user events to the log's file, and passes them to the feed and the subscriptions.
 
 A member that returns may get thousands of events at once. They are published in slices, so that
 they do not overflow the queues, which would also drop member events.
@@ -43,12 +43,16 @@ LINES_PER_SECOND = 10
 
 
 class Publisher:
-    """The user events and notices on their way to `subscriptions`, a list that may change."""
+    """The user events and notices on their way to `subscriptions`, a list that may change.
+
+    Attributes:
+        writer: writes the log, if it has a usable file.
+    """
 
     def __init__(self, feed: EventFeed, subscriptions: list[Subscription[Any]]) -> None:
         self._feed = feed
         self._subscriptions = subscriptions
-        self._writer: EventLogWriter | None = None
+        self.writer: EventLogWriter | None = None
         self._backlog: deque[tuple[Extent, UserEvent | EventsMissed]] = deque()
         self._next: asyncio.Handle | None = None
         self._stuck: list[Subscription[Any]] = []
@@ -61,33 +65,35 @@ class Publisher:
         Raises:
             ConfigError: another node uses the file.
         """
-        writer = EventLogWriter(path, log, stats, machine, self._release)
-        self._writer = writer if await writer.open() else None
+        writer = EventLogWriter(
+            path, log, stats, machine, release=self._release, is_awaited=self._feed.is_awaited
+        )
+        self.writer = writer if await writer.open() else None
 
     def add(self, event: UserEvent | EventsMissed, extent: Extent) -> None:
-        """Queue an event until the feed has released this extent."""
+        """Queue an event. It waits until the feed has released this extent, unless that is `early`."""
         self._backlog.append((extent, event))
 
     def write_and_publish(self, node: Node) -> None:
         """Start writing the node's new entries, and publish the released ones."""
-        self._feed.report_hidden()
-        if self._writer is None:
+        self._feed.report()
+        if self.writer is None:
             self._feed.release(node.event_log.entries.extent)
         else:
-            self._writer.write_changes(node)
+            self.writer.write_changes(node)
         self._publish_slice()
 
-    async def stored(self, extent: Extent) -> None:
-        """Wait until the entries up to an extent are released."""
-        if self._writer is None:
-            self._feed.release(extent)
+    async def stored(self, node: Node) -> None:
+        """Wait until the node's entries are released."""
+        if self.writer is None:
+            self._feed.release(node.event_log.entries.extent)
         else:
-            await self._feed.released(extent)
+            await self._feed.stored()
 
     async def close(self) -> None:
         """Write and publish the rest at once, and end the feed."""
-        if self._writer is not None:
-            await self._writer.close()
+        if self.writer is not None:
+            await self.writer.close()
         if self._next is not None:
             self._next.cancel()
         self._publish(len(self._backlog))
@@ -118,7 +124,7 @@ class Publisher:
     def _publish(self, limit: int) -> int:
         backlog = self._backlog
         for count in range(limit):
-            if not backlog or not self._feed.has_released(backlog[0][0]):
+            if not backlog or not (self._feed.early or self._feed.has_released(backlog[0][0])):
                 return count
             _, event = backlog.popleft()
             if isinstance(event, EventsMissed):

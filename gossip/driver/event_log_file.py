@@ -4,6 +4,9 @@ One write is in flight at a time, and takes all entries that came during the one
 released to readers when its write has ended, or after `MAX_DELAY`. While the disk fails or hangs,
 the log goes on in memory. After an error the whole file is rewritten, since it may end in half a
 frame.
+
+While nobody waits for new entries, their write is *put off*. It then takes place in a turn of the
+driver that was due anyway, which saves a wake-up, and it serves all events since the last one.
 """
 
 from __future__ import annotations
@@ -33,6 +36,10 @@ logger = logging.getLogger(__name__)
 
 MAX_DELAY = 0.25
 """Seconds that an entry waits for the disk at most."""
+PUT_OFF, PUT_OFF_AT_MOST = 0.5, 1.0
+"""Seconds after which a write that was put off joins the next turn, and after which it gets its own."""
+MAX_PUT_OFF = 128
+"""Entries whose write is put off. The snapshot waits with them, and must lag by under `CLOCK_GAP`."""
 SLOW = 1.0
 """Seconds after which an unfinished write is logged."""
 FIRST_RETRY, LAST_RETRY = 1.0, 8.0
@@ -50,6 +57,7 @@ class EventLogWriter:
         stats: counts ``event_log_writes``, ``event_log_rewrites`` and ``event_log_errors``.
         machine: supplies the clocks and the thread.
         release: called with the extent up to which entries may be released.
+        is_awaited: whether somebody waits for the withheld entries.
     """
 
     def __init__(
@@ -58,7 +66,9 @@ class EventLogWriter:
         log: EventLog,
         stats: Counter[str],
         machine: Machine,
+        *,
         release: Callable[[Extent], None],
+        is_awaited: Callable[[], bool],
     ) -> None:
         self._path = path
         self._file = LockedFile(path, "event log")
@@ -67,6 +77,7 @@ class EventLogWriter:
         self._stats = stats
         self._machine = machine
         self._release = release
+        self._is_awaited = is_awaited
         self._loop = asyncio.get_running_loop()
         self._idle = asyncio.Event()
         self._idle.set()
@@ -76,6 +87,9 @@ class EventLogWriter:
         self._began_at = self._retry_at = self._pause = 0.0
         self._deadlines: tuple[float, float] | None = None  # of the write in flight, and the next
         self._timer: asyncio.TimerHandle | None = None
+        self._later: asyncio.TimerHandle | None = None  # while a write is put off
+        self._due_at = 0.0
+        self._hurried = 0  # entries appended
         self._is_late = self._is_logged = self._closing = False
 
     async def open(self) -> bool:
@@ -92,7 +106,7 @@ class EventLogWriter:
             raise
         if is_usable:
             self._worker = self._machine.worker("event log")
-            self._released = self._entries.extent
+            self._released = self._writing = self._entries.extent
         return is_usable
 
     def _load(self) -> bool:
@@ -123,8 +137,13 @@ class EventLogWriter:
         return True
 
     def write_changes(self, node: Node) -> None:
-        """Write what has changed, unless a write is in flight."""
+        """Write what has changed, unless a write is in flight or can be put off."""
         self._node = node
+        if self._puts_off():
+            return
+        if self._later is not None:
+            self._later.cancel()
+            self._later = None
         if self._idle.is_set() and not self._closing and self._loop.time() >= self._retry_at:
             self._write_if_needed(node)
         if not self._idle.is_set() and self._loop.time() - self._began_at >= SLOW:
@@ -137,6 +156,17 @@ class EventLogWriter:
                 self._release_until(self._entries.extent)
             else:
                 self._set_deadline()
+
+    @property
+    def is_put_off(self) -> bool:
+        """Whether a write is put off."""
+        return self._later is not None
+
+    def hurry(self) -> None:
+        """Do not put off the write of the entries that the log has now."""
+        self._hurried = self._entries.appended
+        if self._node is not None:
+            self.write_changes(self._node)
 
     async def close(self) -> None:
         """Write the rest and close the file, waiting at most `CLOSE_TIMEOUT` for the disk."""
@@ -156,8 +186,20 @@ class EventLogWriter:
         finally:  # also after cancellation or a timeout
             self._worker.end(self._file.close)
             self._release_until(self._entries.extent)
-            if self._timer is not None:
-                self._timer.cancel()
+            for timer in (self._timer, self._later):
+                if timer is not None:
+                    timer.cancel()
+
+    def _puts_off(self) -> bool:
+        taken, _ = self._writing
+        if not 0 < self._entries.appended - taken <= MAX_PUT_OFF or self._hurried > taken:
+            return False
+        if self._is_awaited() or self._whole or self._closing or self._stored.has_new_floor:
+            return False
+        if self._later is None:
+            self._due_at = self._loop.time() + PUT_OFF
+            self._later = self._loop.call_later(PUT_OFF_AT_MOST, self.hurry)
+        return self._loop.time() < self._due_at
 
     def _write_if_needed(self, node: Node) -> None:
         stored, file, now = self._stored, self._file, node.local_time
@@ -208,7 +250,7 @@ class EventLogWriter:
         self._timer = self._timer or self._loop.call_at(first, self._on_deadline)
 
     def _on_deadline(self) -> None:
-        """Release what is overdue. The timer outlives its entries, so that a stream needs few."""
+        """Release what is overdue. The timer may be that of entries which were released in time."""
         self._timer = None
         if self._deadlines is None:
             return
@@ -224,4 +266,7 @@ class EventLogWriter:
         self._released = extent
         rest = self._deadlines[1] if self._deadlines and extent < self._entries.extent else 0.0
         self._deadlines = (rest, 0.0) if rest else None
+        if not rest and self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
         self._release(extent)

@@ -7,6 +7,9 @@ One write is in flight at a time. Meanwhile changes collect in the snapshot's bo
 overflow forces a rewrite. A failed write may leave a partial line, so after an error the whole file
 is rewritten, with retries until that succeeds. It is also rewritten when its header changes, and at
 the end, so that the header counts all lines of a closed file; see `gossip.driver.history`.
+
+The event clock waits for a write of the event log that was put off, and every write here hurries
+that one. A clock ahead of the log would make the next start skip events that have no stamp.
 """
 
 from __future__ import annotations
@@ -28,6 +31,7 @@ if TYPE_CHECKING:
     from pathlib import Path
     from typing import Self
 
+    from gossip.driver.event_log_file import EventLogWriter
     from gossip.system.machine import Machine
     from gossip.system.worker import Worker
 
@@ -58,6 +62,9 @@ class SnapshotWriter:
         history: supplies the file's header.
         stats: counts ``snapshot_writes``, ``snapshot_rewrites`` and ``snapshot_errors``.
         worker: runs the disk I/O; this object stops it.
+
+    Attributes:
+        log: the writer of the node's event log, if it has one.
     """
 
     def __init__(
@@ -71,6 +78,7 @@ class SnapshotWriter:
         self._file = file
         self.snapshot = snapshot
         self.history = history
+        self.log: EventLogWriter | None = None
         self._stats = stats
         self.meter = Meter()
         self._append_began: float | None = None
@@ -128,7 +136,9 @@ class SnapshotWriter:
         """Schedule a write if there are unsaved changes."""
         if self._busy or self._closing or self._timer is not None:
             return
-        if not (self._whole or self.history.unsaved or self.snapshot.unsaved):
+        snapshot, clock_waits = self.snapshot, self.log is not None and self.log.is_put_off
+        unsaved = snapshot.unsaved_besides_events if clock_waits else snapshot.unsaved
+        if not (self._whole or self.history.unsaved or unsaved):
             return
         delay = self._next_write - self._loop.time()
         if delay > 0 and not self._sync:
@@ -189,6 +199,8 @@ class SnapshotWriter:
 
     def _write(self) -> None:
         """Hand the next piece of work to the thread, which is idle."""
+        if self.log is not None:
+            self.log.hurry()
         snapshot, file = self.snapshot, self._file
         sync, self._sync = self._sync, False
         whole = self._whole or self.history.unsaved

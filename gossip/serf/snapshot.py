@@ -276,6 +276,11 @@ class Snapshot:
         """Whether there is something to write."""
         return bool(self._pending) or self._overflowed or self._times() != self._written
 
+    @property
+    def unsaved_besides_events(self) -> bool:
+        """Whether there is more to write than the event clock."""
+        return bool(self._pending) or self._overflowed or self._times()[::2] != self._written[::2]
+
     def must_be_rewritten(self, size: int, image_size: int) -> bool:
         """Whether a whole new file should replace one of `size` bytes.
 

@@ -34,4 +34,4 @@ async def miss(agent, origin, first, last):
 
 async def _released(cluster):
     internals.driver(cluster).wake()
-    await cluster.feed.released(cluster.node.event_log.entries.extent)
+    await cluster.feed.stored()

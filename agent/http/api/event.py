@@ -47,7 +47,9 @@ async def recent(call: Call) -> Reply:
     headers = {"X-Consul-Index": str(index)}
     if detailed:
         version = call.get("name"), (index, ends), "detailed"
-        return Reply(partial(_detailed_json, call), headers, version=version)
+        listed = call.agent.events.detailed(call.get("name"))
+        await call.agent.cluster.feed.stored()  # their cursors must survive a kill
+        return Reply(partial(_detailed_json, call, listed), headers, version=version)
     return Reply(
         lambda: _list_json(call.visible(events), pretty=call.pretty),
         headers,
@@ -67,8 +69,7 @@ def _cache_json(event: UserEvent) -> bytes:
     return event.json
 
 
-def _detailed_json(call: Call) -> bytes:
-    listed = call.agent.events.detailed(call.get("name"))
+def _detailed_json(call: Call, listed: Sequence[Logged]) -> bytes:
     if call.pretty or call.shows is not None:
         shown = (one for one in listed if one.event is None or call.visible([one.event]))
         entries = [render_entry(one.entry, one.event, call.rights) for one in shown]

@@ -154,6 +154,8 @@ class _Stream:
             self._index = self._history.index
         if "events" in self._parts:
             news += self._events()
+            if self._call.has("detailed"):  # their cursors must survive a kill
+                await self._call.agent.cluster.feed.stored()
         return news
 
     async def _members(self, shows: Shows) -> list[str]:

@@ -100,7 +100,7 @@ class EventReader:
             self._resume_outcomes()
         if self.again is None:
             cursor.save(self._place(), 0.0)
-        self._feed.listeners.add(self.wake)
+        self._feed.listen(self.wake)
         runner.on_edit.append(self._follow_edit)
 
     def stop_at_end(self) -> None:
@@ -110,7 +110,7 @@ class EventReader:
 
     def close(self) -> None:
         """End after the last run. Without a stored cursor, what is unfinished is missed."""
-        self._feed.listeners.discard(self.wake)
+        self._feed.unlisten(self.wake)
         self._is_closed = True
         self.stop_at_end()
         if (place := self._cursor.place) is None:

@@ -34,6 +34,10 @@ QUESTIONS, INTERVAL = 32, 0.016
 FIRST_PAUSE, LAST_PAUSE, GROWTH = 0.05, 0.5, 1.5
 """Seconds between two rounds."""
 MAX_TALLIES = 256
+WRITE_TIME = 0.01
+"""Seconds that an answer waits if the question has just hurried the write of its event."""
+MAX_LATE = 256
+"""Answers that wait in this way."""
 
 _SILENT, _DOWN = Receipt(ReceiptState.SILENT), Receipt(ReceiptState.DOWN)
 _UNSUPPORTED, _FILTERED = Receipt(ReceiptState.UNSUPPORTED), Receipt(ReceiptState.FILTERED)
@@ -88,6 +92,8 @@ class ReceiptDesk:
         tallies: the open ones, by number; read only.
     """
 
+    _late = 0  # answers that wait for a write. Older flight records lack this field.
+
     def __init__(self, node: Node) -> None:
         self._node = node
         self._timers = node.membership.timers
@@ -104,7 +110,9 @@ class ReceiptDesk:
         """Return this member's state. Flight records store the result, since they omit the log."""
         return self._node.event_log.receipt(subject)
 
-    def answer(self, question: ReceiptQuestion, *, over_tcp: bool = False) -> bytes | None:
+    def answer(
+        self, question: ReceiptQuestion, *, over_tcp: bool = False, is_late: bool = False
+    ) -> bytes | None:
         """Answer a member with a datagram, or return the answer to a question over TCP."""
         node = self._node
         record = node.membership.table.get(question.sender)
@@ -115,8 +123,20 @@ class ReceiptDesk:
         answer = ReceiptAnswer(node.config.name, subject, self.own_receipt(subject))
         if over_tcp:
             return answer.encode()
-        node.membership.send_to(record, [UserMessage(answer.encode()).encode()])
+        series, seq, _ = subject
+        is_withheld = (
+            answer.receipt.state is ReceiptState.PENDING and seq <= node.event_log.runs.head(series)
+        )
+        if is_withheld and not is_late and self._late < MAX_LATE:  # it spares the sender a round
+            self._late += 1
+            self._timers.call_at(node.local_time + WRITE_TIME, partial(self._answer_late, question))
+        else:
+            node.membership.send_to(record, [UserMessage(answer.encode()).encode()])
         return None
+
+    def _answer_late(self, question: ReceiptQuestion, _now: float) -> None:
+        self._late -= 1
+        self.answer(question, is_late=True)
 
     # Asking
 

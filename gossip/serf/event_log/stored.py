@@ -92,6 +92,11 @@ class StoredLog:
             or self._state != (log.floor, log.settled, log.highest)
         )
 
+    @property
+    def has_new_floor(self) -> bool:
+        """Whether the floor has been set or has ceased to apply since the last write."""
+        return self._state is None or self._state[:2] != (self.log.floor, self.log.settled)
+
     def must_be_rewritten(self, size: int, retention: float, now: float) -> bool:
         """Whether a file of `size` bytes is mostly expired, or has kept expired entries too long."""
         entries = self.log.entries

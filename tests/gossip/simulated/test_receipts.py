@@ -39,6 +39,24 @@ def test_each_member_has_the_state_of_its_situation() -> None:
     assert not tally.receipts().complete
 
 
+@pytest.mark.parametrize(("write_time", "questions"), [(0.005, 1), (0.03, 2)])
+def test_a_short_write_costs_no_further_round(write_time, questions) -> None:
+    pool = EventPool()
+    sender, member = pool.members(2)
+    written_at = []
+
+    def withholds(_event):
+        written_at.append(member.node.local_time + write_time)
+        return member.node.local_time < written_at[0]
+
+    member.node.event_log.withholds = withholds
+    tally = pool.deliver(sender, "deploy", b"v2", 5)
+    pool.run_until(lambda: tally.done, 5)
+
+    assert tally.receipts().complete
+    assert sender.node.stats["receipt_questions"] == 1 + questions  # one overtook the event
+
+
 def test_receipts_wait_for_handlers_and_report_their_exit_status() -> None:
     pool = EventPool()
     hosts = pool.members(12)

@@ -69,8 +69,8 @@ class Lone:
         self.calm()
 
     def calm(self) -> None:
-        """Advance time until the broadcast queues are empty."""
-        while len(self.node.membership.dissemination):
+        """Advance time until the broadcast queues are empty, if there is a peer to send to."""
+        while len(self.node.members) > 1 and len(self.node.membership.dissemination):
             self.advance(1.0)
         self.node.take_events()
 

@@ -1,6 +1,6 @@
 """``python -m simulations.bench.events``: what dependable events cost, in time and memory.
 
-Our agent runs beside genuine Serf and a release without the event log. The method and most options
+Our agent runs beside genuine Serf and an earlier release. The method and most options
 are those of `simulations.bench.peers`.
 """
 
@@ -31,7 +31,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.set_defaults(systems="serf,release,agent", seconds=8.0, trials=1)
+    parser.set_defaults(systems="serf,release,agent", loop="asyncio", seconds=8.0, trials=1)
     parser.add_argument(
         "-missed",
         "--missed",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import compileall
 import contextlib
 import os
 import tempfile
@@ -10,8 +11,7 @@ from typing import TYPE_CHECKING
 from unittest import mock
 
 from simulations.bench.participant import RELEASE
-from simulations.local.usage import python_compiled
-from simulations.peers.release import release_command
+from simulations.peers.release import PACKAGES, release_command
 
 if TYPE_CHECKING:
     import argparse
@@ -19,13 +19,15 @@ if TYPE_CHECKING:
 
 __all__ = ["add_installation_options", "installed"]
 
+ROOT = Path(__file__).parents[2]
+
 
 def add_installation_options(parser: argparse.ArgumentParser) -> None:
     """Add the options that `installed` reads. The parser's own defaults take precedence."""
     parser.add_argument(
         "-release",
         "--release",
-        default=parser.get_default("release") or "37a7845",
+        default=parser.get_default("release") or "a24b55a",
         metavar="COMMIT|PATH",
         help="the system release: a commit, or the path of an installed gossip (default %(default)s)",
     )
@@ -43,7 +45,6 @@ def add_installation_options(parser: argparse.ArgumentParser) -> None:
 def installed(options: argparse.Namespace) -> Iterator[Sequence[str]]:
     """Prepare the environment of agents. Yield the release's command, if that system is selected."""
     with (
-        python_compiled(),
         mock.patch.dict(os.environ),
         tempfile.TemporaryDirectory(prefix="gossip-release-") as release,
         tempfile.TemporaryDirectory(prefix="gossip-hidden-") as hidden,
@@ -52,4 +53,10 @@ def installed(options: argparse.Namespace) -> Iterator[Sequence[str]]:
             Path(hidden, "uvloop.py").write_text("raise ImportError('hidden by -loop asyncio')\n")
             paths = (hidden, os.environ.get("PYTHONPATH"))
             os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
-        yield release_command(options.release, Path(release)) if RELEASE in options.systems else ()
+        compared = RELEASE in options.systems
+        command = release_command(options.release, Path(release)) if compared else ()
+        # As pip does. An agent that compiles a module at first use takes more time and memory.
+        os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+        for folder in (release, *(ROOT / package for package in PACKAGES)):
+            compileall.compile_dir(folder, quiet=2)
+        yield command

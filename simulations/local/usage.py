@@ -22,7 +22,8 @@ _BYTECODE = ("PYTHONPYCACHEPREFIX", "PYTHONDONTWRITEBYTECODE")
 def cpu_seconds(pid: int) -> float:
     """Return the user and system CPU time of all threads, with nanosecond resolution."""
     # Build the clock id as clock_getcpuclockid(3) does. /proc/PID/stat is too coarse: its 10 ms
-    # step is a third of what an idle agent uses.
+    # step is a third of what an idle agent uses. The clock is the sum of /proc/PID/task/*/schedstat,
+    # and also keeps the time of threads that have ended.
     return time.clock_gettime_ns((~pid << 3) | 2) / 1e9
 
 

@@ -20,11 +20,14 @@ def figures(missed: int = MISSED, log_size: int = LOG_SIZE) -> dict[str, Figure]
     """Return the figures by name, in the order of the report."""
     every = (
         speed.SPREAD,
-        speed.LOSS,
+        speed.loss_of(10),
+        speed.loss_of(30),
         speed.return_after(missed),
         confirmed.RECEIPTS,
         confirmed.LARGE,
+        cost.START,
         cost.IDLE,
+        cost.LONE,
         cost.FIRE,
         cost.WATCH,
         cost.memory_with(log_size),

@@ -6,6 +6,7 @@ import asyncio
 import json
 import math
 import tempfile
+import time
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -13,10 +14,11 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
-from simulations.bench.figures import idle
+from simulations.bench.figures import idle, start
 from simulations.bench.figures.event import WITHIN
 from simulations.bench.figures.watch import LISTED, RATE, cores_to_fire
 from simulations.bench.load import connected, encode, load
+from simulations.bench.news import Kind
 from simulations.bench.participant import RELEASE, HttpParticipant
 from simulations.local.agent import HOST
 from simulations.local.usage import cpu_seconds, memory
@@ -34,8 +36,53 @@ OVERHEAD = 256
 """Bytes that the log counts for an event besides its name and payload."""
 
 
+async def _start(lab: Lab, system: str) -> Samples:
+    return await start.measure(replace(lab, arguments=()), system)
+
+
 async def _idle(lab: Lab, system: str) -> Samples:
     return await idle.measure(replace(lab, arguments=()), system)
+
+
+async def _lone(lab: Lab, system: str) -> Samples:
+    """Fire one event a second at the first agent, and subtract an idle window of equal length.
+
+    Nobody reads the events meanwhile. Whole seconds put as many probes into both windows.
+    """
+    count = math.ceil(lab.seconds)
+    samples: Samples = {"cpu": [], "packets": []}
+    fired: list[str] = []
+
+    async def fire(sender: Participant, events: int) -> None:
+        started = time.monotonic()
+        for number in range(1, events + 1):
+            fired.append(f"ev{len(fired):07}")
+            await sender.fire(fired[-1], lab.payload)
+            await asyncio.sleep(started + number - time.monotonic())
+
+    lab = replace(lab, arguments=(), seconds=count)
+    async with lab.pool(system, size=lab.size + 2) as pool:
+        sender, *receivers = pool.agents
+        observed = replace(pool, agents=receivers)
+        await fire(sender, min(count, 3))  # the first events load code and start threads
+        for _ in range(lab.trials):
+            busy, _ = await asyncio.gather(idle.window(observed), fire(sender, count))
+            await asyncio.sleep(min(count - 1, 2))  # late copies and writes are not idle work
+            calm = await idle.window(observed)
+            samples["cpu"].append((busy["cpu"][0] - calm["cpu"][0]) * 1000 / 60)
+            if lab.traffic:
+                extra = busy["packets"][0] - calm["packets"][0]
+                samples["packets"].append(extra * len(receivers) / len(pool.agents))
+        missing = [set(fired[-LISTED:]) - await _received(agent) for agent in receivers]
+    return {**samples, "lost": [sum(map(len, missing))]}
+
+
+async def _received(agent: Participant) -> set[str]:
+    if not isinstance(agent, HttpParticipant):
+        return set(agent.news.first(Kind.EVENT))
+    async with connected(agent.http, 1) as (client,):
+        answer = await client.call(encode(agent.http, "GET", "/v1/event/list"))
+    return {event["Name"] for event in json.loads(answer.body)}
 
 
 async def _fire_many(agent: Participant, count: int, payload: bytes) -> None:
@@ -101,19 +148,39 @@ async def _memory(log_size: int, lab: Lab, system: str) -> Samples:
     return {"twice": held[:1], "tenfold": held[1:], "growth": [held[1] / held[0]]}
 
 
+START = Figure(
+    "start",
+    start.FIGURE.about,
+    tuple(replace(one, goal=Goal(1.05, against=RELEASE)) for one in start.FIGURE.quantities),
+    _start,
+)
 IDLE = Figure(
     "idle",
     idle.FIGURE.about,
     (
         Quantity("packets", "UDP packets each way", "/s", Goal(1.0, least=1.02, against=RELEASE)),
-        Quantity("cpu", "CPU", "s/min", Goal(1.05, against=RELEASE)),
+        Quantity("bytes", "UDP bytes each way", "B/s"),
+        Quantity("tcp", "TCP bytes (push/pull)", "B/s"),
+        Quantity("cpu", "CPU", "s/min", Goal(1.0, against=RELEASE)),
+        Quantity("rss", "resident memory", "MiB", Goal(1.03, against=RELEASE)),
+        Quantity("pss", "memory, shared pages divided", "MiB"),
     ),
     _idle,
+)
+LONE = Figure(
+    "lone",
+    "one event a second in a pool of two more members, without the idle share",
+    (
+        Quantity("cpu", "CPU per event at a receiver", "ms", Goal(0.7, against=RELEASE)),
+        Quantity("packets", "UDP packets per event and member", "", Goal(0.7, against=RELEASE)),
+        Quantity("lost", "deliveries missing", "", Goal(0, against=None)),
+    ),
+    _lone,
 )
 FIRE = Figure(
     "fire",
     "events fired at one agent over HTTP, or Serf's RPC",
-    (Quantity("core", "per CPU second", "/s", Goal(0.85, above=True, against=RELEASE)),),
+    (Quantity("core", "per CPU second", "/s", Goal(1.5, above=True, against=RELEASE)),),
     _fire,
 )
 WATCH = Figure(

@@ -1,4 +1,8 @@
-"""How soon events arrive: in a healthy pool, under packet loss, and at a member that returns."""
+"""How soon events arrive: in a healthy pool, under packet loss, and at a member that returns.
+
+Our agents are observed through Serf's RPC, at their default log level. The one that returns is
+observed through its debug log, because it gets events before a client can connect.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,8 @@ if TYPE_CHECKING:
 
 APART = 0.4
 """Seconds between single events."""
-LOST = 0.3
+REST = 2.0
+"""Seconds for the retransmissions of a join to end."""
 PROBE_TIMEOUT = 0.5
 """Seconds after which a member of a LAN pool stops waiting for a direct ack."""
 PING_INTERVAL = 0.02
@@ -39,7 +44,8 @@ NONE = Goal(0, against=None)
 
 async def _spread(lab: Lab, system: str) -> Samples:
     times = []
-    async with lab.pool(system, size=3 * lab.size) as pool:
+    async with replace(lab, by_rpc=True).pool(system, size=3 * lab.size) as pool:
+        await pool.quiet(min(REST, lab.seconds), "settling")
         for number in range(math.ceil(lab.trials * lab.seconds / APART)):
             due = time.monotonic() + APART
             sender = pool.agents[number % len(pool.agents)]
@@ -48,16 +54,16 @@ async def _spread(lab: Lab, system: str) -> Samples:
     return {"all": [1000 * seconds for seconds in times]}
 
 
-async def _loss(lab: Lab, system: str) -> Samples:
+async def _loss(percent: int, lab: Lab, system: str) -> Samples:
     if lab.traffic is None:
         return {}  # packets are dropped only in a namespace of our own
     fired: dict[str, float] = {}
-    async with lab.pool(system) as pool:
+    async with replace(lab, by_rpc=True).pool(system) as pool:
         sender, *others = pool.agents
-        replace_rules([Rule(udp_only=True, rate=LOST)], local=True)
+        replace_rules([Rule(udp_only=True, rate=percent / 100)], local=True)
         try:
             started = time.monotonic()
-            for number in range(math.ceil(RATE * lab.seconds)):
+            for number in range(math.ceil(RATE * lab.trials * lab.seconds)):
                 await asyncio.sleep(started + number / RATE - time.monotonic())
                 name = f"ev{number:07}"
                 fired[name] = time.monotonic()
@@ -68,7 +74,7 @@ async def _loss(lab: Lab, system: str) -> Samples:
     return {
         "lost": [delays.count(math.inf)],
         "disordered": [sum(map(_disordered, others))],
-        "p99": [share(delays, 0.99)],
+        "p99": [1000 * share(delays, 0.99)],
     }
 
 
@@ -134,19 +140,23 @@ async def ping(agent: Participant, acks: list[tuple[float, float]], key: bytes =
 SPREAD = Figure(
     "spread",
     "single events in a pool of three times the size",
-    (Quantity("all", "at all members", "ms", Goal(1.0, against=RELEASE)),),
+    (Quantity("all", "at all members", "ms", Goal(0.75, against=RELEASE)),),
     _spread,
 )
-LOSS = Figure(
-    "loss",
-    f"{RATE} events a second from one sender, at {LOST:.0%} UDP loss",
-    (
-        Quantity("lost", "deliveries missing", "", NONE),
-        Quantity("disordered", "deliveries out of order", "", NONE),
-        Quantity("p99", "99 % of deliveries within", "s", Goal(1.0, against=None)),
-    ),
-    _loss,
-)
+
+
+def loss_of(percent: int) -> Figure:
+    """Return the figure of a network that drops this share of the UDP packets."""
+    return Figure(
+        f"loss{percent}",
+        f"{RATE} events a second from one sender, at {percent} % UDP loss",
+        (
+            Quantity("lost", "deliveries missing", "", NONE),
+            Quantity("disordered", "deliveries out of order", "", NONE),
+            Quantity("p99", "99 % of deliveries within", "ms", Goal(1.2, against=RELEASE)),
+        ),
+        partial(_loss, percent),
+    )
 
 
 def return_after(missed: int) -> Figure:

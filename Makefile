@@ -22,7 +22,7 @@ HTTP_PORT ?= 8500
 BENCH  ?= -n 10
 
 .DEFAULT_GOAL = help
-.PHONY: help run lint check test test-system lowest newest bench simulate pictures clean
+.PHONY: help run lint check test test-system lowest newest bench performance simulate pictures clean
 
 help:  ## This list
 	@echo "usage: make TARGET"
@@ -70,6 +70,9 @@ newest:  ## Test a sample on the newest Python of conda-forge; needs micromamba
 
 bench: $(READY)  ## Measure our agents beside genuine Serf (BENCH= gives the arguments)
 	@$(PY) -m simulations.bench.peers $(BENCH)
+
+performance: $(READY)  ## Measure the manual's figures again, in about 15 minutes (PERFORMANCE='-parts dns')
+	@$(PY) -m simulations.bench.page $(PERFORMANCE)
 
 simulate: $(READY)  ## A large pool, slow members and real processes under faults: reports/simulate/report.md
 	@$(PY) -m simulations simulate $(SIMULATE)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Sequence
 
-__all__ = ["add_installation_options", "installed"]
+__all__ = ["ROOT", "add_installation_options", "installed"]
 
 ROOT = Path(__file__).parents[2]
 
@@ -57,6 +57,6 @@ def installed(options: argparse.Namespace) -> Iterator[Sequence[str]]:
         command = release_command(options.release, Path(release)) if compared else ()
         # As pip does. An agent that compiles a module at first use takes more time and memory.
         os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-        for folder in (release, *(ROOT / package for package in PACKAGES)):
+        for folder in (Path(release), *(ROOT / package for package in PACKAGES)):
             compileall.compile_dir(folder, quiet=2)
         yield command

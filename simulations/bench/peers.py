@@ -94,6 +94,12 @@ def parse_with(
     )
     add_installation_options(parser)
     parser.add_argument(
+        "-rpc",
+        "--rpc",
+        action="store_true",
+        help="observe our agents through Serf's RPC instead of their debug log",
+    )
+    parser.add_argument(
         "-seconds",
         "--seconds",
         type=float,
@@ -148,6 +154,7 @@ async def compare(
     counter = TrafficCounter() if isolated else contextlib.nullcontext()
     with counter as traffic:
         lab = Lab(options.n, options.seconds, options.trials, to_stderr, traffic, release=release)
+        lab.by_rpc = options.rpc
         turn = 0
         for number in range(1, options.rounds + 1):
             for name in options.figures:

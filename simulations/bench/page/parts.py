@@ -1,0 +1,97 @@
+"""The benchmark commands behind the page, and how to run them."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import subprocess
+import tempfile
+import time
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from simulations.local.python import python_module
+
+if TYPE_CHECKING:
+    from simulations.bench.page.results import PartSamples
+
+__all__ = ["PARTS", "Part"]
+
+WITHIN = 400.0
+"""Seconds after which a part counts as hung. The longest takes a third of that."""
+
+
+@dataclass(frozen=True)
+class Part:
+    """One run of a benchmark. The labels of the tables name the sizes in its command.
+
+    Attributes:
+        command: a module of `simulations.bench`, and its arguments.
+        systems: what it measures.
+        quick: further arguments for a trial run. They shorten it, and change no size.
+        together: run all systems at once, each in its own network. Only for pools that mostly wait.
+    """
+
+    command: str
+    systems: str
+    quick: str = ""
+    together: bool = False
+
+    def measure(self, *, quick: bool) -> PartSamples:
+        """Run the command, and return its samples. Its progress goes to standard error.
+
+        Raises:
+            RuntimeError: the command failed or hung.
+        """
+        module, *arguments = f"{self.command} {self.quick if quick else ''} -format json".split()
+        command = [*python_module(f"simulations.bench.{module}"), *arguments, "-systems"]
+        samples: PartSamples = {}
+        deadline = time.monotonic() + WITHIN
+        with contextlib.ExitStack() as stack:
+            runs = []
+            for systems in self.systems.split(",") if self.together else [self.systems]:
+                output = stack.enter_context(tempfile.TemporaryFile())
+                child = stack.enter_context(subprocess.Popen([*command, systems], stdout=output))
+                stack.callback(child.terminate)
+                runs.append((child, output))
+            for child, output in runs:
+                try:
+                    status = child.wait(deadline - time.monotonic())
+                except subprocess.TimeoutExpired:
+                    raise RuntimeError(f"`{self.command}` took over {WITHIN:g} s") from None
+                if status:
+                    raise RuntimeError(f"`{self.command}` ended with status {status}")
+                output.seek(0)
+                for row in json.load(output)["figures"]:
+                    key = f"{row['figure']}.{row['quantity']}"
+                    samples.setdefault(key, {}).update(row["samples"])
+        return samples
+
+
+_ALL, _GOSSIP, _API = "node,agent,serf,consul", "node,agent,serf", "agent,consul"
+PARTS = {
+    "start": Part("events -figures start -trials 3", _ALL, "-trials 1"),
+    "idle": Part("events -figures idle -seconds 30", _ALL, "-seconds 5", together=True),
+    "spread": Part("events -figures spread -seconds 12", _GOSSIP, "-seconds 4"),
+    "receipts": Part("events -figures receipts -seconds 6", "agent,serf", "-seconds 2"),
+    "lone": Part("events -figures lone -seconds 10", _GOSSIP, "-seconds 4"),
+    "loss": Part("events -figures loss10,loss30 -seconds 8", _GOSSIP, "-seconds 2"),
+    "burst": Part("peers -figures burst -rpc -trials 2", _GOSSIP, "-trials 1"),
+    "return": Part("events -figures return -missed 2000", "agent,serf"),
+    "detect": Part(
+        "peers -figures detect -rpc -n 20 -trials 7", _GOSSIP, "-trials 3", together=True
+    ),
+    "http": Part(
+        "http -cases members,health,fire,kv-get,kv-put,wake-health -rounds 3", _API, "-rounds 1"
+    ),
+    "dns": Part("dns -cases server,client,server-many", _API, "-rounds 1"),
+    "blocking": Part("blocking -cases kv,close", _API),
+    "crowd": Part("crowd -n 1000 -figures join,pushpull,list,seed", _API),
+    "servers": Part(
+        "servers -cases write-leader-1,write-leader-32,consistent-follower-32,kill-etcd,kill-leader"
+        " -rounds 1 -seconds 2",
+        _API,
+        "-seconds 0.5",
+    ),
+}
+"""The parts by name, in the order they run."""

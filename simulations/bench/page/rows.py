@@ -1,0 +1,140 @@
+"""The figures that the page and the README show."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+__all__ = ["NAMES", "OURS", "PER_CPU", "SPREAD", "TABLES", "Row", "Table"]
+
+NAMES = {"node": "the library", "agent": "the agent", "serf": "Serf", "consul": "Consul"}
+OURS = ("node", "agent")
+
+
+@dataclass(frozen=True)
+class Row:
+    """One figure.
+
+    Attributes:
+        label: ends with the unit.
+        part: the part that measures it.
+        key: ``figure.quantity`` in that part's report.
+        scale: converts the report's unit to the label's.
+        above: whether higher is better.
+        without: the systems to which the figure does not apply.
+    """
+
+    label: str
+    part: str
+    key: str
+    scale: float = 1
+    above: bool = False
+    without: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Table:
+    """Rows with one column for each system."""
+
+    head: str
+    systems: tuple[str, ...]
+    rows: tuple[Row, ...]
+
+
+_GOSSIP, _API = ("node", "agent", "serf"), ("agent", "consul")
+_MEMORY = Row("resident memory, MiB", "idle", "idle.rss")
+_CPU = Row("CPU, ms per minute", "idle", "idle.cpu", 1000)
+SPREAD = Row("an event reaches all of 30 members, ms", "spread", "spread.all")
+_DETECT = Row("all of up to 20 members announce a killed process, s", "detect", "detect.all")
+PER_CPU = tuple(
+    Row(label, part, f"{case}.core", above=True)
+    for label, part, case in (
+        ("list the members", "http", "members"),
+        ("ten instances with their checks", "http", "health"),
+        ("fire an event", "http", "fire"),
+        ("read a key", "http", "kv-get"),
+        ("write a key, synced to disk", "http", "kv-put"),
+        ("DNS: one service", "dns", "server"),
+        ("DNS: the same through a client", "dns", "client"),
+        ("DNS: 900 services in turn", "dns", "server-many"),
+    )
+)
+_MEMBER = (
+    _MEMORY,
+    Row("memory with shared pages divided, MiB", "idle", "idle.pss"),
+    _CPU,
+    Row("UDP packets sent per second", "idle", "idle.packets"),
+    Row("UDP bytes sent per second", "idle", "idle.bytes"),
+    Row("TCP bytes sent per second", "idle", "idle.tcp"),
+    Row("from its start to its first answer, ms", "start", "start.start", 1000),
+)
+_NEWS = (
+    SPREAD,
+    Row("the sender has receipts from all 30, ms", "receipts", "receipts.all", without=("node",)),
+    _DETECT,
+    Row("CPU per event at a receiver among 12, ms", "lone", "lone.cpu"),
+    Row("packets per event and member among 12", "lone", "lone.packets"),
+)
+_STRESS = (
+    Row("10 % loss: p99 of delivery, ms", "loss", "loss10.p99"),
+    Row("10 % loss: deliveries missing", "loss", "loss10.lost"),
+    Row("30 % loss: p99 of delivery, ms", "loss", "loss30.p99"),
+    Row("30 % loss: deliveries missing", "loss", "loss30.lost"),
+    Row("a burst of 1,000 events: delivered, %", "burst", "burst.delivered", above=True),
+    Row("the last of these deliveries, s", "burst", "burst.last"),
+    Row(
+        "a member was down for 2,000 events: missing 5 s after its restart",
+        "return",
+        "return.lost",
+        without=("node",),
+    ),
+)
+_WAITING = (
+    Row("1,000 have a changed check, p99, ms", "http", "wake-health.p99"),
+    Row("a write ends 10,000: longest pause, ms", "blocking", "kv.ack"),
+    Row("10,000 clients disconnect: longest pause, ms", "blocking", "close.ack"),
+)
+_CROWD = tuple(
+    Row(label, "crowd", f"{figure} at 1000.{quantity}")
+    for label, figure, quantity in (
+        ("resident memory, MiB", "join", "later"),
+        ("CPU of its join, ms", "join", "cpu"),
+        ("UDP sent after its join, kB per second", "join", "bytes"),
+        ("CPU of an exchange of the whole state, ms", "pushpull", "cpu"),
+        ("CPU of the member list after a change, ms", "list", "cpu"),
+        ("longest pause during its join, ms", "join", "pause"),
+        ("longest pause while 30 join through it, ms", "seed", "pause"),
+    )
+)
+_SERVERS = tuple(
+    Row(label, "servers", key, above=key.endswith(".rate"))
+    for label, key in (
+        ("writes per second, one client", "write-leader-1.rate"),
+        ("writes per second, 32 clients", "write-leader-32.rate"),
+        ("`?consistent` reads per second at a follower, 32 clients", "consistent-follower-32.rate"),
+        ("the leader is killed: longest time without writes, s", "kill-leader.gap"),
+        ("until another leads, s", "kill-leader.election"),
+    )
+)
+_ETCD = Row(
+    "etcd's leader is killed: longest time without writes, s",
+    "servers",
+    "kill-etcd.gap",
+    without=("consul",),
+)
+_HEADLINES = (
+    SPREAD,
+    _DETECT,
+    replace(_MEMORY, label="resident memory of an idle member, MiB"),
+    replace(_CPU, label="CPU of an idle member, ms per minute"),
+)
+TABLES = {
+    "member": Table("an idle member among ten", tuple(NAMES), _MEMBER),
+    "news": Table("in a healthy pool", _GOSSIP, _NEWS),
+    "stress": Table("under stress", _GOSSIP, _STRESS),
+    "requests": Table("answers per CPU second", _API, PER_CPU),
+    "waiting": Table("blocking queries", _API, _WAITING),
+    "crowd": Table("a client among 1,000 members", _API, _CROWD),
+    "servers": Table("three servers", _API, (*_SERVERS, _ETCD)),
+    "headlines": Table("on one machine", _GOSSIP, _HEADLINES),
+}
+"""The tables by the name in their marker."""

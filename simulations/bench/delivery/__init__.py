@@ -20,8 +20,8 @@ def figures(missed: int = MISSED, log_size: int = LOG_SIZE) -> dict[str, Figure]
     """Return the figures by name, in the order of the report."""
     every = (
         speed.SPREAD,
-        speed.loss_of(10),
-        speed.loss_of(30),
+        speed.loss_of("loss10", 10),
+        speed.loss_of("loss", 30),
         speed.return_after(missed),
         confirmed.RECEIPTS,
         confirmed.LARGE,

@@ -145,10 +145,10 @@ SPREAD = Figure(
 )
 
 
-def loss_of(percent: int) -> Figure:
+def loss_of(name: str, percent: int) -> Figure:
     """Return the figure of a network that drops this share of the UDP packets."""
     return Figure(
-        f"loss{percent}",
+        name,
         f"{RATE} events a second from one sender, at {percent} % UDP loss",
         (
             Quantity("lost", "deliveries missing", "", NONE),

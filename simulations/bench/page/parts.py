@@ -75,7 +75,7 @@ PARTS = {
     "spread": Part("events -figures spread -seconds 12", _GOSSIP, "-seconds 4"),
     "receipts": Part("events -figures receipts -seconds 6", "agent,serf", "-seconds 2"),
     "lone": Part("events -figures lone -seconds 10", _GOSSIP, "-seconds 4"),
-    "loss": Part("events -figures loss10,loss30 -seconds 8", _GOSSIP, "-seconds 2"),
+    "loss": Part("events -figures loss10,loss -seconds 8", _GOSSIP, "-seconds 2"),
     "burst": Part("peers -figures burst -rpc -trials 2", _GOSSIP, "-trials 1"),
     "return": Part("events -figures return -missed 2000", "agent,serf"),
     "detect": Part(

@@ -77,8 +77,8 @@ _NEWS = (
 _STRESS = (
     Row("10 % loss: p99 of delivery, ms", "loss", "loss10.p99"),
     Row("10 % loss: deliveries missing", "loss", "loss10.lost"),
-    Row("30 % loss: p99 of delivery, ms", "loss", "loss30.p99"),
-    Row("30 % loss: deliveries missing", "loss", "loss30.lost"),
+    Row("30 % loss: p99 of delivery, ms", "loss", "loss.p99"),
+    Row("30 % loss: deliveries missing", "loss", "loss.lost"),
     Row("a burst of 1,000 events: delivered, %", "burst", "burst.delivered", above=True),
     Row("the last of these deliveries, s", "burst", "burst.last"),
     Row(

@@ -11,7 +11,7 @@ import asyncio
 import os
 import random
 from contextvars import Context, copy_context
-from functools import partial
+from functools import cached_property, partial
 from math import inf
 from operator import index
 from pathlib import Path
@@ -23,7 +23,6 @@ from gossip.api.asking import Asking
 from gossip.api.event_feed import EventFeed
 from gossip.api.firing import Firing
 from gossip.api.insight import PoolInsight
-from gossip.api.keys import KeyManager
 from gossip.api.member_data import DATA_QUERY, DATA_TAG, MemberData, without_digest
 from gossip.api.publishing import Publisher
 from gossip.api.queries import QueryHandlers, QueryReplies
@@ -60,6 +59,7 @@ if TYPE_CHECKING:
     from types import TracebackType
 
     from gossip.api.handlers.functions import EventHandlers
+    from gossip.api.keys import KeyManager
     from gossip.api.queries import QueryHandler
     from gossip.consul_events import FiredEvent
     from gossip.events import Admit, Event, OldFailure
@@ -135,8 +135,6 @@ class Cluster(PoolInsight):
             if keyring_file
             else None
         )
-        self.keys = KeyManager(self)
-        """Changes the keys of the whole pool."""
         self.joiner = Joiner(self._usable, self._driver.wake)
         """Carries out `join` and `retry_join`. The agent configures it directly."""
         self.firing = Firing(
@@ -299,6 +297,13 @@ class Cluster(PoolInsight):
         return self._ended
 
     # Operations
+
+    @cached_property
+    def keys(self) -> KeyManager:
+        """Changes the keys of the whole pool."""
+        from gossip.api.keys import KeyManager  # noqa: PLC0415 - rarely needed
+
+        return KeyManager(self)
 
     async def join(self, addresses: Sequence[str], *, ignore_old_events: bool = True) -> int:
         """Join the pool of any of these nodes.

@@ -29,6 +29,7 @@ from agent.config.node_id import ensure_node_id
 from agent.daemon.data_dir import data_dir
 from agent.daemon.notify import ServiceManager
 from agent.daemon.reload import Reloader
+from agent.daemon.watches import OptionalWatches, load_watches
 from agent.http.app import HttpServer
 from agent.logs.lines import LogHandler, Value, set_up
 from agent.logs.outlet import Outlet
@@ -39,7 +40,6 @@ from agent.process.inherited import reap_inherited
 from agent.process.output import drain_at_exit, drain_output, queue_output
 from agent.process.workers import end_workers
 from agent.version import PRODUCT, VERSION
-from agent.watches.watcher import Watches
 from gossip.errors import ConfigError, GossipError, JoinError
 from gossip.system.tasks import Tasks
 
@@ -137,17 +137,12 @@ class _Process:
             hide_secrets=self._hide_secrets,
             outcome_of=lambda event: self._watches.outcome_of(event),  # noqa: PLW0108 - made below
         )
-        self._reloader = reload and Reloader(self._agent, reload, self._follow_config)
+        self._reloader = reload and Reloader(
+            self._agent, lambda: load_watches(reload()), self._follow_config
+        )
         self._monitor = Monitor(self._agent)
         self._http = HttpServer(self._monitor)
-        self._watches: Watches = Watches(
-            self._http.ask,
-            self._agent.cluster,
-            config.events_dir,
-            self._agent.readable_events,
-            lambda: self._agent.leaving,
-        )
-        self._monitor.watches = self._watches
+        self._watches: OptionalWatches = OptionalWatches(self._monitor, self._http.ask)
         self._agent.local.use_catalog(self._http.ask)
         self._forward: ForwardListener | None = None
         self._dns: DnsServer | None = None
@@ -221,7 +216,7 @@ class _Process:
 
             self._dns = DnsServer(self._monitor, self._http.ask)
             await self._dns.start()
-        self._watches.follow(self._agent.config.all_watches)
+        self._watches.follow()
         try:
             await self._agent.join_configured()
         except JoinError as error:
@@ -331,7 +326,7 @@ class _Process:
         self._handler.set_level(config.log_level)
         self._hide_secrets()
         self._http.follow_config()
-        self._watches.follow(config.all_watches)
+        self._watches.follow()
         if self._forward is not None:
             self._forward.follow_config()
 

@@ -35,7 +35,7 @@ class Monitor:
         connections: the counters of each listener, by its name.
         http_port: updated by the HTTP server if the system chose the port.
         dns_addresses: where DNS is served; filled in by the DNS server.
-        watches: the configured watches, if they run.
+        watches: the configured watches; None until there is one.
     """
 
     def __init__(self, agent: Agent) -> None:
@@ -58,6 +58,11 @@ class Monitor:
     def holdups(self) -> list[Holdup]:
         """Return the handlers that have held up their events for too long, the worst first."""
         return [one for one in self.watches.holdups() if one.is_reported] if self.watches else []
+
+    def watch_stats(self) -> dict[str, int]:
+        """Return the counts of the watches, which are zero if there have been none."""
+        names = "watching", "handling", "errors", "handled", "handlers_failed"
+        return self.watches.stats() if self.watches else dict.fromkeys(names, 0)
 
     async def start(self) -> None:
         """Begin the history and the notifications of the agent, which has started."""

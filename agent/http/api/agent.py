@@ -261,7 +261,7 @@ def _stats(monitor: Monitor) -> dict[str, dict[str, str]]:
         "catalog": _texts(store.stats()) if (store := agent.serving_store) else {},
         "checks": _texts(agent.local.stats()),
         "sync": {"in_step": _truth(agent.sync.in_step)} | _texts(agent.sync.stats),
-        "watches": _texts(monitor.watches.stats()) if monitor.watches else {},
+        "watches": _texts(monitor.watch_stats()),
         "connections": {
             f"{listener}_{name}": str(count)
             for listener, counts in monitor.connections.items()

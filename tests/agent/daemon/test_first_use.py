@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import signal
@@ -24,7 +25,8 @@ UNUSED = (
     *("agent.store", "agent.leadership", "agent.tls.contexts", "agent.acl.needs", "agent.rpc"),
     *("agent.forward.post", "agent.pools.wan", "agent.check_runners.probes"),
     *("agent.monitoring.feed", "agent.monitoring.survey", "agent.monitoring.overview"),
-    "agent.monitoring.notifications",
+    *("agent.monitoring.notifications", "agent.watches", "agent.process.programs"),
+    *("gossip.api.handlers.event_reader", "gossip.api.keys"),
     *("agent.http.filters.syntax", "agent.http.filters.matching", "agent.http.forward_listener"),
     *(f"agent.http.api.{name}" for name in ("kv", "operator", "ui", "stream", "catalog", "acl")),
 )
@@ -56,10 +58,40 @@ def test_a_client_loads_what_it_needs_to_forward(tmp_path: Path) -> None:
         assert web.get("/v1/kv/a?raw") == (200, "1")
 
 
+@pytest.mark.slow
+def test_the_first_handler_can_come_with_a_reload_and_go_with_a_restart(tmp_path: Path) -> None:
+    settings, seen = tmp_path / "settings.json", tmp_path / "seen"
+    settings.write_text("{}")
+    os.mkfifo(seen)
+    argv = client(tmp_path, f"-config-file={settings}")
+    with started(*argv, code=COMMAND) as web:
+        web.until("Log data")
+        before = json.loads(web.get("/v1/agent/self")[1])["Stats"]["watches"]
+        web.get("/v1/event/fire/early", "PUT")
+        settings.write_text(json.dumps({"event_handlers": [f"user=echo $SERF_USER_EVENT >{seen}"]}))
+        web.get("/v1/agent/reload", "PUT")
+        after = json.loads(web.get("/v1/agent/self")[1])["Stats"]["watches"]
+        web.get("/v1/event/fire/late", "PUT")
+
+        assert seen.read_text() == "late\n"
+        assert before == dict.fromkeys(after, "0")
+        assert web.end(signal.SIGTERM)[0] == 0
+
+    cursors = tmp_path / "data" / "events" / "cursors"
+    assert any(cursors.iterdir())
+    settings.write_text("{}")
+    with started(*argv, code=COMMAND) as web:
+        web.until("Log data")
+        assert web.end(signal.SIGTERM)[0] == 0
+    assert not any(cursors.iterdir())
+
+
 def test_after_an_upgrade_new_code_is_refused_and_the_agent_can_leave(tmp_path: Path) -> None:
     copy = shutil.copytree(Path(agent.__file__).parent, tmp_path / "site" / "agent")
     before = f"import sys; sys.path.insert(0, {str(copy.parent)!r})\n"
-    with started(*client(tmp_path), before=before, code=COMMAND) as web:
+    settings = tmp_path / "settings.json"
+    settings.write_text("{}")
+    with started(*client(tmp_path, f"-config-file={settings}"), before=before, code=COMMAND) as web:
         web.until("Log data")
         web.get("/v1/agent/checks")
         os.utime(copy / "__init__.py", (1, 1))
@@ -70,6 +102,10 @@ def test_after_an_upgrade_new_code_is_refused_and_the_agent_can_leave(tmp_path: 
             with caught.value as refusal:
                 assert refusal.code == 500
                 assert refusal.read().endswith(b"while the agent ran; restart the agent")
+        settings.write_text(json.dumps({"event_handlers": ["true"], "node_meta": {"a": "b"}}))
+        web.process.send_signal(signal.SIGHUP)
+        web.until("configuration not read again .* restart the agent")
+        assert "a" not in json.loads(web.get("/v1/agent/self")[1])["Meta"]
         assert web.get("/v1/agent/checks")[0] == 200
         web.get("/v1/agent/leave", "PUT")
         assert web.end()[0] == 0

@@ -1,0 +1,80 @@
+"""Loads the code of watches and handlers only for an agent that has any.
+
+All of it is loaded before the first run, so an upgrade of the package stops no handler.
+"""
+
+from __future__ import annotations
+
+import os
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+from gossip.api.handlers.outcomes import RECEIVED
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from agent.config.schema import AgentConfig
+    from agent.forward.messages import Answer
+    from agent.monitoring.monitor import Monitor
+    from agent.watches.watcher import Watches
+    from gossip.events import UserEvent
+    from gossip.wire.receipt import Receipt
+
+__all__ = ["OptionalWatches", "load_watches"]
+
+
+def load_watches(config: AgentConfig) -> AgentConfig:
+    """Import what the watches of `config` need, and return it. A reload can still fail here."""
+    if config.all_watches:
+        import_module("agent.watches.watcher")
+    return config
+
+
+class OptionalWatches:
+    """Creates `Monitor.watches` when they are needed. The methods are those of `Watches`."""
+
+    def __init__(self, monitor: Monitor, ask: Callable[[str, str], Awaitable[Answer]]) -> None:
+        self._monitor, self._ask, self._closed = monitor, ask, False
+        config = monitor.agent.config
+        # The cursor of a removed handler must be deleted, and its unhandled events reported.
+        has_cursors = config.events_dir and os.path.lexists(config.events_dir / "cursors")
+        if config.all_watches or has_cursors:
+            self._create()
+
+    def _create(self) -> Watches:
+        from agent.watches.watcher import Watches  # noqa: PLC0415 - often off
+
+        agent = self._monitor.agent
+        folder, readable = agent.config.events_dir, agent.readable_events
+        watches = Watches(self._ask, agent.cluster, folder, readable, lambda: agent.leaving)
+        self._monitor.watches = watches
+        return watches
+
+    async def open(self) -> None:
+        """Load the cursors of the previous start."""
+        if watches := self._monitor.watches:
+            await watches.open()
+
+    def follow(self) -> None:
+        """Run exactly the watches of the agent's configuration."""
+        plans = self._monitor.agent.config.all_watches
+        if plans and self._monitor.watches is None and not self._closed:
+            self._create().follow(())  # as at the start, so that these get only later events
+        if watches := self._monitor.watches:
+            watches.follow(plans)
+
+    def outcome_of(self, logged: UserEvent) -> Receipt:
+        """Return the worst outcome of all handlers for a logged event."""
+        return self._monitor.watches.outcome_of(logged) if self._monitor.watches else RECEIVED
+
+    def hurry(self) -> None:
+        """Cut the time short that the current runs get."""
+        if watches := self._monitor.watches:
+            watches.hurry()
+
+    async def close(self) -> None:
+        """Stop all watches, after the time that their current runs get."""
+        self._closed = True
+        if watches := self._monitor.watches:
+            await watches.close()

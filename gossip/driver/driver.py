@@ -164,16 +164,19 @@ class Driver:
             self._set_timer(node)
 
     def _feed(self, node: Node, now: float) -> bool:
-        """Return False if the input was only copies of known broadcasts, as most gossip is."""
+        """Return False if the input was only pings and copies of known broadcasts, as most is."""
         received, stats, membership = self._inbox.take(BATCH), node.stats, node.membership
         read, repeated = membership.messages_read, stats.get("messages_heard_again")
+        pings = membership.pings_read
         for data, address in received:
             node.receive_packet(data, address, now)
         # Most packets make no timer due, and every input takes room in the flight recorder.
         if not received or (node.next_timeout() or 0.0) <= self._clock():
             node.handle_timeout(self._clock())
             return True
-        return membership.messages_read != read or stats.get("messages_heard_again") == repeated
+        if membership.messages_read != read:
+            return membership.messages_read - read != membership.pings_read - pings
+        return stats.get("messages_heard_again") == repeated
 
     def _set_timer(self, node: Node) -> None:
         due = node.next_timeout()

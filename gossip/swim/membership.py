@@ -87,6 +87,9 @@ class Membership(Outbox):
         journal_size: changes kept. 0 turns the journal and the meter off.
     """
 
+    pings_read = 0
+    """Counts the pings from other members among `messages_read`."""
+
     def __init__(
         self,
         config: Config,
@@ -326,6 +329,7 @@ class Membership(Outbox):
     def _handle(self, message: Message, raw: bytes, source: Address, now: float) -> None:
         match message:
             case Ping():
+                self.pings_read += message.source_node != self.config.name
                 self._heard_from(message.source_node, message.node, now)
                 self.responder.handle_ping(message, source, now)
             case Ack():

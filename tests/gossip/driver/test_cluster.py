@@ -27,9 +27,10 @@ from gossip import (
     MemberStatus,
     UserEvent,
 )
+from gossip.swim.membership import own_versions
 from gossip.system.machine import Machine
 from gossip.wire.address import join_host_port
-from gossip.wire.messages import Ack, Ping
+from gossip.wire.messages import Ack, Alive, Ping
 from tests.support.agents import eventually
 from tests.support.driver import address, alive, pool, until_alive
 
@@ -389,6 +390,21 @@ async def test_a_turn_that_fails_is_reported_and_the_node_goes_on_answering(
     assert answer == Ack(2, cluster.node.membership.delegate.ack_payload()).encode()
     assert "a turn of the gossip driver failed" in caplog.text
     assert "RuntimeError: a bug" in caplog.text
+
+
+async def test_news_in_the_packet_of_a_ping_is_published_in_the_same_turn(
+    start_node: StartNode,
+) -> None:
+    cluster = await start_node("one")
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        sock.setblocking(False)
+        sock.connect(cluster.local_address)
+        news = Alive(1, "two", bytes((127, 0, 0, 1)), sock.getsockname()[1], b"", own_versions(4))
+        for parts in ([Ping(1, "one").encode()], [Ping(2, "one").encode(), news.encode()]):
+            sock.send(cluster.node.membership.packet_codec.encode(parts)[0])
+            await asyncio.get_running_loop().sock_recv(sock, 2048)
+    assert cluster.member("two") is not None
+    assert cluster.node.take_events() == []
 
 
 async def test_a_port_that_is_taken_is_reported(start_node: StartNode) -> None:

@@ -137,7 +137,8 @@ def _name(kind: type) -> str:
     return name
 
 
-def _fields(kind: type, attributes: Iterable[str]) -> list[tuple[str, str, Any]]:
+@cache
+def _fields(kind: type, attributes: tuple[str, ...]) -> list[tuple[str, str, Any]]:
     """Return each field's name, its ``Class.field`` and its entry in `_REPLACED`."""
     slots = [name for base in kind.__mro__ for name in vars(base).get("__slots__", ())]
     fields = []

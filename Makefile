@@ -59,7 +59,8 @@ test: $(READY)  ## Lint, types and the tests that are quick and need nothing spe
 	$(TESTS) -n 4 --tier=quick $(PYTEST)
 
 # Many of these tests wait for a peer or a timeout, so more workers keep two cores busy.
-test-system: $(BROWSER) $(CACHED)  ## All other tests: the slow ones, and those with peers, a browser or namespaces
+test-system: $(BROWSER)  ## All other tests: the slow ones, and those with peers, a browser or namespaces
+	@$(MAKE) --no-print-directory -s $(CACHED)
 	$(TESTS) -n 6 --tier=system $(PYTEST)
 
 lowest: $(READY)  ## Test with the lowest allowed versions of the dependencies
@@ -92,15 +93,16 @@ $(RUNS): pyproject.toml constraints.txt | $(VENV)/bin/pip
 	@$(PIP) -e .
 	@touch $(RUNS)
 
-$(READY): $(RUNS)
+# Each of these includes the ones before it, so one run of pip is enough.
+$(READY): pyproject.toml constraints.txt | $(VENV)/bin/pip
 	@echo "installing tools for tests, plots and types, once" >&2
 	@$(PIP) -e '.[test]'
-	@touch $(READY)
+	@touch $(RUNS) $(READY)
 
-$(BROWSER): $(READY)
-	@echo "installing the browser's driver, once" >&2
+$(BROWSER): pyproject.toml constraints.txt | $(VENV)/bin/pip
+	@echo "installing tools for tests, with the browser's driver, once" >&2
 	@$(PIP) -e '.[dev]'
-	@touch $(BROWSER)
+	@touch $(RUNS) $(READY) $(BROWSER)
 
 # Compile once what each worker of pytest would compile at the same time. The real run reports errors.
 $(CACHED): | $(READY)

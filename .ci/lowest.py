@@ -48,7 +48,8 @@ def main() -> int:
     subprocess.run([sys.executable, "-m", "venv", "--clear", ENVIRONMENT], check=True)
     install = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
     subprocess.run([*install, *lowest_versions(), "-e", ROOT], check=True)
-    tests = [python, "-m", "pytest", "-q", "-n", "2", "-p", "no:cacheprovider"]
+    # With `python -m pytest`, each worker would rewrite the assertions in our packages too.
+    tests = [python.with_name("pytest"), "-q", "-n", "2", "-p", "no:cacheprovider"]
     return subprocess.run([*tests, *(sys.argv[1:] or TESTS)], cwd=ROOT, check=False).returncode
 
 

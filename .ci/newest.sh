@@ -40,4 +40,4 @@ export PIP_ROOT_USER_ACTION=ignore
 "${install[@]}" --no-deps -e .
 
 (($#)) || set -- "${sample[@]}"
-PYTHONDONTWRITEBYTECODE='' exec "$python" -m pytest -q -p no:cacheprovider "$@"
+PYTHONDONTWRITEBYTECODE='' exec "$environment/bin/pytest" -q -p no:cacheprovider "$@"

@@ -22,6 +22,16 @@ settings.register_profile(
 settings.load_profile("busy")
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Nearly all that is made here stays, so looking for garbage would waste a sixth of the time."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.enable()
+
+
 def pytest_collection_finish():
     """Walking the collected tests would stop the agents of a test for longer than their timeouts."""
     gc.collect()

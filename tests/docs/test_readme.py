@@ -7,6 +7,7 @@ import re
 import shlex
 import subprocess
 import sys
+from functools import cache
 from typing import TYPE_CHECKING
 
 import pytest
@@ -25,6 +26,20 @@ if TYPE_CHECKING:
 EVERYTHING = "\n".join(path.read_text() for path in ALL)
 AS_MODULE = EVERYTHING.replace("gossip simulate ", "python -m simulations ")
 """The same, with the simulator's commands in one spelling."""
+
+
+@cache  # many examples share a command
+def help_of(*arguments: str) -> str:
+    done = subprocess.run(
+        [sys.executable, *arguments],
+        capture_output=True,
+        text=True,
+        timeout=30,
+        check=False,
+        cwd=ROOT,
+    )
+    assert done.returncode == 0, done.stderr
+    return done.stdout
 
 
 def output_of(program: str) -> list[str]:
@@ -161,19 +176,11 @@ def test_the_fixture_example_passes_in_another_project(
 def test_every_simulation_of_the_documentation_has_only_options_that_exist(
     command: list[str],
 ) -> None:
-    done = subprocess.run(
-        [sys.executable, *command[1:4], "--help"],
-        capture_output=True,
-        text=True,
-        timeout=30,
-        check=False,
-        cwd=ROOT,
-    )
+    text = help_of(*command[1:4], "--help")
 
-    assert done.returncode == 0
     for argument in command[4:]:
         if argument.startswith("--"):
-            assert argument in done.stdout
+            assert argument in text
 
 
 @pytest.mark.slow
@@ -220,19 +227,11 @@ def test_make_run_prints_what_the_readme_shows() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("command", commands("gossip ", AS_MODULE), ids=shlex.join)
 def test_every_command_of_the_documentation_has_only_flags_that_exist(command: list[str]) -> None:
-    done = subprocess.run(
-        [sys.executable, "-m", "agent", command[1], "-help"],
-        capture_output=True,
-        text=True,
-        timeout=30,
-        check=False,
-        cwd=ROOT,
-    )
+    text = help_of("-m", "agent", command[1], "-help")
 
-    assert done.returncode == 0
     for argument in command[2:]:
         if argument.startswith("-"):
-            assert f"  {argument.partition('=')[0]}" in done.stdout
+            assert f"  {argument.partition('=')[0]}" in text
 
 
 def test_the_packet_of_the_documentation_decodes() -> None:

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tomllib
 from dataclasses import dataclass, replace
+from functools import cache
 from typing import TYPE_CHECKING
 
 import pytest
@@ -100,8 +101,10 @@ def imports_of(module: str, source: str) -> list[Import]:
             assert node.level == 0, f"{module} has a relative import"
             base = node.module or ""
             names = [f"{base}.{alias.name}" for alias in node.names]
+        elif isinstance(node, ast.expr):  # it holds no statement
+            return
         else:
-            inside = isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda)
+            inside = isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
             checking = isinstance(node, ast.stmt) and is_type_checking(node)
             for child in ast.iter_child_nodes(node):
                 visit(child, top=top and not inside, types=types or checking)
@@ -117,9 +120,11 @@ MODULES = {
     for folder in ("gossip", "agent", "simulations")
     for path in sorted((ROOT / folder).rglob("*.py"))
 }
-IMPORTS = [
-    found for module, path in MODULES.items() for found in imports_of(module, path.read_text())
-]
+
+
+@cache  # not a constant, which every worker would work out when it collects
+def all_imports() -> list[Import]:
+    return [one for module, path in MODULES.items() for one in imports_of(module, path.read_text())]
 
 
 def entry_of(module: str) -> str:
@@ -277,7 +282,7 @@ def test_r10_monotonic_clocks_are_not_the_wall_clock() -> None:
 
 
 def test_no_module_breaks_a_rule() -> None:
-    assert breaches(IMPORTS) == []
+    assert breaches(all_imports()) == []
 
 
 def test_the_rules_name_only_existing_modules() -> None:
@@ -302,18 +307,18 @@ def test_the_agent_does_not_reach_into_the_core() -> None:
 
 
 def test_there_are_no_import_cycles() -> None:
-    assert cycles(IMPORTS) == []
+    assert cycles(all_imports()) == []
 
 
 def test_the_configuration_has_no_cycle_even_for_types_or_inside_functions() -> None:
-    own = [item for item in IMPORTS if entry_of(item.importer) == "agent.config"]
+    own = [item for item in all_imports() if entry_of(item.importer) == "agent.config"]
 
     assert cycles([replace(item, at_module_level=True, for_types_only=False) for item in own]) == []
 
 
 @pytest.mark.parametrize("folder", ["simulations.cluster.network", "simulations.cluster.results"])
 def test_the_subfolders_of_cluster_do_not_import_the_rest_of_it(folder: str) -> None:
-    imported = {item.imported for item in IMPORTS if item.importer.startswith(folder)}
+    imported = {item.imported for item in all_imports() if item.importer.startswith(folder)}
     inside = {name for name in imported if entry_of(name) == "simulations.cluster"}
 
     assert inside

@@ -101,7 +101,7 @@ def main(kind: str, cases: str) -> int:  # noqa: RET503 - at its end it is anoth
 def _become_pytest(cases: str) -> NoReturn:
     """Use a fresh interpreter, because pytest must be the first to import its plugins."""
     arguments = ["-q", "-x", "--durations=5", "-p", "no:cacheprovider", "-p", "no:xdist", cases]
-    command = [sys.executable, "-m", "pytest", *arguments]
+    command = [sys.executable, "-P", "-m", "pytest", *arguments]  # or it rewrites our packages too
     os.execv(command[0], command)  # noqa: S606 - no shell is wanted
 
 

@@ -9,7 +9,6 @@ from math import inf, nan
 from pathlib import Path
 
 import pytest
-from matplotlib.figure import Figure
 
 from simulations import scenarios
 from simulations.__main__ import main
@@ -338,6 +337,8 @@ def test_narrow_log_axis_has_minor_labels_and_counts_have_integer_ticks() -> Non
 
 
 def test_plots_leave_no_figures_behind(tmp_path: Path) -> None:
+    from matplotlib.figure import Figure  # noqa: PLC0415 - every worker would wait for it
+
     def figures() -> int:
         gc.collect()
         return sum(isinstance(thing, Figure) for thing in gc.get_objects())

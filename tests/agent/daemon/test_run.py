@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 
 RUN = (
     "import sys\n"
-    "from agent.config.parse import parse\n"
-    "from agent.daemon.run import run\n"
+    "from agent.process.loading import load\n"  # as the command does; it saves a third
+    "parse, run = load('agent.config.parse').parse, load('agent.daemon.run').run\n"
     "from gossip.errors import GossipError\n"
     "try:\n"
     "    sys.exit(run(parse(sys.argv[1:]), reload=lambda: parse(sys.argv[1:])))\n"

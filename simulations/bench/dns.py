@@ -23,11 +23,13 @@ import dns.message
 
 from simulations.bench.comparison import run_comparison
 from simulations.bench.figure import Goal, Group, Quantity, Samples
+from simulations.bench.installation import installed
 from simulations.bench.lab import to_stderr
 from simulations.bench.options import parse_comparison
+from simulations.bench.participant import RELEASE
 from simulations.bench.report import Report
-from simulations.bench.served import SYSTEMS, Catalog, Served
-from simulations.local.agent import LocalAgent, our_agent
+from simulations.bench.served import Catalog, Served, add_systems
+from simulations.local.agent import DEFAULT_COMMAND, LocalAgent, our_agent
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
@@ -129,21 +131,30 @@ async def _ask_all(port: int, queries: Iterator[bytes]) -> int:
     return sum(await asyncio.gather(*(ask() for _ in range(IN_FLIGHT))))
 
 
-def _agent(system: str, role: str, ports: Ports, folder: Path, *flags: str) -> LocalAgent:
+def _agent(
+    system: str, command: Sequence[str], role: str, ports: Ports, folder: Path, *flags: str
+) -> LocalAgent:
     is_server = role == "server"
     if system == "consul":
         return ConsulAgent(
             role, ports=ports, folder=folder, server=is_server, log_level="info", arguments=flags
         )
-    return our_agent(role, ports=ports, folder=folder, server=is_server, arguments=flags)
+    return our_agent(
+        role, ports=ports, folder=folder, server=is_server, command=command, arguments=flags
+    )
 
 
 @contextlib.asynccontextmanager
-async def _pair(system: str, ports: Ports, folder: Path) -> AsyncIterator[Pair]:
+async def _pair(
+    system: str, ports: Ports, folder: Path, release: Sequence[str]
+) -> AsyncIterator[Pair]:
+    command = release if system == RELEASE else DEFAULT_COMMAND
     dns_ports = ports.take(), ports.take()
-    server = _agent(system, "server", ports, folder / "server", f"-dns-port={dns_ports[0]}")
+    server = _agent(
+        system, command, "server", ports, folder / "server", f"-dns-port={dns_ports[0]}"
+    )
     flags = f"-dns-port={dns_ports[1]}", f"-join=127.0.0.1:{server.gossip[1]}"
-    client = _agent(system, "client", ports, folder / "client", *flags)
+    client = _agent(system, command, "client", ports, folder / "client", *flags)
 
     async def has_leader() -> bool:
         answer = await client.call("GET", "/v1/catalog/nodes", check=False)
@@ -167,17 +178,20 @@ async def compare(options: argparse.Namespace) -> Report:
         "nodes": catalog.nodes,
         "seconds": options.seconds,
         "rounds": options.rounds,
+        "loop": options.loop,
         "cores": os.cpu_count(),
         "python": platform.python_version(),
     }
     report = Report(options.systems, about, GROUPS)
     async with contextlib.AsyncExitStack() as stack:
+        release = stack.enter_context(installed(options))
         ports = stack.enter_context(Ports())
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="gossip-dns-")))
         pairs = []
         for system in options.systems:
             to_stderr(f"{system}: starting, and storing {catalog.nodes * SERVICES} instances")
-            pairs.append(await stack.enter_async_context(_pair(system, ports, folder / system)))
+            starting = _pair(system, ports, folder / system, release)
+            pairs.append(await stack.enter_async_context(starting))
             await pairs[-1].agents[0].fill(catalog)
         for number in range(1, options.rounds + 1):
             for name in options.cases:
@@ -200,7 +214,8 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
         "rounds": (3, "repetitions of the whole run"),
         "seconds": (1.0, "duration of a case"),
     }
-    options = parse_comparison(parser, arguments, {"systems": SYSTEMS, "cases": CASES}, numbers)
+    add_systems(parser)
+    options = parse_comparison(parser, arguments, {"cases": CASES}, numbers)
     if options.nodes < 2 or options.seconds > 3600:
         parser.error("-nodes must be at least 2, and -seconds at most 3600")
     return options

@@ -2,24 +2,29 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 import os
 from typing import TYPE_CHECKING
 
+from simulations.bench.installation import add_installation_options
 from simulations.bench.load import Client, LoadError, Timing, connected, encode, load
-from simulations.local.agent import LocalAgent, our_agent
+from simulations.bench.options import chosen
+from simulations.bench.participant import RELEASE
+from simulations.local.agent import DEFAULT_COMMAND, LocalAgent, our_agent
 from simulations.local.usage import cpu_seconds
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterator
+    import argparse
+    from collections.abc import AsyncIterator, Callable, Iterator, Sequence
     from pathlib import Path
 
     from simulations.local.ports import Ports
 
-__all__ = ["SYSTEMS", "WRITERS", "Catalog", "Served", "cores", "served"]
+__all__ = ["SYSTEMS", "WRITERS", "Catalog", "Served", "add_systems", "cores", "served"]
 
 WRITERS = 64
 """The number of connections used to load data."""
@@ -109,15 +114,16 @@ class Served:
         async with self.connected(WRITERS) as clients:
             return await load(clients, next_request, within=600)
 
-    async def settled(self, within: float = 30.0) -> None:
-        """Wait until the server is idle."""
+    async def settled(self, within: float = 30.0, busy: float = QUIET) -> None:
+        """Wait until the server uses less than `busy` CPU seconds per second."""
         every, before = 0.1, self.cpu()
 
         def quiet() -> bool:
             nonlocal before
             spent, before = self.cpu() - before, self.cpu()
-            return spent < QUIET * every
+            return spent < busy * every
 
+        await asyncio.sleep(every)  # or the first sample would cover no time, and always be quiet
         await eventually(quiet, within=within, what=f"{self.system} has nothing to do", every=every)
 
 
@@ -147,9 +153,13 @@ def _consul(name: str, ports: Ports, folder: Path, settings: str) -> LocalAgent:
     return ConsulAgent(name, ports=ports, folder=folder, log_level="info", arguments=arguments)
 
 
-def _agent(name: str, ports: Ports, folder: Path, settings: str) -> LocalAgent:
+def _agent(
+    name: str, ports: Ports, folder: Path, settings: str, command: Sequence[str] = DEFAULT_COMMAND
+) -> LocalAgent:
     arguments = ["-log-level=info", f"-config-file={settings}"]
-    return our_agent(name, ports=ports, folder=folder, server=True, arguments=arguments)
+    return our_agent(
+        name, ports=ports, folder=folder, server=True, command=command, arguments=arguments
+    )
 
 
 def _settings(folder: Path) -> str:
@@ -167,10 +177,31 @@ SYSTEMS: dict[str, Callable[[str, Ports, Path, str], LocalAgent]] = {
 """What can be measured: genuine Consul and our agent."""
 
 
+def add_systems(parser: argparse.ArgumentParser) -> None:
+    """Add ``-systems``, which may name a release, and the options of its installation."""
+    known = [*SYSTEMS, RELEASE]
+    parser.add_argument(
+        "-systems",
+        "--systems",
+        type=lambda text: chosen(parser, "systems", text, known),
+        default=",".join(SYSTEMS),
+        metavar="A,B",
+        help=f"any of {', '.join(known)} (default %(default)s)",
+    )
+    parser.set_defaults(release="a24b55a")
+    add_installation_options(parser)
+
+
 @contextlib.asynccontextmanager
-async def served(system: str, ports: Ports, folder: Path) -> AsyncIterator[Served]:
-    """Start a server on the server core and wait until it is the leader."""
-    agent = SYSTEMS[system](system, ports, folder, _settings(folder))
+async def served(
+    system: str, ports: Ports, folder: Path, release: Sequence[str] = ()
+) -> AsyncIterator[Served]:
+    """Start a server on the server core and wait until it is the leader.
+
+    `release` is the command of the system of that name.
+    """
+    place = system, ports, folder, _settings(folder)
+    agent = _agent(*place, release) if system == RELEASE else SYSTEMS[system](*place)
     try:
         with _one_core(cores()[0]):
             await agent.start()

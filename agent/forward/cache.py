@@ -22,13 +22,14 @@ import logging
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 from math import inf
 from typing import Any, NamedTuple, TypeAlias, TypeVar, cast
 
 from agent.forward.messages import Answer
 from gossip.system.tasks import Tasks
+from gossip.system.waiters import Waiters
 
 __all__ = ["Cache", "Fetch", "Freshness", "Result"]
 
@@ -94,11 +95,6 @@ class _Entry:
     read_at: float
     asking: asyncio.Future[Answer] | None = None
     parsed: tuple[Any] | None = None
-    changed: asyncio.Event = field(default_factory=asyncio.Event)
-
-    def wake(self) -> None:
-        self.changed.set()
-        self.changed = asyncio.Event()
 
 
 class Cache:
@@ -113,6 +109,7 @@ class Cache:
         self._recheck_interval = recheck_interval
         self._entries: OrderedDict[str, _Entry] = OrderedDict()  # least recently read first
         self._followers: dict[str, asyncio.Task[None]] = {}
+        self._changes: Waiters[str] = Waiters()
         self._bytes = 0
         self._clock = asyncio.get_running_loop().time
         self._tasks = Tasks(log)
@@ -181,9 +178,7 @@ class Cache:
             if self._clock() >= deadline:
                 return Result(entry.answer, self._age(entry))
             seen = current
-            with suppress(TimeoutError):
-                async with asyncio.timeout_at(deadline):
-                    await entry.changed.wait()
+            await self._changes.wait(key, deadline)
         return Result(await self._ask(key, fetch, index, max(deadline - self._clock(), PAUSE)))
 
     def _age(self, entry: _Entry) -> float:
@@ -232,7 +227,7 @@ class Cache:
         finally:
             if self._followers.get(key) is asyncio.current_task():
                 del self._followers[key]
-            entry.wake()
+            self._changes.wake(key)
 
     def _store(self, key: str, answer: Answer) -> None:
         if _is_outage(answer):
@@ -248,7 +243,7 @@ class Cache:
             if entry.answer.body != answer.body:
                 entry.parsed = None
             entry.answer, entry.confirmed_at, entry.asked_at = answer, now, now
-            entry.wake()
+            self._changes.wake(key)
         else:
             self._entries[key] = _Entry(answer, now, now, now)
         self._bytes += size
@@ -259,7 +254,7 @@ class Cache:
     def _drop(self, key: str) -> None:
         if entry := self._entries.pop(key, None):
             self._bytes -= len(key) + len(entry.answer.body)
-            entry.wake()
+            self._changes.wake(key)
         self._unfollow(key)
 
     def _unfollow(self, key: str) -> None:

@@ -16,6 +16,7 @@ The parser is created on the first byte. Until then a connection costs a few hun
 
 With its first blocking query or stream, a connection becomes a *watcher* until it closes. Watchers
 have limits of their own and free their ordinary slot, so they cannot keep other requests out.
+Their input and their end pass a `Backlog`, so they cannot keep the loop from other work either.
 """
 
 from __future__ import annotations
@@ -25,10 +26,11 @@ import enum
 import logging
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, cast
 
-from agent.http.watchers import Watchers
+from agent.http.watchers import Backlog, Watchers
 from agent.overload import BusyError
 from gossip.swim.places import REPORT_INTERVAL, Bounds, Places, network_of
 from gossip.wire.address import plain_ip
@@ -98,6 +100,7 @@ class Gate:
     Attributes:
         limits: may be replaced at any time; open connections stay open.
         watchers: the connections that carry blocking queries.
+        backlog: the input and the ends of watchers that have yet to be handled.
         timed_out: connections cut because they were too slow.
     """
 
@@ -111,6 +114,7 @@ class Gate:
         self._files = files
         self._borrowed = 0  # spare descriptors used by connections that are not watchers
         self.watchers = Watchers(files)
+        self.backlog = Backlog()
         self._serving: dict[asyncio.Task[object] | None, Connection] = {}
         self._has_members = has_members
         self._slots = Places[Connection](Bounds(total=0), Connection.abort)
@@ -201,6 +205,19 @@ class Gate:
             bounds = Bounds.with_members(total, per_address=limits.per_client)
         return replace(bounds, grace=limits.silence)
 
+    async def end_watchers(self) -> None:
+        """Close the watchers that are blocked or idle, a few in each turn of the loop."""
+        for task in filter(None, list(self._blocked)):
+            self.backlog.run(partial(self._cancel_if_blocked, task))
+        for connection in list(self._by_transport.values()):
+            if connection in self.watchers:
+                self.backlog.run(connection.close_if_idle)
+        await self.backlog.finish()
+
+    def _cancel_if_blocked(self, task: asyncio.Task[object]) -> None:
+        if task in self._blocked:
+            task.cancel()
+
     def cancel_blocked(self) -> None:
         """End all blocking queries without an answer."""
         for task in self._blocked:
@@ -248,6 +265,7 @@ class Gate:
         for connection in list(self._by_transport.values()):
             connection.abort()
         await asyncio.sleep(0)  # connection_lost runs in the next round of the loop
+        await self.backlog.finish()
 
 
 class Connection(asyncio.Protocol):
@@ -258,10 +276,12 @@ class Connection(asyncio.Protocol):
         "_gate",
         "_inner",
         "_loop",
+        "_paused",
         "_receive_at",
         "_silent",
         "_state",
         "_timer",
+        "_unread",
         "_unsent",
         "client",
         "opened",
@@ -280,6 +300,8 @@ class Connection(asyncio.Protocol):
         self._receive_at: float | None = None
         self._drain_at: float | None = None
         self._unsent = 0
+        self._unread = b""  # input that waits in the backlog
+        self._paused = False  # reading is paused until that input is parsed
         self._timer: asyncio.TimerHandle | None = None
         self.client: str | None = None
         self.opened = 0.0
@@ -298,6 +320,8 @@ class Connection(asyncio.Protocol):
 
     def request_ends(self, *, last: bool = False) -> None:
         """Start the idle timeout. After the `last` response, aiohttp closes the connection."""
+        if self._gate.connection(self.transport) is None:
+            return  # a timer would keep a closed connection in memory, and count it as timed out
         self._state = _State.CLOSING if last else _State.IDLE
         self._arm(self._gate.limits.idle_timeout)
         self._gate.watchers.rests(self, resting=self._drain_at is None)
@@ -306,6 +330,11 @@ class Connection(asyncio.Protocol):
         """Close the connection and free its slot at once."""
         self._gate.forget(self)
         self.abort()
+
+    def close_if_idle(self) -> None:
+        """Close the connection if it is between two requests."""
+        if self._state is _State.IDLE:
+            self.transport.close()
 
     def abort(self) -> None:
         """Close the connection and discard unsent data."""
@@ -327,6 +356,26 @@ class Connection(asyncio.Protocol):
             self.transport.close()
 
     def data_received(self, data: bytes) -> None:
+        """Parse the data, or let a watcher's data wait for its turn."""
+        if self._unread:
+            self._unread += data
+            self._paused = True
+            self.transport.pause_reading()  # bounds what waits
+        elif self in self._gate.watchers:
+            self._unread = data
+            self._gate.watchers.rests(self, resting=False)
+            self._gate.backlog.run(self._parse_unread)
+        else:
+            self._parse(data)
+
+    def _parse_unread(self) -> None:
+        data, self._unread = self._unread, b""
+        if self._paused and not self.transport.is_closing():
+            self._paused = False
+            self.transport.resume_reading()
+        self._parse(data)
+
+    def _parse(self, data: bytes) -> None:
         """Pass data to the parser, and start the header timeout of a new request."""
         if self.transport.is_closing():
             return
@@ -340,11 +389,21 @@ class Connection(asyncio.Protocol):
         self._inner.data_received(data)
 
     def eof_received(self) -> bool | None:
-        """Pass the EOF to the parser."""
+        """Pass the EOF to the parser. A watcher stays open until its turn."""
+        if self in self._gate.watchers:
+            # One turn later, so that a request that came just before the EOF has begun.
+            self._gate.backlog.run(partial(self._loop.call_soon, self.transport.close))
+            return True
         return self._inner.eof_received() if self._inner is not None else None
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Stop the timer and free the slot."""
+        """End the request and free the slot. A watcher does so in its turn."""
+        if self in self._gate.watchers:  # first, because that frees memory
+            self._gate.backlog.run(partial(self._end, exc), first=True)
+        else:
+            self._end(exc)
+
+    def _end(self, exc: Exception | None) -> None:
         self._receive_at = self._drain_at = None
         if self._timer is not None:
             self._timer.cancel()

@@ -97,7 +97,8 @@ class Listener(ABC):
         """Stop listening, wait briefly for pending responses, then abort all connections."""
         await stop_listening(*self._sockets)
         await self._finish_work(SHUTDOWN_TIMEOUT)
-        self.gate.cancel_blocked()
+        await self.gate.end_watchers()
+        self.gate.cancel_blocked()  # those that began meanwhile
         if self._server is not None:
             self._server.pre_shutdown()
             await self._server.shutdown(timeout=SHUTDOWN_TIMEOUT)

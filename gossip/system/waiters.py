@@ -6,11 +6,13 @@ import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
-from typing import Generic, TypeVar
+from typing import Generic, TypeAlias, TypeVar
 
-__all__ = ["Changes", "Waiters"]
+__all__ = ["WAKES_PER_TURN", "Changes", "Waiters"]
 
 K = TypeVar("K", bound=Hashable)
+_Outcome: TypeAlias = bool | Callable[[], Exception]
+"""What a waiter gets when its turn comes: a result, or an error."""
 
 WAKES_PER_TURN = 64
 """Tasks woken in one turn of the loop. Thousands at once would keep it from answering probes."""
@@ -20,8 +22,8 @@ class Waiters(Generic[K]):
     """Tasks that wait for a change, grouped by key. A key without waiters uses no memory."""
 
     def __init__(self) -> None:
-        self._waiting: dict[K, dict[asyncio.Future[bool], None]] = {}  # in order of arrival
-        self._due: OrderedDict[asyncio.Future[bool], None] = OrderedDict()
+        self._waiting: dict[K, dict[asyncio.Future[bool], _Outcome]] = {}  # in order of arrival
+        self._due: OrderedDict[asyncio.Future[bool], _Outcome] = OrderedDict()
         self._woken = 0  # in this turn
 
     def __len__(self) -> int:
@@ -56,8 +58,8 @@ class Waiters(Generic[K]):
         loop = asyncio.get_running_loop()
         woken: asyncio.Future[bool] = loop.create_future()
         group = self._waiting.setdefault(key, {})
-        group[woken] = None
-        timer = None if deadline is None else loop.call_at(deadline, _time_out, woken)
+        group[woken] = True
+        timer = None if deadline is None else loop.call_at(deadline, self._time_out, woken)
         try:
             yield woken
         finally:
@@ -75,9 +77,12 @@ class Waiters(Generic[K]):
 
     def _wake_due(self) -> None:
         while self._due and self._woken < WAKES_PER_TURN:
-            woken, _ = self._due.popitem(last=False)
+            woken, outcome = self._due.popitem(last=False)
             if not woken.done():
-                woken.set_result(True)
+                if isinstance(outcome, bool):
+                    woken.set_result(outcome)
+                else:
+                    woken.set_exception(outcome())
                 if not self._woken:
                     woken.get_loop().call_soon(self._next_turn)
                 self._woken += 1
@@ -87,16 +92,15 @@ class Waiters(Generic[K]):
         self._wake_due()
 
     def fail_all(self, error: Callable[[], Exception]) -> None:
-        """Raise a new exception in every waiting task."""
+        """Raise a new exception in every waiting task, `WAKES_PER_TURN` at a time."""
         for group in self._waiting.values():
-            for woken in group:
-                if not woken.done():
-                    woken.set_exception(error())
+            group.update(dict.fromkeys(group, error))
+            self._due.update(group)
+        self._wake_due()
 
-
-def _time_out(woken: asyncio.Future[bool]) -> None:
-    if not woken.done():
-        woken.set_result(False)
+    def _time_out(self, woken: asyncio.Future[bool]) -> None:
+        self._due.setdefault(woken, False)
+        self._wake_due()
 
 
 class Changes:

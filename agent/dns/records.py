@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import struct
 import time
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -43,6 +44,7 @@ __all__ = [
 _LABEL = re.compile(r"[A-Za-z0-9_-]{1,63}")
 _MAX_NAME = 253
 _MAX_TTL = 2**31 - 1
+_FIELDS = struct.Struct(">HHIH")
 _POINTERS: Mapping[RdataType, Callable[..., Rdata]] = {
     RdataType.CNAME: CNAME,
     RdataType.NS: NS,
@@ -56,12 +58,14 @@ class Record(NamedTuple):
     Attributes:
         owner: its name; None is the name that was asked.
         size: at most this many bytes, if the owner is compressed to a pointer.
+        packed: all that follows the owner, without compression.
         target: the name at the end of a SRV record.
     """
 
     owner: Name | None
     data: Rdataset
     size: int
+    packed: bytes
     target: Name | None = None
 
 
@@ -87,8 +91,10 @@ def name_of(text: str) -> Name | None:
 
 def record(owner: Name | None, ttl: float, data: Rdata, target: Name | None = None) -> Record:
     """Return a record. The TTL is rounded down into the valid range."""
-    size = 12 + len(data.to_wire() or b"")
-    return Record(owner, from_rdata(_seconds(ttl), data), size, target)
+    wire, seconds = data.to_wire() or b"", _seconds(ttl)
+    # A record that is too long for its length field fits into no answer.
+    packed = _FIELDS.pack(data.rdtype, data.rdclass, seconds, len(wire) & 0xFFFF) + wire
+    return Record(owner, from_rdata(seconds, data), 2 + len(packed), packed, target)
 
 
 def address(owner: Name | None, ttl: float, ip: bytes) -> Record:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
+import struct
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
-from dns.edns import ECSOption, EDECode, EDEOption
-from dns.exception import DNSException
-from dns.flags import EDNSFlag, Flag
-from dns.message import from_wire
+from dns.edns import EDECode, EDEOption
+from dns.flags import Flag
 from dns.name import root
 from dns.rcode import Rcode, to_flags
 from dns.rdataclass import RdataClass
@@ -16,6 +15,7 @@ from dns.rdatatype import RdataType
 from dns.rdtypes.ANY.OPT import OPT
 from dns.renderer import ADDITIONAL, ANSWER, AUTHORITY, Renderer
 
+from agent.dns.queries import HEADER, PLAIN_UDP, Query, parse_query
 from agent.dns.records import Record, record
 from agent.dns.sources import Sources
 from agent.dns.zone import SLICE, Outcome, Question, Zone
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from collections import Counter
     from collections.abc import Sequence
 
-    from dns.edns import Option
     from dns.name import Name
 
     from agent.agent import Agent
@@ -35,36 +34,28 @@ if TYPE_CHECKING:
 
 __all__ = ["Responder"]
 
-PLAIN_UDP, MAX_UDP, MAX_TCP = 512, 65_507, 65_535
-"""Bytes in an answer: over UDP without EDNS, with it (the largest datagram), and over TCP."""
+MAX_TCP = 65_535
+"""Bytes in an answer over TCP."""
 
-_HEADER = 12
+_TYPE_AND_CLASS = struct.Struct(">HH")
+_ASKED_NAME = b"\xc0\x0c"
+"""A pointer to the name in the question."""
 _OPCODE = 0x7800
 _ECHOED = int(Flag.RD | Flag.CD) | _OPCODE
 _QR, _AA, _TC = int(Flag.QR), int(Flag.AA), int(Flag.TC)
-_DO = int(EDNSFlag.DO)
 _SMALLEST_RECORD = 16
 _LAST_POINTER = 0x3FFF
 """A compressed name can point no further into a message."""
 _UNSUPPORTED = frozenset({RdataType.AXFR, RdataType.IXFR, RdataType.MAILA, RdataType.MAILB})
 
 
-class _Query(NamedTuple):
-    """What we need of a query.
+class _Sections(NamedTuple):
+    """The records of an answer. `opt` has at most one, which ends the additional section."""
 
-    Attributes:
-        edns: the version, or -1 without EDNS.
-        payload: the size of a UDP answer that both sides can handle.
-        edns_flags: those that the answer repeats (RFC 3225, section 3).
-    """
-
-    name: Name
-    type: RdataType
-    kind: RdataClass
-    edns: int
-    payload: int
-    edns_flags: int
-    subnet: Sequence[Option]
+    answers: list[Record]
+    authority: list[Record]
+    extras: list[Record]
+    opt: list[Record]
 
 
 class Responder:
@@ -79,14 +70,14 @@ class Responder:
     async def respond(self, data: bytes, *, tcp: bool) -> bytes | None:
         """Answer a query. Ignore DNS responses, so that two servers cannot keep each other busy."""
         flags = int.from_bytes(data[2:4], "big")
-        if len(data) < _HEADER or flags & _QR:
+        if len(data) < HEADER.size or flags & _QR:
             self._stats["ignored"] += 1
             return None
         self._stats["queries"] += 1
-        renderer = Renderer(int.from_bytes(data[:2], "big"), _QR | flags & _ECHOED)
-        if flags & _OPCODE or (query := _parse(data)) is None:
+        id_, flags = int.from_bytes(data[:2], "big"), _QR | flags & _ECHOED
+        if flags & _OPCODE or (query := parse_query(data)) is None:
             rcode = Rcode.NOTIMP if flags & _OPCODE else Rcode.FORMERR
-            renderer.flags |= rcode
+            answer = HEADER.pack(id_, flags | rcode, 0, 0, 0, 0)
         else:
             size = MAX_TCP if tcp else query.payload
             most = size // _SMALLEST_RECORD
@@ -95,33 +86,47 @@ class Responder:
             outcome = _refusal(query) or await self._zone.answer(
                 Question(query.name, query.type, most)
             )
-            await self._render(renderer, query, outcome, size, most)
+            more_flags, sections = self._fit(query, outcome, size, most)
+            answer = await self._render(id_, flags | more_flags, query, sections)
             rcode = outcome.rcode
             if outcome.code in {EDECode.STALE_ANSWER, EDECode.STALE_NXDOMAIN_ANSWER}:
                 self._stats["stale"] += 1
         self._stats[rcode.name.lower()] += 1
-        renderer.write_header()
-        return bytes(renderer.get_wire())
+        return answer
 
-    async def _render(
-        self, renderer: Renderer, query: _Query, outcome: Outcome, size: int, most: int
-    ) -> None:
-        renderer.flags |= outcome.rcode & 0xF
+    def _fit(self, query: Query, outcome: Outcome, size: int, most: int) -> tuple[int, _Sections]:
+        """Return the flags of an outcome, and its records that fit into `size` bytes."""
+        flags = outcome.rcode & 0xF
         if outcome.rcode in {Rcode.NOERROR, Rcode.NXDOMAIN}:
-            renderer.flags |= _AA
-        renderer.add_question(query.name, query.type, query.kind)
+            flags |= _AA
         opt = [_opt(query, outcome)] if query.edns >= 0 else []
+        question_end = HEADER.size + _length(query.name) + _TYPE_AND_CLASS.size
         # The owner of OPT is the root, which is a byte shorter than a pointer.
-        room = _Room(size, renderer.output.tell() + sum(one.size - 1 for one in opt))
+        room = _Room(size, question_end + sum(one.size - 1 for one in opt))
         answers = room.take(outcome.entries[:most])
         authority = room.take(outcome.authority)
         room.take_texts(outcome.entries[: len(answers)])
         if len(answers) < len(outcome.entries):
             self._stats["trimmed"] += 1
             if self._marks_truncated(query, size, len(answers)):
-                renderer.flags |= _TC
-        sections = ((ANSWER, answers), (AUTHORITY, authority), (ADDITIONAL, room.extras + opt))
-        for section, found in sections:
+                flags |= _TC
+        return flags, _Sections(answers, authority, room.extras, opt)
+
+    async def _render(self, id_: int, flags: int, query: Query, sections: _Sections) -> bytes:
+        answers, authority, extras, opt = sections
+        if not (authority or extras or any(one.owner for one in answers)):
+            # Only the asked name occurs, so there is next to nothing to compress.
+            parts = [
+                HEADER.pack(id_, flags, 1, len(answers), 0, len(opt)),
+                *[len(label).to_bytes() + label for label in query.name.labels],
+                _TYPE_AND_CLASS.pack(query.type, query.kind),
+                *[_ASKED_NAME + one.packed for one in answers],
+                *[b"\0" + one.packed for one in opt],
+            ]
+            return b"".join(parts)
+        renderer = Renderer(id_, flags)
+        renderer.add_question(query.name, query.type, query.kind)
+        for section, found in (ANSWER, answers), (AUTHORITY, authority), (ADDITIONAL, extras + opt):
             for count, one in enumerate(found, 1):
                 renderer.add_rdataset(
                     section, one.owner or query.name, one.data, want_shuffle=False
@@ -132,8 +137,10 @@ class Responder:
                         renderer.compress.setdefault(one.target, start)
                 if count % SLICE == 0:
                     await self._turns.wait()
+        renderer.write_header()
+        return bytes(renderer.get_wire())
 
-    def _marks_truncated(self, query: _Query, size: int, count: int) -> bool:
+    def _marks_truncated(self, query: Query, size: int, count: int) -> bool:
         """Whether an answer that was trimmed to `count` records gets the TC flag."""
         settings = self._agent.config.dns_config
         if settings.enable_truncate is not None:
@@ -190,25 +197,7 @@ def _length(name: Name) -> int:
     return len(name.labels) + sum(map(len, name.labels))
 
 
-def _parse(data: bytes) -> _Query | None:
-    """Parse a query, or return None if it is damaged or has not one question."""
-    try:
-        message = from_wire(data)
-        subnet = [
-            ECSOption(one.address, one.srclen, 0)
-            for one in message.options
-            if isinstance(one, ECSOption)
-        ]
-    except (DNSException, ValueError):
-        return None
-    if len(message.question) != 1:
-        return None
-    (asked,) = message.question
-    payload, flags = min(max(message.payload, PLAIN_UDP), MAX_UDP), int(message.ednsflags) & _DO
-    return _Query(asked.name, asked.rdtype, asked.rdclass, message.edns, payload, flags, subnet[:1])
-
-
-def _refusal(query: _Query) -> Outcome | None:
+def _refusal(query: Query) -> Outcome | None:
     if query.edns > 0:
         return Outcome(Rcode.BADVERS)
     if query.type in _UNSUPPORTED:
@@ -218,7 +207,7 @@ def _refusal(query: _Query) -> Outcome | None:
     return None
 
 
-def _opt(query: _Query, outcome: Outcome) -> Record:
+def _opt(query: Query, outcome: Outcome) -> Record:
     if not (outcome.reason or outcome.rcode or query.subnet):
         return _plain_opt(query.payload, query.edns_flags)
     reasons = [EDEOption(outcome.code, outcome.reason)] if outcome.reason else []

@@ -1,8 +1,8 @@
-"""Forwards the small writes of one turn of the event loop in a single request.
+"""Forwards the small writes, or the reads, of one turn of the event loop in a single request.
 
 A batch is an ordinary forwarded request whose body lists other requests. It is sealed, protected
-against replay and given its token like any other. The server checks and answers each write on its
-own. An older server refuses the unknown path, and then gets the writes one by one.
+against replay and given its token like any other. The server checks and answers each part on its
+own. An older server refuses the unknown path, and then gets the parts one by one.
 """
 
 from __future__ import annotations
@@ -22,29 +22,35 @@ from agent.forward.messages import (
     encode_request,
 )
 from agent.forward.trust import without_token
-from gossip.errors import WireError
+from gossip.errors import GossipError, WireError
 
 if TYPE_CHECKING:
     from agent.forward.forwarder import Forwarder
 
 __all__ = ["Batcher", "Lane"]
 
-MAX_WRITE = MAX_BODY // MAX_BATCH // 2
-"""Bytes of one encoded write. A full batch stays well within the limit of a body."""
+MAX_READS = 8
+"""Reads in one batch. Each waits for the slowest, and their answers may be large."""
+MAX_PART = MAX_BODY // MAX_BATCH // 2
+"""Bytes of one encoded request. A full batch stays well within the limit of a body."""
 RETRY_INTERVAL = 60.0
 """Seconds without batches after a server has refused one."""
 
 
 class Lane(NamedTuple):
-    """The arguments of `Forwarder.request` that all writes of a batch share."""
+    """The arguments of `Forwarder.request` that all parts of a batch share.
+
+    The parts are clients' writes for one server, or else repeatable: the agent's own reads.
+    """
 
     server: str
     token: str
     hops: int
+    repeatable: bool = False
 
 
 class Batcher:
-    """Collects writes for the leader of our datacenter."""
+    """Collects requests for the leader of our datacenter."""
 
     def __init__(self, forwarder: Forwarder) -> None:
         self._forwarder = forwarder
@@ -54,29 +60,45 @@ class Batcher:
     async def offer(
         self, lane: Lane, method: str, target: str, body: bytes, deadline: float
     ) -> Answer | None:
-        """Return the answer to a client's write, or None if the caller has to send it alone.
+        """Return the answer to a request, or None if the caller has to send it alone.
 
         Raises:
             GossipError: as `Forwarder.request` does.
         """
-        write = encode_request(Request(method, without_token(target), {}, body, lane.hops + 1))
-        if len(write) > MAX_WRITE or asyncio.get_running_loop().time() < self._retry_at:
+        reads, target = lane.repeatable, without_token(target)
+        part = encode_request(
+            Request(method, target, {}, body, lane.hops + 1, from_client=not reads)
+        )
+        if len(part) > MAX_PART or asyncio.get_running_loop().time() < self._retry_at:
             return None
-        if lane not in self._open or len(self._open[lane][0]) == MAX_BATCH:
-            writes: list[bytes] = []
-            self._open[lane] = writes, asyncio.create_task(self._send(lane, writes, deadline))
-        writes, sending = self._open[lane]
-        position = len(writes)
-        writes.append(write)
+        if lane not in self._open or len(self._open[lane][0]) == (
+            MAX_READS if reads else MAX_BATCH
+        ):
+            parts: list[bytes] = []
+            self._open[lane] = parts, asyncio.create_task(self._send(lane, parts, deadline))
+        parts, sending = self._open[lane]
+        position = len(parts)
+        parts.append(part)
         answers = await asyncio.shield(sending)
-        return answers[position] if answers else None
+        # Alone, a read that failed can move on to another server.
+        if not answers or (reads and answers[position].status != 200):
+            return None
+        return answers[position]
 
-    async def _send(self, lane: Lane, writes: list[bytes], deadline: float) -> list[Answer]:
-        """Return all answers, or none if certainly no write was processed."""
+    async def _send(self, lane: Lane, parts: list[bytes], deadline: float) -> list[Answer]:
+        """Return all answers, or none if the parts can safely be sent again."""
         self._open.pop(lane, None)
-        if len(writes) == 1:
+        if len(parts) == 1:
             return []
-        dc, body = self._forwarder.servers.datacenter, encode_batch(writes)
+        try:
+            return await self._exchange(lane, parts, deadline)
+        except GossipError:
+            if lane.repeatable:
+                return []
+            raise
+
+    async def _exchange(self, lane: Lane, parts: list[bytes], deadline: float) -> list[Answer]:
+        dc, body = self._forwarder.servers.datacenter, encode_batch(parts)
         reply = await self._forwarder.request(
             dc, "POST", BATCH_PATH, body, deadline=deadline, leader=True, **lane._asdict()
         )
@@ -85,7 +107,7 @@ class Batcher:
             return []
         received = map(decode_answer, decode_batch(reply.body))
         answers = [one for one in received if isinstance(one, Answer)]
-        if len(answers) != len(writes):
-            raise WireError(f"{len(answers)} answers to {len(writes)} writes", layer="forward")
-        self._forwarder.stats["sent"] += len(writes) - 1
+        if len(answers) != len(parts):
+            raise WireError(f"{len(answers)} answers to {len(parts)} parts", layer="forward")
+        self._forwarder.stats["sent"] += len(parts) - 1
         return answers

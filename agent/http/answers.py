@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from agent.http.endpoint import Rows
 from agent.process.workers import worker
@@ -17,12 +17,15 @@ if TYPE_CHECKING:
 
 __all__ = ["Renderer", "json_text", "row_json", "to_json"]
 
-RENDERED = 64
-"""Maximum number of cached answers."""
+RENDERED = 4096
+"""Maximum number of cached answers. DNS asks for the services of a whole catalog in turn."""
 RENDERED_BYTES = 16 * 1024 * 1024
-"""Maximum total size of the cache. A larger answer is kept only until the next one."""
+"""Maximum total size of the queries and answers. A larger answer is kept only until the next one."""
 LONG = 256
 """Lists with at least this many items are rendered on a thread."""
+
+_Query: TypeAlias = "tuple[str, bool, Hashable, Hashable]"
+"""The route, whether the answer is pretty, the rights, and what the client asked for."""
 
 # The data is built here or parsed from JSON, so it cannot be circular.
 _MINIMAL = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":"))
@@ -38,7 +41,7 @@ class Renderer:
     """
 
     def __init__(self) -> None:
-        self._rendered: dict[Hashable, tuple[Hashable, bytes | asyncio.Future[bytes]]] = {}
+        self._rendered: dict[_Query, tuple[Hashable, bytes | asyncio.Future[bytes]]] = {}
         self._bytes = 0
 
     @property
@@ -70,31 +73,29 @@ class Renderer:
             body = await asyncio.shield(known)  # other clients share this future
         except BaseException:
             if known.done() and self._holds(query, known):
-                del self._rendered[query]
+                self._drop(query)
             raise
         if self._holds(query, known):  # not yet replaced by another client
             self._keep(query, reply.version, body)
         return body
 
-    def _holds(self, query: Hashable, body: asyncio.Future[bytes]) -> bool:
+    def _holds(self, query: _Query, body: asyncio.Future[bytes]) -> bool:
         return self._rendered.get(query, (None, None))[1] is body
 
-    def _keep(
-        self, query: Hashable, version: Hashable, body: bytes | asyncio.Future[bytes]
-    ) -> None:
+    def _keep(self, query: _Query, version: Hashable, body: bytes | asyncio.Future[bytes]) -> None:
         """Cache an answer, replacing the previous one for the same query."""
         if query in self._rendered:
             self._drop(query)
         self._rendered[query] = (version, body)
-        self._bytes += _size(body)
+        self._bytes += _size(query, body)
         while len(self._rendered) > 1 and (
             len(self._rendered) > RENDERED or self._bytes > RENDERED_BYTES
         ):
             self._drop(next(iter(self._rendered)))
 
-    def _drop(self, query: Hashable) -> None:
+    def _drop(self, query: _Query) -> None:
         _, body = self._rendered.pop(query)
-        self._bytes -= _size(body)
+        self._bytes -= _size(query, body)
 
 
 def _query(version: Hashable) -> Hashable:
@@ -102,8 +103,8 @@ def _query(version: Hashable) -> Hashable:
     return (version[0], *version[2:]) if isinstance(version, tuple) else None
 
 
-def _size(body: bytes | asyncio.Future[bytes]) -> int:
-    return len(body) if isinstance(body, bytes) else 0
+def _size(query: _Query, body: bytes | asyncio.Future[bytes]) -> int:
+    return len(repr(query[-1])) + (len(body) if isinstance(body, bytes) else 0)
 
 
 def _make(reply: Reply, paced: Paced | None, *, pretty: bool) -> bytes | asyncio.Future[bytes]:

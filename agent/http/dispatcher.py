@@ -300,8 +300,9 @@ class Dispatcher:
             body = await call.read_body(route.max_body) if route.max_body else b""
         self._check_token_forwarding(route, call)
         deadline = asyncio.get_running_loop().time() + FORWARD_TIMEOUT + wait * (1 + JITTER)
-        if server and route.batches and call.from_client:
-            lane = Lane(server, call.token, call.hops)
+        is_own_read = not wait and self._is_own_read(route, call, datacenter)
+        if is_own_read or (server and route.batches and call.from_client):
+            lane = Lane(server, call.token, call.hops, repeatable=is_own_read)
             if answer := await self._batcher.offer(lane, call.method, call.target, body, deadline):
                 return answer
         return await self._agent.forwarder.request(
@@ -319,6 +320,12 @@ class Dispatcher:
             repeatable=route.repeatable or not route.writes,
             wait=wait,
         )
+
+    def _is_own_read(self, route: Route, call: Call, datacenter: str) -> bool:
+        """Whether this agent reads its datacenter's store, without a filter that may take long."""
+        is_own = not (call.from_client or call.hops) and datacenter == self._agent.config.datacenter
+        is_read = route.forwards is Forwards.LEADER and not route.writes
+        return is_own and is_read and not call.has("filter")
 
     def _check_token_forwarding(self, route: Route, call: Call) -> None:
         """Refuse a request whose token cannot be forwarded. Without ACLs a warning is enough."""

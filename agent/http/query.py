@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import TYPE_CHECKING
 from urllib.parse import unquote_to_bytes
 
@@ -24,6 +25,7 @@ __all__ = [
     "blocking",
     "check_scope",
     "consistency",
+    "duration",
     "parse_all",
     "parse_parameters",
     "parse_truth",
@@ -93,6 +95,12 @@ def parse_parameters(query: str) -> dict[str, str]:
     return parameters
 
 
+@lru_cache(maxsize=16)
+def duration(text: str) -> float:
+    """Like `parse_duration`, but cached: several steps of a request read its ``?max_stale=``."""
+    return parse_duration(text)
+
+
 def consistency(parameters: Mapping[str, str]) -> str:
     """Return the requested mode: ``leader`` (the default), ``stale`` or ``consistent``.
 
@@ -102,7 +110,7 @@ def consistency(parameters: Mapping[str, str]) -> str:
     stale = "stale" in parameters
     if text := parameters.get("max_stale"):
         try:
-            stale = parse_duration(text) > 0 or stale
+            stale = duration(text) > 0 or stale
         except ValueError:
             raise HttpError(400, f'Invalid max_stale value "{text[:60]}"') from None
     if "consistent" not in parameters:

@@ -8,9 +8,8 @@ from math import inf
 from typing import TYPE_CHECKING, TypeVar
 from urllib.parse import quote
 
-from agent.durations import parse_duration
 from agent.http.error_responses import HttpError
-from agent.http.query import blocking, consistency
+from agent.http.query import blocking, consistency, duration
 from agent.model.entries import folded
 from gossip.serf.coordinates import distance
 
@@ -88,8 +87,7 @@ async def confirm_read(call: Call) -> None:
     """Wait until the store is as recent as ``?consistent``, ``?stale`` or ``?max_stale=`` demands."""
     store, mode = store_of(call), consistency(call.parameters)
     is_too_old = (
-        mode == "stale"
-        and 0 < parse_duration(call.get("max_stale") or "0") < store.engine.contact()[1]
+        mode == "stale" and 0 < duration(call.get("max_stale") or "0") < store.engine.contact()[1]
     )
     await store.confirm("leader" if is_too_old else mode)
 

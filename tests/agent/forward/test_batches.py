@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from agent.forward.batches import MAX_WRITE
+from agent.forward.batches import MAX_PART
 from agent.forward.messages import BATCH_PATH, MAX_BATCH, Request, encode_batch, encode_request
 from agent.forward.post_errors import PostError, UnreachedError
 from agent.http.endpoint import Call
@@ -55,7 +55,7 @@ async def test_each_write_of_a_batch_is_checked_and_answered_on_its_own(tmp_path
 
 async def test_batches_are_bounded_and_large_writes_go_alone(tmp_path):
     async with pair(tmp_path) as (_, b, post):
-        for count, size in ((2 * MAX_BATCH, MAX_WRITE - 200), (2, MAX_WRITE)):
+        for count, size in ((2 * MAX_BATCH, MAX_PART - 200), (2, MAX_PART)):
             post.reset_mock()
             assert await put_together(b, *range(count), value=bytes(size)) == [b"true"] * count
             assert post.call_count == 2

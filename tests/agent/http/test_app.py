@@ -13,7 +13,7 @@ import pytest
 from agent.config.schema import Addresses
 from agent.http.access import OPEN
 from agent.http.access_log import redact
-from agent.http.answers import LONG, RENDERED, to_json
+from agent.http.answers import LONG, to_json
 from agent.http.api.routes import ROUTES
 from agent.http.endpoint import Call, Methods, Reply, Route, Rows
 from agent.http.gate import GateLimits
@@ -191,7 +191,9 @@ async def test_an_answer_with_a_version_is_rendered_once_for_all(one: TestAgent)
     assert one.http.dispatcher.renderer.cached == 2, "more than the last one of each form"
 
 
-async def test_the_cache_keeps_the_latest_answer_to_each_recent_query(one: TestAgent) -> None:
+async def test_the_cache_keeps_the_latest_answer_to_each_recent_query(
+    one: TestAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
     made: list[str] = []
 
     async def named(call: Call) -> Reply:
@@ -210,9 +212,10 @@ async def test_the_cache_keeps_the_latest_answer_to_each_recent_query(one: TestA
     for index in range(2, 10):
         await one.get(f"/x?name=a&index={index}")
     assert one.http.dispatcher.renderer.cached == 2
-    for number in range(RENDERED + 10):
+    monkeypatch.setattr("agent.http.answers.RENDERED", 64)
+    for number in range(64 + 10):
         await one.get(f"/x?name={number}")
-    assert one.http.dispatcher.renderer.cached == RENDERED
+    assert one.http.dispatcher.renderer.cached == 64
 
 
 async def test_a_long_list_is_rendered_item_by_item_and_once_for_all_that_wait(
@@ -261,8 +264,9 @@ async def test_the_cache_is_limited_in_bytes(
     renderer = one.http.dispatcher.renderer
     for size in (400, 401, 402, 5000, 10):
         await one.get(f"/x?size={size}")
-        kept = [body for _, body in internals.rendered(renderer).values()]
-        assert internals.rendered_bytes(renderer) == sum(map(len, kept))
+        kept = internals.rendered(renderer).items()
+        sizes = [len(repr(query[-1])) + len(body) for query, (_, body) in kept]
+        assert internals.rendered_bytes(renderer) == sum(sizes)
     assert renderer.cached == 1
 
 

@@ -300,15 +300,16 @@ class Dispatcher:
             body = await call.read_body(route.max_body) if route.max_body else b""
         self._check_token_forwarding(route, call)
         deadline = asyncio.get_running_loop().time() + FORWARD_TIMEOUT + wait * (1 + JITTER)
+        target = with_own_name(call)
         is_own_read = not wait and self._is_own_read(route, call, datacenter)
         if is_own_read or (server and route.batches and call.from_client):
             lane = Lane(server, call.token, call.hops, repeatable=is_own_read)
-            if answer := await self._batcher.offer(lane, call.method, call.target, body, deadline):
+            if answer := await self._batcher.offer(lane, call.method, target, body, deadline):
                 return answer
         return await self._agent.forwarder.request(
             datacenter,
             call.method,
-            with_own_name(call),
+            target,
             body,
             token=call.token,
             deadline=deadline,

@@ -30,7 +30,8 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, cast
 
-from agent.http.watchers import Backlog, Watchers
+from agent.http.crowds import Backlog
+from agent.http.watchers import Watchers
 from agent.overload import BusyError
 from gossip.swim.places import REPORT_INTERVAL, Bounds, Places, network_of
 from gossip.wire.address import plain_ip

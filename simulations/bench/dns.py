@@ -193,6 +193,7 @@ async def compare(options: argparse.Namespace) -> Report:
             starting = _pair(system, ports, folder / system, release)
             pairs.append(await stack.enter_async_context(starting))
             await pairs[-1].agents[0].fill(catalog)
+            await pairs[-1].agents[0].settled()
         for number in range(1, options.rounds + 1):
             for name in options.cases:
                 for pair in pairs if number % 2 else pairs[::-1]:

@@ -188,7 +188,6 @@ def add_systems(parser: argparse.ArgumentParser) -> None:
         metavar="A,B",
         help=f"any of {', '.join(known)} (default %(default)s)",
     )
-    parser.set_defaults(release="a24b55a")
     add_installation_options(parser)
 
 

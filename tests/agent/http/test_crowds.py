@@ -69,7 +69,7 @@ async def crowd_of(count):
 
 @pytest.fixture(autouse=True)
 def small_turns(monkeypatch):
-    for module in ("gossip.system.waiters", "agent.http.watchers"):
+    for module in ("gossip.system.waiters", "agent.http.crowds"):
         monkeypatch.setattr(f"{module}.WAKES_PER_TURN", PER_TURN)
 
 
@@ -125,8 +125,9 @@ async def test_a_connection_that_closes_during_its_query_is_freed():
 
 
 @pytest.mark.slow
+@pytest.mark.skipif(not gc.get_threshold()[2], reason="this Python collects in small steps")
 async def test_a_crowd_puts_off_full_collections_until_memory_grows(monkeypatch):
-    monkeypatch.setattr("agent.http.watchers.CROWD", 4)
+    monkeypatch.setattr("agent.http.crowds.CROWD", 4)
     usual = gc.get_threshold()
     async with crowd_of(4):
         gc.collect(1)

@@ -20,6 +20,7 @@ from gossip.serf.event_log.entries import OVERHEAD
 from gossip.serf.event_log.ordering import Ordering, Outcome
 from gossip.serf.event_log.pulls import Pulls
 from gossip.serf.event_log.twins import Twins
+from gossip.serf.neighbors import Neighbors
 from gossip.serf.pacing import EventPacer
 from gossip.serf.repair import EventRepair
 from gossip.serf.ring import MAX_BUFFERED_EVENTS, Verdict
@@ -44,6 +45,9 @@ SURELY_FITS = 256
 class UserEvents:
     """The user events of a `Node`."""
 
+    neighbors: Neighbors | None = None
+    """None in the flight record of a release without them."""
+
     def __init__(self, node: Node, requests: Requests) -> None:
         self._node = node
         self._log = node.event_log
@@ -56,6 +60,7 @@ class UserEvents:
         self.ordering = Ordering(node, self._deliver, self.pulls.look_soon)
         self.answers = Answers(node, self.ordering)
         self.twins = Twins(timers, self._deliver)
+        self.neighbors = Neighbors(node)
         self._has_history = self._log.floor is not None
         self._resume()
         self._pacer = EventPacer(node.event_clock, node.config.event_buffer)
@@ -164,7 +169,10 @@ class UserEvents:
         else:
             return
         node.stats["events_received"] += 1
-        if node.ring.accepts(event.ltime, node.event_clock.time):
+        if not node.ring.accepts(event.ltime, node.event_clock.time):
+            return
+        neighbors = self.neighbors if stamp else None
+        if not (neighbors and neighbors.forward(UserMessage(data).encode(), source, now)):
             node.broadcast(self._queue, data, source, now)
 
     def receive_pulled(self, event: UserEvent, stamp: Stamp, last_at: float, now: float) -> bool:

@@ -10,6 +10,7 @@ schedule, and ours differs:
   backlog raises the rate by up to `MAX_SPEEDUP`, so that queued events do not become too old.
 * When tokens are low, each broadcast gets fewer eager copies, so that all get some.
 * News of members comes first. In a `BACKLOG` of it, queries and events lead every second packet.
+* A lone user event may bypass the queues (`gossip.serf.neighbors`). Its packets take tokens too.
 
 There is no timer while nothing is queued.
 """
@@ -197,6 +198,16 @@ class Dissemination:
             tokens = self._tokens + (now - self._tokens_at) * self._base_rate
             pause = 0.0 if tokens >= self._reserve else MIN_PAUSE
             self._flush = self._timers.call_at(now + pause, self._on_flush)
+
+    def is_calm(self, now: float) -> bool:
+        """Whether no news of members is queued, and a broadcast need not wait to be batched."""
+        tokens = self._tokens + (now - self._tokens_at) * self._base_rate
+        return self._config.eager and not self.membership.length and tokens >= self._burst * PLENTY
+
+    def spend(self, packets: int, now: float) -> None:
+        """Take the tokens for packets that bypassed the queues."""
+        self._refill(self._base_rate, now)
+        self._tokens -= packets
 
     def heard(self, message: bytes, source: Address, now: float) -> bool:
         """Return whether a message duplicates a queued or recent broadcast, and note its sender.

@@ -264,6 +264,19 @@ class Membership(Outbox):
         for record in self.table.choose(FAREWELL_FANOUT, self.is_reachable):
             self.send_to(record, [message])
 
+    def send_event(self, message: bytes, targets: Sequence[Record], now: float) -> bool:
+        """Gossip a user event to these live members only. Return False if it is too large."""
+        packets = [(addressed_to(target.info.name), message) for target in targets]
+        if any(len(name) + len(message) + 4 > self._room for name, _ in packets):
+            return False
+        for target, parts in zip(targets, packets, strict=True):
+            self.send_to(target, parts)
+            self.meter.count("gossip_packets")
+            self._measure("msgs_sent", parts)
+        self.dissemination.spend(len(targets), now)
+        self.dissemination.events.remember(message, now)
+        return True
+
     def own_alive(self) -> bytes:
         """Encode an alive message about this node."""
         return self._alive(self.own)

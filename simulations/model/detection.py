@@ -83,6 +83,7 @@ def detect(
             pool,
             sources,
             rng,
+            about_member=True,
             on_progress=lambda step, what=what: on_progress(f"{what}, {step}"),  # type: ignore[misc]
         )
         packets += suspicion.packets
@@ -96,7 +97,13 @@ def detect(
         told = told[rng.random(len(told)) >= pool.loss]
         timeouts[told] = np.minimum(timeouts[told], min(early) + pool.latency)
     timeouts[others] = inf  # the last row is the dead member
-    death = spread(pool, timeouts, rng, on_progress=lambda step: on_progress(f"death, {step}"))
+    death = spread(
+        pool,
+        timeouts,
+        rng,
+        about_member=True,
+        on_progress=lambda step: on_progress(f"death, {step}"),
+    )
     return Detection(float(verdicts.min()), death.known_at[:others], packets + death.packets)
 
 

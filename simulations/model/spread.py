@@ -4,7 +4,8 @@ A member forwards the broadcast by the rules of `gossip.swim.dissemination` and
 `gossip.swim.broadcast`. Most copies leave immediately. The last quarter leaves at the 200 ms ticks
 or piggybacks on pings and acks. Without `Config.eager` no copy leaves immediately, as in
 memberlist. A member that hears the broadcast from many peers sends one copy fewer. Every copy has a
-latency and may be lost.
+latency and may be lost. An eager user event follows `gossip.serf.neighbors` instead, except at its
+origin. Pulls are not modelled.
 
 Time advances in bins no longer than the shortest latency. A packet always arrives in a later bin,
 so each bin can be computed as one batch without losing accuracy.
@@ -21,6 +22,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from gossip.serf.neighbors import neighbor_count
 from gossip.swim.broadcast import EVIDENCE_LEAST, EVIDENCE_SHARE, MAX_KNOWN, retransmit_limit
 from gossip.swim.dissemination import KEPT_SHARE, TAIL_TICKS
 
@@ -101,16 +103,18 @@ def spread(
     sources: Floats,
     rng: np.random.Generator,
     *,
+    about_member: bool = False,
     to_the_last_copy: bool = False,
     on_progress: Callable[[str], object] = lambda _step: None,
 ) -> Spread:
     """Model one broadcast, reporting progress to `on_progress` at every tick.
 
     `sources` has the time in seconds at which each member originates the broadcast, or infinity.
+    It is a user event, or with `about_member` news of a member.
     Counting stops once every member has it. With `to_the_last_copy`, it continues until all copies
     are sent.
     """
-    return _Spreading(pool, sources, rng).run(
+    return _Spreading(pool, sources, rng, about_member=about_member).run(
         to_the_last_copy=to_the_last_copy, on_progress=on_progress
     )
 
@@ -142,12 +146,16 @@ class _Phases:
 class _Spreading:
     """One broadcast on its way, advanced bin by bin."""
 
-    def __init__(self, pool: Pool, sources: Floats, rng: np.random.Generator) -> None:
+    def __init__(
+        self, pool: Pool, sources: Floats, rng: np.random.Generator, *, about_member: bool
+    ) -> None:
         members, config = pool.members, pool.config
         self._pool = pool
         self._rng = rng
         self._limit = retransmit_limit(config.retransmit_mult, members)
         self._eager = self._limit - ceil(self._limit / KEPT_SHARE) if config.eager else 0
+        is_queued = about_member or not config.eager
+        self._neighbors = 0 if is_queued else neighbor_count(self._limit, members)
         self._evidence = max(ceil(self._limit * EVIDENCE_SHARE), EVIDENCE_LEAST)
         self._period = ceil(config.gossip_interval / (pool.latency / 2))
         self._bin = config.gossip_interval / self._period
@@ -213,6 +221,10 @@ class _Spreading:
             first = fresh[first]
             known_at[news] = times[first]
             self._unknowing -= len(news)
+            if self._neighbors:
+                is_origin = senders[first] < 0
+                self._forward(news[~is_origin], senders[first[~is_origin]])
+                news, first = news[is_origin], first[is_origin]
             self._left[news] = self._limit
             self._sending += len(news)
             self._begin(news, senders[first], times[first])
@@ -241,6 +253,16 @@ class _Spreading:
         self._first_tick[members] = first_tick
 
     # Sending
+
+    def _forward(self, members: Members, sources: Members) -> None:
+        """Send a copy to each neighbor of these members, except to its entry in `sources`."""
+        for step in range(1, self._neighbors + 1):
+            targets = (-self._neighbors * members.astype(np.int64) - step) % self._pool.members
+            good = (targets != members) & (targets != sources)
+            senders = members[good]
+            self._result.packets += len(senders)
+            times = self._result.known_at[senders]
+            self._launch(targets[good].astype(np.int32), senders, times, self._flights)
 
     def _send(self, members: Members, known: Members, times: Floats, most: int) -> None:
         """Send `most` copies from each member, skipping itself and its entry in `known`."""

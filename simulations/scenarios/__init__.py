@@ -5,6 +5,7 @@ They must not know real processes or the command line.
 
 from simulations.scenarios import (
     adversaries,
+    copies,
     crashes,
     detection,
     joins,
@@ -24,7 +25,7 @@ SCENARIOS = {
     module.SCENARIO.name: module.SCENARIO
     for module in (
         spread, joins, detection, crashes, adversaries, lifeguard, load, partition, storm, rolling,
-        wan, receipts,
+        wan, receipts, copies,
     )
 }  # fmt: skip
 """By name, in the order of reports."""

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from gossip.config import Config
 from gossip.events import UserEvent
+from gossip.serf.neighbors import neighbor_count
 from gossip.swim.broadcast import retransmit_limit
 from gossip.swim.dissemination import KEPT_SHARE
 from simulations.reports.scenario import (
@@ -142,7 +143,7 @@ def beside(measured: float, theory: float) -> str:
 def first_copies(nodes: int) -> int:
     """How many copies leave at once with eager dissemination."""
     limit = retransmit_limit(CONFIG.retransmit_mult, nodes)
-    return limit - ceil(limit / KEPT_SHARE)
+    return neighbor_count(limit, nodes) or limit - ceil(limit / KEPT_SHARE)
 
 
 SCENARIO = Scenario(
@@ -160,8 +161,8 @@ SCENARIO = Scenario(
         "choose at random whom they tell. Ours tick at phases of their own, so news can make several hops in one "
         "interval, and take targets from a shuffled ring, so nobody is told twice by the same member "
         "before half of the pool was told once. "
-        "Eager dissemination sends three quarters of all copies at once, so a round costs a latency instead of a tick "
-        "and f is the number of those copies. "
+        "Eager dissemination sends at once, so a round costs a latency instead of a tick, and f is the number "
+        "of neighbors, or in a small pool three quarters of all copies. "
         "The simulated nodes take no time to handle a packet; on real machines that, and not the network, bounds it "
         "(`python -m simulations.bench.peers` measures processes)."
     ),

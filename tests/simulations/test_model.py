@@ -124,11 +124,20 @@ def test_every_member_learns_in_time_that_grows_with_the_logarithm() -> None:
 def test_the_last_copy_is_sent_and_no_more_than_the_limit() -> None:
     settled = pool(2000)
 
-    result = spread(settled, event(settled), dice(), to_the_last_copy=True)
+    result = spread(settled, event(settled), dice(), about_member=True, to_the_last_copy=True)
 
     assert not np.isinf(result.known_at).any()
     assert 2000 * 15 <= result.copies <= 2000 * 16  # 16, less one that evidence saves
     assert result.packets < result.copies  # some rode on pings and acks
+
+
+def test_an_event_takes_one_copy_per_neighbor() -> None:
+    settled = pool(2000)
+
+    result = spread(settled, event(settled), dice(), to_the_last_copy=True)
+
+    assert not np.isinf(result.known_at).any()
+    assert result.copies == pytest.approx(2000 * 9, rel=0.01)
 
 
 @pytest.mark.parametrize("eager", [True, False])
@@ -226,7 +235,7 @@ def test_a_pool_that_cannot_be_modelled_is_refused(wrong: dict[str, Any]) -> Non
 def test_progress_messages_are_distinct() -> None:
     told: list[str] = []
 
-    plan(pool(300), [1], on_progress=told.append)
+    plan(pool(1000), [1], on_progress=told.append)
 
     assert len(told) > 20
     assert len(set(told)) == len(told)

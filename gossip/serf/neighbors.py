@@ -1,0 +1,83 @@
+"""Forwards a lone user event with fewer copies, in a pool where every member can pull a lost one.
+
+Random targets give some members ten copies and others none, so Serf must send many. Here the
+targets are fixed. With the n live members sorted by name, the k *neighbors* of member i are those
+at -ki-1 to -ki-k, modulo n (Imase and Itoh, 1983). Each member is then the neighbor of k others, or
+of k-1 if it is its own, and no path is longer than log n / log k hops, rounded up. A member misses
+an event only if all those copies are lost. The scenario `copies` measures this.
+
+The broadcast queue, with the full number of copies, still takes:
+
+* an event at its origin, and one without a stamp;
+* all events while a gossip target cannot pull, or in a pool of fewer than 2k members;
+* events that meet news of members or a suspect neighbor, because views may then differ;
+* a stream of events, which the queue batches.
+"""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING
+
+from gossip.serf.tags import is_capable
+from gossip.swim.broadcast import retransmit_limit
+from gossip.swim.members import Status
+
+if TYPE_CHECKING:
+    from gossip.serf.node import Node
+    from gossip.wire.address import Address
+
+__all__ = ["Neighbors", "neighbor_count"]
+
+LEAST = 5
+"""With fewer neighbors, over 1 % of the members would wait for a pull at 30 % loss."""
+
+
+def neighbor_count(limit: int, members: int) -> int:
+    """Return the number of neighbors that replaces `limit` random targets, or 0 if none does."""
+    count = limit // 2 + 1
+    return count if LEAST <= count <= members // 2 else 0
+
+
+class Neighbors:
+    """The neighbors of one node. They are chosen anew at the first event after members changed."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._names: list[str] = []
+        self._version = 0  # of the member list
+        self._usable_at = inf
+
+    def forward(self, message: bytes, source: Address | None, now: float) -> bool:
+        """Send a stamped event to the neighbors. Return False if it must be queued instead."""
+        membership = self._node.membership
+        if not membership.dissemination.is_calm(now):
+            return False
+        if self._version != self._node.members.version:
+            self._choose()
+        found = map(membership.table.get, self._names)
+        targets = [record for record in found if record and record.status is Status.ALIVE]
+        if now < self._usable_at or len(targets) < len(self._names):
+            return False
+        targets = [record for record in targets if record.info.address != source]
+        return membership.send_event(message, targets, now)
+
+    def _choose(self) -> None:
+        node, config = self._node, self._node.config
+        self._version, self._names, self._usable_at = node.members.version, [], inf
+        live, usable_at = [], -inf
+        for record in node.membership.table:
+            if not record.gone:
+                if not is_capable(record.info.meta):
+                    return
+                live.append(record.info.name)
+            elif record.status is Status.DEAD and not is_capable(record.info.meta):
+                # It may be alive, and gets gossip for this long.
+                usable_at = max(usable_at, record.changed_at + config.gossip_to_the_dead_time)
+        count = neighbor_count(retransmit_limit(config.retransmit_mult, len(live)), len(live))
+        if count and not node.membership.own.gone:
+            live.sort()
+            own = live.index(config.name)
+            names = (live[(-count * own - step) % len(live)] for step in range(1, count + 1))
+            self._names = [name for name in names if name != config.name]
+            self._usable_at = usable_at

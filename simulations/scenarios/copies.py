@@ -35,11 +35,15 @@ __all__ = ["SCENARIO"]
 FULL, OURS, FEWER = RULES = "full number", "neighbors", "one neighbor fewer"
 LONE, STREAM = 1, 50
 """Events per second."""
-LATE = 0.1
+LATE = 0.01
 """Seconds from which a delivery has waited for a tick or a pull."""
 LIMIT = 60.0
 PACKETS, P99 = 0.8, 1.2
 """Goals, as ratios to the full number."""
+MORE_LATE = 0.5
+"""Goal for lone events at `HEAVY` loss, in percentage points. Up to 1 % of them are late with either
+rule, so their 99th percentile jumps between 2 and 300 ms with the seed."""
+HEAVY = 0.3
 
 
 def run(case: Case, seed: int) -> Measured:
@@ -79,7 +83,8 @@ def run(case: Case, seed: int) -> Measured:
 
 def read(runs: Sequence[Run]) -> Findings:
     """Each rule beside the full number."""
-    rows, goals, labels = [], [], []
+    rows: list[tuple[str | float, ...]] = []
+    goals, labels = [], []
     packets: dict[str, list[float]] = {FULL: [], OURS: []}
     columns = tuple(runs[0].measured)
     for rate, nodes, loss in sorted(
@@ -95,6 +100,11 @@ def read(runs: Sequence[Run]) -> Findings:
         labels.append(label)
         for rule, values in packets.items():
             values.append(mean(found[rule], "packets"))
+        if rate == LONE and loss == HEAVY:
+            ours, full = (mean(found[rule], "late, %") for rule in (OURS, FULL))
+            text = f"{label}: at most {MORE_LATE:g} points more deliveries are late"
+            goals.append(Goal(text, f"{ours:.2f} % and {full:.2f} %", ours <= full + MORE_LATE))
+            continue
         bounds = {"p99, s": P99} | ({"packets": PACKETS} if rate == LONE and not loss else {})
         for column, most in bounds.items():
             ratio = mean(found[OURS], column) / mean(found[FULL], column)
@@ -106,11 +116,11 @@ def read(runs: Sequence[Run]) -> Findings:
 
 def cases(nodes: Sequence[int], deliveries: int) -> list[Case]:
     """Lone events in pools of these sizes, and a stream among ten members."""
-    both = {"deliveries": [deliveries], "rule": [FULL, OURS]}
+    both: dict[str, list[object]] = {"deliveries": [deliveries], "rule": [FULL, OURS]}
     return [
         *grid(nodes=nodes, rate=[LONE], loss=[0.0, 0.1], **both),
-        *grid(nodes=nodes, rate=[LONE], loss=[0.3], deliveries=[deliveries], rule=RULES),
-        *grid(nodes=[10], rate=[STREAM], loss=[0.1, 0.3], **both),
+        *grid(nodes=nodes, rate=[LONE], loss=[HEAVY], deliveries=[deliveries], rule=RULES),
+        *grid(nodes=[10], rate=[STREAM], loss=[0.1, HEAVY], **both),
     ]
 
 

@@ -113,7 +113,8 @@ class Config:
     gossip_to_the_dead_time: float = 30.0
     """How long dead members still receive gossip, so that they can refute."""
     retransmit_mult: int = 4
-    """Copies sent of each broadcast: this times ceil(log10(members + 1))."""
+    """Copies sent of each broadcast: this times ceil(log10(members + 1)). From 8 copies on, a lone user
+    event is forwarded with half as many plus one, if all members can fetch missed events."""
     eager: bool = True
     """Send a new broadcast's first copies at once instead of at the next tick (same wire, same
     budget)."""

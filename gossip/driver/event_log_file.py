@@ -7,6 +7,7 @@ frame.
 
 While nobody waits for new entries, their write is *put off*. It then takes place in a turn of the
 driver that was due anyway, which saves a wake-up, and it serves all events since the last one.
+After a write of several entries, the next one *gathers*: it waits until the loop stops adding more.
 """
 
 from __future__ import annotations
@@ -40,6 +41,9 @@ PUT_OFF, PUT_OFF_AT_MOST = 0.5, 1.0
 """Seconds after which a write that was put off joins the next turn, and after which it gets its own."""
 MAX_PUT_OFF = 128
 """Entries whose write is put off. The snapshot waits with them, and must lag by under `CLOCK_GAP`."""
+QUIET_TURNS, MAX_GATHERING = 4, 0.005
+"""Gathering ends after this many turns of the loop without a new entry, or this many seconds.
+An HTTP request needs three turns from its arrival to its event."""
 SLOW = 1.0
 """Seconds after which an unfinished write is logged."""
 FIRST_RETRY, LAST_RETRY = 1.0, 8.0
@@ -90,6 +94,7 @@ class EventLogWriter:
         self._later: asyncio.TimerHandle | None = None  # while a write is put off
         self._due_at = 0.0
         self._hurried = 0  # entries appended
+        self._was_shared = self._is_gathering = False
         self._is_late = self._is_logged = self._closing = False
 
     async def open(self) -> bool:
@@ -144,8 +149,13 @@ class EventLogWriter:
         if self._later is not None:
             self._later.cancel()
             self._later = None
-        if self._idle.is_set() and not self._closing and self._loop.time() >= self._retry_at:
-            self._write_if_needed(node)
+        is_free = self._idle.is_set() and not (self._closing or self._is_gathering)
+        if is_free and self._loop.time() >= self._retry_at:
+            if self._was_shared and self._entries.extent > self._writing:
+                self._is_gathering = True
+                self._gather(self._loop.time() + MAX_GATHERING, 0, QUIET_TURNS)
+            else:
+                self._write_if_needed(node)
         if not self._idle.is_set() and self._loop.time() - self._began_at >= SLOW:
             self._report(
                 "a write is late because this process lacks CPU or the disk is slow;"
@@ -201,6 +211,15 @@ class EventLogWriter:
             self._later = self._loop.call_later(PUT_OFF_AT_MOST, self.hurry)
         return self._loop.time() < self._due_at
 
+    def _gather(self, deadline: float, seen: int, turns: int) -> None:
+        if self._entries.appended != seen:
+            turns = QUIET_TURNS
+        if turns and self._loop.time() < deadline:
+            self._loop.call_soon(self._gather, deadline, self._entries.appended, turns - 1)
+        elif self._node is not None:
+            self._was_shared = self._is_gathering = False
+            self.write_changes(self._node)
+
     def _write_if_needed(self, node: Node) -> None:
         stored, file, now = self._stored, self._file, node.local_time
         if self._whole or stored.must_be_rewritten(file.size, node.config.event_retention, now):
@@ -215,6 +234,7 @@ class EventLogWriter:
 
     def _submit(self, work: Callable[[], None]) -> None:
         self._idle.clear()
+        self._was_shared = self._entries.appended > self._writing[0] + 1
         self._writing, self._began_at = self._entries.extent, self._loop.time()
         self._worker.submit(work, self._done)
 

@@ -228,6 +228,25 @@ async def test_the_file_stays_within_its_bound(file):
         assert [entry.cursor for entry in member.feed.read()] == [entry.cursor for entry in kept]
 
 
+@pytest.mark.parametrize(("together", "writes"), [(1, 2), (2, 1)])
+async def test_events_gather_for_one_write_only_after_a_shared_one(
+    file, monkeypatch, together, writes
+):
+    async def fire_after(turns):
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        await member.fire(str(turns))
+
+    monkeypatch.setattr(event_log_file, "MAX_GATHERING", 60)
+    async with Cluster(config("member"), event_log=file) as member:
+        await member.fire("first")
+        await fire(member, range(together))
+        before = int(member.stats()["event_log_writes"])
+        await asyncio.gather(fire_after(0), fire_after(3))
+
+        assert int(member.stats()["event_log_writes"]) - before == writes
+
+
 @pytest.fixture
 def disk(monkeypatch):
     """Lets the writes of the log fail or hang."""

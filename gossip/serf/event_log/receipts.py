@@ -92,7 +92,7 @@ class ReceiptDesk:
         tallies: the open ones, by number; read only.
     """
 
-    _late = 0  # answers that wait for a write. Older flight records lack this field.
+    _may_wait = 0  # in the flight record of a release whose answers never wait
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -103,6 +103,7 @@ class ReceiptDesk:
         self._timer: Timer | None = None
         self._window_end = 0.0
         self._allowance = 0
+        self._may_wait = MAX_LATE  # further answers
 
     # Answering
 
@@ -127,15 +128,15 @@ class ReceiptDesk:
         is_withheld = (
             answer.receipt.state is ReceiptState.PENDING and seq <= node.event_log.runs.head(series)
         )
-        if is_withheld and not is_late and self._late < MAX_LATE:  # it spares the sender a round
-            self._late += 1
+        if is_withheld and not is_late and self._may_wait:  # it spares the sender a round
+            self._may_wait -= 1
             self._timers.call_at(node.local_time + WRITE_TIME, partial(self._answer_late, question))
         else:
             node.membership.send_to(record, [UserMessage(answer.encode()).encode()])
         return None
 
     def _answer_late(self, question: ReceiptQuestion, _now: float) -> None:
-        self._late -= 1
+        self._may_wait += 1
         self.answer(question, is_late=True)
 
     # Asking

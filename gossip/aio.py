@@ -766,7 +766,7 @@ class Cluster(PoolInsight):
     def _publish_events(self, node: Node) -> None:
         for event in node.take_events():
             if isinstance(event, UserEvent | EventsMissed):
-                self._publisher.add(event, node.event_log.entries.extent)
+                self._publisher.add(event, node)
             else:
                 self._publish_event(event)
         self._publisher.write_and_publish(node)

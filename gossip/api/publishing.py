@@ -12,7 +12,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Any
 
 from gossip.driver.event_log_file import EventLogWriter
-from gossip.events import EventsMissed
+from gossip.events import EventsMissed, UserEvent
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
     from gossip.api.event_feed import EventFeed
     from gossip.api.subscriptions import Subscription
-    from gossip.events import UserEvent
     from gossip.serf.event_log.entries import Extent
     from gossip.serf.event_log.log import EventLog
     from gossip.serf.node import Node
@@ -70,9 +69,18 @@ class Publisher:
         )
         self.writer = writer if await writer.open() else None
 
-    def add(self, event: UserEvent | EventsMissed, extent: Extent) -> None:
-        """Queue an event. It waits until the feed has released this extent, unless that is `early`."""
-        self._backlog.append((extent, event))
+    def add(self, event: UserEvent | EventsMissed, node: Node) -> None:
+        """Queue an event until it is released. With an `early` feed, those of others need not be.
+
+        Our own events always wait, so that the client that fired one gets its answer first.
+        """
+        feed, extent = self._feed, node.event_log.entries.extent
+        waits = not feed.early or (
+            event.origin == node.config.name
+            and isinstance(event, UserEvent)
+            and feed.withholds(event)
+        )
+        self._backlog.append((extent if waits else (0, 0), event))
 
     def write_and_publish(self, node: Node) -> None:
         """Start writing the node's new entries, and publish the released ones."""
@@ -124,7 +132,7 @@ class Publisher:
     def _publish(self, limit: int) -> int:
         backlog = self._backlog
         for count in range(limit):
-            if not backlog or not (self._feed.early or self._feed.has_released(backlog[0][0])):
+            if not backlog or not self._feed.has_released(backlog[0][0]):
                 return count
             _, event = backlog.popleft()
             if isinstance(event, EventsMissed):

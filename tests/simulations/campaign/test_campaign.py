@@ -74,21 +74,22 @@ def test_g02_there_are_bugs_for_every_invariant_that_is_checked() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("hash_seed", ["1", "4242"])
-def test_g05_twenty_seeds_give_the_same_traces_in_every_process(hash_seed: str) -> None:
+@pytest.mark.timeout(240)  # three runs of the seeds
+def test_g05_twenty_seeds_give_the_same_traces_in_every_process() -> None:
     seeds = [seed for seed in range(30) if plan_of(seed, 0.5)[0].nodes <= 8][:20]
     code = (
         "from simulations.campaign.campaign import run_seed\n"
         f"print(*(run_seed(seed, 0.5).digest for seed in {seeds}))"
     )
-    answer = subprocess.run(
-        [sys.executable, "-c", code],
-        env=os.environ | {"PYTHONHASHSEED": hash_seed},
-        cwd=ROOT, capture_output=True, text=True, timeout=100, check=True,
-    )  # fmt: skip
-
     here = [run_seed(seed, 0.5).digest for seed in seeds]
-    assert answer.stdout.split() == here
+
+    for hash_seed in ("1", "4242"):
+        answer = subprocess.run(
+            [sys.executable, "-c", code],
+            env=os.environ | {"PYTHONHASHSEED": hash_seed},
+            cwd=ROOT, capture_output=True, text=True, timeout=100, check=True,
+        )  # fmt: skip
+        assert answer.stdout.split() == here, hash_seed
     assert len(set(here)) == len(seeds) == 20
 
 

@@ -72,7 +72,7 @@ class Process:
         while time.monotonic() < deadline:
             # Unbuffered, because `end` reads the pipe itself and would miss buffered lines.
             line = self.process.stdout.buffer.raw.readline().decode()
-            assert line, f"ended without {pattern!r}: {self.lines} {self.process.stderr}"
+            assert line, f"ended without {pattern!r}: {self.lines} {self.end()}"
             self.lines.append(line.rstrip("\n"))
             if found := re.search(pattern, line):
                 return found

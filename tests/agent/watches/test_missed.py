@@ -17,6 +17,7 @@ import pytest
 from agent.events import user_events
 from agent.watches import event_watch, handler_queue
 from gossip.serf.event_log import entries
+from simulations.local.ports import Ports
 from tests.agent.daemon.test_run import client, started
 from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_watches import receiving, shell, told, watching
@@ -229,10 +230,17 @@ async def test_an_agent_without_a_data_directory_counts_what_waits_when_it_stops
     assert counts(caplog.text) == [2]
 
 
+@pytest.fixture
+def lan_port():
+    """The flag for a port that no other test takes while its agent is down."""
+    with Ports() as ports:
+        yield f"-serf-lan-port={ports.take()}"
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("leaves", [False, True])
 async def test_a_restarted_server_gives_the_missed_events_to_its_list_and_handlers(
-    one: TestAgent, tmp_path: Path, leaves: bool
+    one: TestAgent, tmp_path: Path, lan_port: str, leaves: bool
 ) -> None:
     watched, handled, settings = (tmp_path / name for name in ("watched", "handled", "s.json"))
     watch = {"type": "event", "handler": f"cat >>{watched}"}
@@ -241,16 +249,15 @@ async def test_a_restarted_server_gives_the_missed_events_to_its_list_and_handle
     )
     argv = client(tmp_path, "-server", f"-config-file={settings}", f"-retry-join={one.gossip}")
     await one.agent.user_events.sender.fire("old", b"-1")
-    with started(*argv) as agent:
+    with started(*argv, lan_port) as agent:
         await asyncio.to_thread(agent.until, "joined nodes")
-        port = agent.lan_port
         if leaves:
             await asyncio.to_thread(agent.get, "/v1/agent/leave", "PUT")
         await asyncio.to_thread(agent.end, None if leaves else signal.SIGTERM)
     for number in range(10):
         await one.agent.user_events.sender.fire("missed", b"%d" % number)
 
-    with started(*argv, f"-serf-lan-port={port}") as agent:
+    with started(*argv, lan_port) as agent:
         await asyncio.to_thread(agent.until, "Log data")
         await eventually(lambda: len(told(handled)) >= 10 and sum(map(len, told(watched))) >= 10)
         listed = json.loads(agent.get("/v1/event/list")[1])

@@ -235,8 +235,9 @@ class Seeker:
         has_seed = False
         for address, contact in self._contacts.items():
             if self.is_member(address):
-                contact.was_live, contact.alias_pause = True, 0.0
-            has_seed |= not self._is_missing(address)
+                contact.was_live, contact.alias_pause, has_seed = True, 0.0, True
+            elif contact.alias_pause:
+                has_seed = True
         before, self._needs = self._needs, (self.is_alone, self.is_wanting(), not has_seed)
         arisen = [need and not old for need, old in zip(self._needs, before, strict=True)]
         if any(arisen):

@@ -84,11 +84,13 @@ class JoinHistory:
         stats = node.stats
         if not self.known and stats["states_merged"]:
             self.known = self.unsaved = True
-        has_met = len(node.membership.table) > 1  # the member list also has old failures
-        if self._alone_since is not None and (has_met or stats["events_received"]):
-            self._alone_since, self.unsaved = None, True
-        if (snapshot := self._snapshot) is not None:
-            snapshot.event_clock = max(snapshot.event_clock, node.ring.min_time - 1)
+        if self._alone_since is not None:
+            has_met = len(node.membership.table) > 1  # the member list also has old failures
+            if has_met or stats["events_received"]:
+                self._alone_since, self.unsaved = None, True
+        snapshot, skipped = self._snapshot, node.ring.min_time - 1
+        if snapshot is not None and snapshot.event_clock < skipped:
+            snapshot.event_clock = skipped
 
     def image(self, snapshot: Snapshot) -> bytes:
         """Return a complete file: the header and `Snapshot.image`."""

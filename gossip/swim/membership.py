@@ -178,7 +178,7 @@ class Membership(Outbox):
             except WireError as error:
                 self.stats[f"messages_refused_{error.layer}"] += 1
                 continue
-            if isinstance(message, Ping | Nack) and message.node not in {"", self.config.name}:
+            if isinstance(message, (Ping, Nack)) and message.node not in {"", self.config.name}:
                 # The sender remembers another node at our address, and may be of another pool.
                 kind = "pings" if isinstance(message, Ping) else "packets"
                 self.stats[f"{kind}_for_another_name"] += 1

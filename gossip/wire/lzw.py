@@ -132,16 +132,13 @@ def compress(data: bytes) -> bytes:
     """Compress as Go does, byte for byte."""
     out = bytearray()
     bits, bit_count, width = _CLEAR, 9, 9
-    table: dict[tuple[int, int], int] = {}
+    table: dict[int, int] = {}  # by a code and the byte that follows it
     last_code, overflow = 257, 512
-    code = -1
-    for byte in data:
-        if code < 0:
-            code = byte
-            continue
-        longer = table.get((code, byte))
-        if longer is not None:
-            code = longer
+    code = data[0] if data else -1
+    for byte in data[1:]:
+        key = code * 256 + byte
+        if key in table:
+            code = table[key]
             continue
         bits |= code << bit_count
         bit_count += width
@@ -155,7 +152,7 @@ def compress(data: bytes) -> bytes:
             width, last_code, overflow = 9, 257, 512
             table.clear()
         else:
-            table[code, byte] = last_code
+            table[key] = last_code
         code = byte
         if bit_count >= 256:
             whole = bit_count // 8

@@ -169,10 +169,12 @@ def _slots(
             left -= nils
             continue
         ltime, events = _slot(scanner, allowed)
-        slots.append((ltime, [(text(one, b"Name"), raw(one, b"Payload")) for one in events]))
+        contents = []
         for index, event in enumerate(events):
+            contents.append((text(event, b"Name"), raw(event, b"Payload")))
             if found := _ring_stamp(event.get(b"G")):
                 stamps[ltime, index] = found
+        slots.append((ltime, contents))
         allowed -= len(events)
         left -= 1
     return slots
@@ -199,7 +201,9 @@ def _slot_event(value: object) -> Fields:
 
 
 def _ring_stamp(value: object) -> RingStamp | None:
-    match value:
-        case [_, _, _, _, int(age), bool(coalesce), *_] if age >= 0:
-            return (stamp := read_stamp(value)) and (stamp, age, coalesce)
+    if type(value) is not list or len(value) < 6:
+        return None
+    age, coalesce = value[4:6]
+    if isinstance(age, int) and age >= 0 and type(coalesce) is bool:
+        return (stamp := read_stamp(value)) and (stamp, age, coalesce)
     return None

@@ -43,6 +43,7 @@ class Host:
 
     def __init__(self, node: Node, address: Address, life: int = 1, pool: str = "") -> None:
         self.node = node
+        self.name = node.config.name
         self.address = address
         self.life = life
         self.pool = pool
@@ -75,11 +76,6 @@ class Host:
 
     def __repr__(self) -> str:
         return f"<Host {self.name}/{self.life}>"
-
-    @property
-    def name(self) -> str:
-        """The name of its node."""
-        return self.node.config.name
 
     def statuses(self) -> dict[str, MemberStatus]:
         """Return the status of each member in this node's view."""

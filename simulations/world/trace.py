@@ -32,9 +32,8 @@ class Trace:
 
     def add(self, at: float, kind: str, source: str, target: str, data: bytes) -> None:
         """Append an entry. `data` is hashed in full and abbreviated for display."""
-        self._hash.update(pack("<dI", at, len(data)))
-        self._hash.update(f"{kind} {source} {target}\n".encode("utf-8", "surrogateescape"))
-        self._hash.update(data)
+        names = f"{kind} {source} {target}\n".encode("utf-8", "surrogateescape")
+        self._hash.update(pack("<dI", at, len(data)) + names + data)
         self._last.append((at, kind, source, target, data))
         self.length += 1
 

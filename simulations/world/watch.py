@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from gossip.serf.lamport import LamportClock
 from gossip.serf.members import MemberRegistry
@@ -187,7 +187,7 @@ class Watch:
         for hook in self._by_hook["started"]:
             hook(host)
         own = host.node.membership.own
-        self.changed(Transition(host, host.name, None, _view(own), "started"))
+        self.changed(Transition(host, host.name, None, _view(_fields(own)), "started"))
 
     def stopped(self, host: Host) -> None:
         """A process ended."""
@@ -275,8 +275,16 @@ def call_before(part: object, method: str, hook: Callable[..., object]) -> None:
     setattr(part, method, watched)
 
 
-def _view(record: Record | None) -> View | None:
-    return None if record is None else View(record.status, record.incarnation, record.info)
+_Fields: TypeAlias = "tuple[Status, int, NodeInfo] | None"
+
+
+def _fields(record: Record | None) -> _Fields:
+    """Return a view as a plain tuple. That is quicker to make, and most are only compared."""
+    return None if record is None else (record.status, record.incarnation, record.info)
+
+
+def _view(fields: _Fields) -> View | None:
+    return None if fields is None else View(*fields)
 
 
 class _WatchedMembership(Membership):
@@ -293,34 +301,34 @@ class _WatchedMembership(Membership):
         membership.host, membership.watch = host, watch
 
     def handle_alive(self, alive: Alive, source: Address | None, now: float, **how: bool) -> None:
-        before = _view(self.table.get(alive.node))
+        before = _fields(self.table.get(alive.node))
         super().handle_alive(alive, source, now, **how)
         self._report(alive.node, before, "alive")
 
     def handle_suspect(self, suspect: Suspect, source: Address | None, now: float) -> None:
-        before = _view(self.table.get(suspect.node))
+        before = _fields(self.table.get(suspect.node))
         super().handle_suspect(suspect, source, now)
         self._report(suspect.node, before, "suspect")
 
     def handle_dead(self, dead: Dead, source: Address | None, now: float) -> None:
-        before = _view(self.table.get(dead.node))
+        before = _fields(self.table.get(dead.node))
         super().handle_dead(dead, source, now)
         self._report(dead.node, before, "dead")
 
     def update_meta(self, meta: bytes, now: float) -> None:
-        before = _view(self.own)
+        before = _fields(self.own)
         super().update_meta(meta, now)
         self._report(self.own.info.name, before, "tags")
 
     def raise_incarnation(self, incarnation: int) -> None:
-        before = _view(self.own)
+        before = _fields(self.own)
         super().raise_incarnation(incarnation)
         self._report(self.own.info.name, before, "comeback")
 
     def next_to_probe(self, now: float) -> Record | None:
         rows = len(self.table)
         gone = rows > self.table.alive  # only then can anybody be reaped
-        names = {record.info.name: _view(record) for record in self.table} if gone else {}
+        names = {record.info.name: _fields(record) for record in self.table} if gone else {}
         record = super().next_to_probe(now)
         # A probe starts a new chain, even if a late ack delayed it until now.
         self.host.heard = (-inf, NOTHING)
@@ -329,10 +337,10 @@ class _WatchedMembership(Membership):
                 self._report(name, before, "reaped")
         return record
 
-    def _report(self, name: str, before: View | None, cause: str) -> None:
-        after = _view(self.table.get(name))
+    def _report(self, name: str, before: _Fields, cause: str) -> None:
+        after = _fields(self.table.get(name))
         if before != after:
-            self.watch.changed(Transition(self.host, name, before, after, cause))
+            self.watch.changed(Transition(self.host, name, _view(before), _view(after), cause))
 
 
 class _WatchedClock(LamportClock):

@@ -345,7 +345,7 @@ class World:
 
     def inject(self, host: Host, data: bytes, source: Address = ("192.0.2.9", 7946)) -> None:
         """Deliver a packet that no node sent, now."""
-        self._receive(host, data, source, NOTHING)
+        self._feed(host, self._read, host, data, source, NOTHING)
 
     # Time
 
@@ -482,21 +482,16 @@ class World:
 
     def _feed(self, host: Host, action: Callable[..., object], *args: Any) -> bool:
         """Run `action` and drain the host. Return whether the host is still running."""
-        if self.watch is None:
+        try:
             action(*args)
-        else:
-            self._watched(host, action, *args)
+        except Exception:
+            if self.watch is None:
+                raise
+            self.watch.crashed(host, traceback.format_exc())
+            self.kill(host)
         if host.running:
             self.drain(host)
         return host.running
-
-    def _watched(self, host: Host, action: Callable[..., object], *args: Any) -> None:
-        assert self.watch is not None  # noqa: S101 - checked by the caller
-        try:
-            action(*args)
-        except Exception:  # noqa: BLE001 - any exception is a violation
-            self.watch.crashed(host, traceback.format_exc())
-            self.kill(host)
 
     def _wake(self, host: Host, due: float) -> None:
         if host.wake_at != due or not host.running:
@@ -568,10 +563,7 @@ class World:
             target.node.receive_packet(data, source.address, self.now + target.skew)
             self.drain(target)
         else:
-            self._receive(target, data, source.address, depths)
-
-    def _receive(self, host: Host, data: bytes, source: Address, depths: Depths) -> None:
-        self._feed(host, self._read, host, data, source, depths)
+            self._feed(target, self._read, target, data, source.address, depths)
 
     def _read(self, host: Host, data: bytes, source: Address, depths: Depths) -> None:
         host.heard = (self.now, depths)

@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from gossip.events import Gap
@@ -93,13 +93,16 @@ class Cursors(Checker):
                 due = [Gap(0 if cursor.is_lost or is_unknown else entries.first - position)]
                 position = entries.first
             due += reader.entries[position : position + PAGE - len(due)]
-            if list(map(_content, found)) != list(map(_content, due)):
+            if len(found) != len(due) or not all(map(_is_same, found, due)):
                 self.violated(f"{host.name} gives wrong entries after {cursor.text}", host.name)
         reader.cursors.append(_Cursor(entries.cursor(entries.end), len(reader.entries)))
 
 
-def _content(entry: Entry) -> object:
-    return replace(entry, cursor=None), getattr(entry, "stamp", None)
+def _is_same(one: Entry, other: Entry) -> bool:
+    """Equality ignores an entry's cursor, but its stamp too."""
+    return one is other or (
+        one == other and getattr(one, "stamp", None) == getattr(other, "stamp", None)
+    )
 
 
 class EventLimits(Checker):

@@ -69,8 +69,10 @@ def _measure(
     gc.collect()
     cpu, wall = process_time(), perf_counter()
     world.run(seconds)
-    figures["idle node-seconds per CPU second"] = nodes * seconds / (process_time() - cpu)
-    figures["idle node-seconds per wall second"] = nodes * seconds / (perf_counter() - wall)
+    cpu, wall = process_time() - cpu, perf_counter() - wall
+    # Some systems count CPU time in ticks, and a short run ends within one.
+    figures["idle node-seconds per CPU second"] = nodes * seconds / (cpu or wall)
+    figures["idle node-seconds per wall second"] = nodes * seconds / wall
     if not idle_only:
         _converge(world, figures, on_progress)
     peak = _memory()

@@ -298,3 +298,12 @@ def test_scale_prints_its_figures(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["scale", "--nodes", "30", "--seconds", "0.5", "--idle"]) == 0
 
     assert "idle node-seconds per CPU second" in capsys.readouterr().out
+
+
+def test_scale_works_with_a_coarse_cpu_clock(monkeypatch, capsys):
+    monkeypatch.setattr("simulations.scenarios.support.scale.process_time", lambda: 1.0)
+
+    assert main(["scale", "--nodes", "3", "--seconds", "0.1", "--idle", "--json"]) == 0
+
+    figures = json.loads(capsys.readouterr().out)
+    assert figures["idle node-seconds per CPU second"] > 0

@@ -14,6 +14,8 @@ from tests.support.signals import children_receive_signals  # noqa: F401
 pytest_plugins = ["tests.support.tiers"]
 
 REQUIRED = os.environ.get("INTEROP") == "required"
+GARBAGE = 10_000
+"""New objects between garbage collections. With Python's 700, they take 6 % of the tests' time."""
 
 # The deadline and this check measure real time, so they fail at random on a busy machine.
 settings.register_profile(
@@ -36,6 +38,7 @@ def pytest_collection_finish():
     """Walking the collected tests would stop the agents of a test for longer than their timeouts."""
     gc.collect()
     gc.freeze()
+    gc.set_threshold(GARBAGE)
 
 
 def pytest_runtest_setup(item):

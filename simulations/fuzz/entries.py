@@ -90,6 +90,7 @@ VSN = own_versions(5)
 META = encode_own_tags({"role": "web", "dc": "east"})
 RUN = b"some run"
 SOURCE = ("10.0.0.2", PORT)
+CONFIG = Config.lan("me")
 
 
 class FuzzedNode:
@@ -260,7 +261,7 @@ def _replay(data: bytes) -> bool:
 
 
 def _load(data: bytes) -> bool:
-    stored, again = (StoredLog(EventLog(Config.lan("me"), bytes([n]))) for n in range(2))
+    stored, again = (StoredLog(EventLog(CONFIG, bytes([n]))) for n in range(2))
     stored.load(data, 0.0, 0.0)
     again.load(b"".join(stored.image(0.0, 0.0)), 0.0, 0.0)
     if again.damaged or again.log.entries.retained != stored.log.entries.retained:
@@ -286,7 +287,7 @@ def _answers() -> list[PullAnswer]:
 
 
 def _event_logs() -> list[bytes]:
-    log = EventLog(Config.lan("me"), b"")
+    log = EventLog(CONFIG, b"")
     stored = StoredLog(log)
     files = [b"".join(stored.image(0.0, 0.0))]
     for seq in range(1, 4):

@@ -63,7 +63,7 @@ test-system: $(BROWSER)  ## All other tests: the slow ones, and those with peers
 	@$(MAKE) --no-print-directory -s $(CACHED)
 	$(TESTS) -n 6 --tier=system $(PYTEST)
 
-lowest: $(READY)  ## Test with the lowest allowed versions of the dependencies
+lowest: | $(VENV)/bin/pip  ## Test with the lowest allowed versions of the dependencies
 	@$(PY) .ci/lowest.py
 
 newest:  ## Test a sample on the newest Python of conda-forge; needs micromamba

@@ -12,6 +12,7 @@ import re
 import subprocess
 import sys
 import tomllib
+import venv
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
@@ -45,11 +46,11 @@ def lowest_versions() -> list[str]:
 def main() -> int:
     """Create the environment, run the tests and return pytest's exit status."""
     python = ENVIRONMENT / "bin" / "python"
-    subprocess.run([sys.executable, "-m", "venv", "--clear", ENVIRONMENT], check=True)
-    install = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
-    subprocess.run([*install, *lowest_versions(), "-e", ROOT], check=True)
+    venv.create(ENVIRONMENT, clear=True, symlinks=True)  # without a pip of its own
+    pip = [sys.executable, "-m", "pip", "--python", str(python), "--disable-pip-version-check"]
+    subprocess.run([*pip, "install", "--quiet", *lowest_versions(), "-e", ROOT], check=True)
     # With `python -m pytest`, each worker would rewrite the assertions in our packages too.
-    tests = [python.with_name("pytest"), "-q", "-n", "2", "-p", "no:cacheprovider"]
+    tests = [python.with_name("pytest"), "-q", "-n", "1", "-p", "no:cacheprovider"]
     return subprocess.run([*tests, *(sys.argv[1:] or TESTS)], cwd=ROOT, check=False).returncode
 
 

@@ -2,12 +2,22 @@
 # Runs a command as a new user would: without root, in a copy of the checkout that has no history
 # and no environment yet. Root becomes the user nobody.
 #
-#   .ci/unprivileged.sh make test
+#   .ci/unprivileged.sh [--keep FOLDER] make test
+#
+# With --keep, the copy stays in FOLDER/gossip-agent, and belongs to the caller afterwards. FOLDER
+# must be empty.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-home=$(mktemp -d)
-trap 'rm -rf "$home"' EXIT
+if [[ $1 == --keep ]]; then
+  home=$2
+  shift 2
+  [[ -z $(ls -A "$home") ]] || { echo "unprivileged.sh: $home is not empty" >&2; exit 1; }
+  trap 'chown -R "$(id -u):$(id -g)" "$home"' EXIT
+else
+  home=$(mktemp -d)
+  trap 'rm -rf "$home"' EXIT
+fi
 mkdir "$home/gossip-agent" "$home/tmp"
 git ls-files -z --cached --others --exclude-standard |
   tar --null --ignore-failed-read -T - -c | tar -x -C "$home/gossip-agent"

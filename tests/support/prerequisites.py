@@ -87,12 +87,19 @@ def require_npm_package(name: str) -> Path:
 
 
 def require_release(release: str, folder: Path) -> tuple[str, ...]:
-    """Return the command of an earlier release's agent. A commit needs git and the history."""
+    """Return the command of an earlier release's agent. A commit needs git and the history.
+
+    It runs without uvloop. There, releases up to 0.3.0 close a handler's pipes twice, which on a
+    busy machine sometimes hits another handler's file.
+    """
     system_only("an earlier release")
     try:
-        return release_command(release, folder, ROOT)
+        command = release_command(release, folder, ROOT)
     except PeerMissingError as error:
         missing(str(error))
+    (hidden := folder / "hidden").mkdir()
+    (hidden / "uvloop.py").write_text("raise ImportError")
+    return ("env", f"PYTHONPATH={hidden}", *command)
 
 
 def require_ipv6() -> None:

@@ -34,7 +34,10 @@ async def enable_auth(etcd):
 
 
 async def refusal(url, **settings):
-    with pytest.raises(ConfigError) as caught:
+    """Wait long for etcd's first answer: if it is late, the store starts in an outage instead."""
+    with pytest.MonkeyPatch.context() as patch, pytest.raises(ConfigError) as caught:  # noqa: PT012
+        for name in ("MIN_TIMEOUT", "SETUP_TIMEOUT", "OUTAGE"):
+            patch.setattr(f"agent.store.etcd.client.{name}", 60.0)
         async with opened(url, **settings):
             pass
     assert "s3cret" not in str(caught.value)

@@ -99,7 +99,7 @@ class Cursors(Checker):
 
 
 def _is_same(one: Entry, other: Entry) -> bool:
-    """Equality ignores an entry's cursor, but its stamp too."""
+    """Compare two entries and their stamps, which `==` ignores. Cursors may differ."""
     return one is other or (
         one == other and getattr(one, "stamp", None) == getattr(other, "stamp", None)
     )

@@ -1,4 +1,4 @@
-"""The whole suite's Hypothesis profile, its network guard and its skips."""
+"""The whole suite's Hypothesis profile, its ports, its network guard and its skips."""
 
 import gc
 import os
@@ -6,6 +6,7 @@ import os
 import pytest
 from hypothesis import HealthCheck, settings
 
+from simulations.local.ports import Ports
 from tests.support.loopback_only import OWN_NETWORK, loopback_guard, loopback_only  # noqa: F401
 from tests.support.loops import pytest_generate_tests  # noqa: F401
 from tests.support.prerequisites import can_give_files_away
@@ -22,6 +23,13 @@ settings.register_profile(
     "busy", settings(), deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )
 settings.load_profile("busy")
+
+
+@pytest.fixture
+def ports():
+    """Ports reserved for the test. One that the system chose may be gone before a restart."""
+    with Ports() as leased:
+        yield leased
 
 
 @pytest.hookimpl(wrapper=True)

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from gossip import Cluster, Config
-from simulations.local.ports import Ports
 from simulations.peers import ConsulAgent, SerfAgent
 from tests.support.forwarding import no_sync  # noqa: F401 - a fixture
 from tests.support.prerequisites import require, require_release
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+    from simulations.local.ports import Ports
 
 StartSerf = Callable[..., Awaitable[SerfAgent]]
 StartOurs = Callable[..., Awaitable[Cluster]]
@@ -47,13 +48,6 @@ def release_0_3_0(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
     """The command that starts an agent of release 0.3.0, the first with receipts."""
     release = os.environ.get("GOSSIP_0_3_0_BIN", "a24b55a")
     return require_release(release, tmp_path_factory.mktemp("release"))
-
-
-@pytest.fixture
-def ports() -> Iterator[Ports]:
-    """Ports reserved for the test."""
-    with Ports() as leased:
-        yield leased
 
 
 @pytest.fixture

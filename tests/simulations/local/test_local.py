@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import socket
+from itertools import chain
 
 import pytest
 
@@ -39,6 +41,31 @@ def test_a_closed_lease_can_be_taken_by_others() -> None:
         port = first.take()
     with Ports() as second:
         assert second.take_exactly(port) == port
+
+
+def test_a_port_with_a_connection_in_time_wait_is_given_only_on_request(ports, monkeypatch):
+    used = ports.take()
+    with (
+        socket.create_server(("127.0.0.1", used)) as server,
+        socket.create_connection(server.getsockname()),
+    ):
+        server.accept()[0].close()  # the end that closes first keeps its port
+    ports.close()
+    draws = chain([used], range(20_000, 32_000))
+    monkeypatch.setattr(random.Random, "randint", lambda *_: next(draws))
+
+    with socket.socket() as plain:
+        plain.bind(("127.0.0.1", ports.take()))
+    assert ports.take(used) == used
+
+
+def test_a_reserved_port_is_not_probed_as_its_owner_may_be_binding_it(ports, monkeypatch):
+    reserved, probed = ports.take(), []
+    monkeypatch.setattr("simulations.local.ports.is_free", lambda port, **_: probed.append(port))
+
+    with Ports() as others, pytest.raises(OSError, match="is taken"):
+        others.take_exactly(reserved)
+    assert not probed
 
 
 async def test_eventually_returns_the_value_once_it_is_truthy() -> None:

@@ -44,7 +44,7 @@ async def test_r17_an_isolated_node_reports_it_and_rejoins_through_its_seeds(
 
 
 async def test_r17_an_unreachable_seed_means_isolation_but_our_own_address_does_not(
-    caplog: pytest.LogCaptureFixture,
+    caplog, ports
 ) -> None:
     caplog.set_level(logging.INFO, "agent.lan")
     settings: dict[str, Any] = {"retry_join": ("127.0.0.1:1",), "retry_interval": 60}
@@ -52,9 +52,8 @@ async def test_r17_an_unreachable_seed_means_isolation_but_our_own_address_does_
         assert await isolated(a) == "false"
         await a.agent.join_configured()
         await eventually(lambda: a.agent.seeds.isolated)
-    async with running("b") as probe:
-        own = probe.gossip
-        port = probe.agent.cluster.local_address[1]
+    port = ports.take()
+    own = f"127.0.0.1:{port}"
     async with running("b", ports=Ports(http=0, serf_lan=port), retry_join=(own,)) as b:
         await b.agent.join_configured()
         await eventually(lambda: "no other member found yet" in caplog.text)

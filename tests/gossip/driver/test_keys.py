@@ -45,12 +45,17 @@ def files(folder: Path) -> list[str]:
 
 
 @pytest.fixture
-async def start(tmp_path: Path) -> AsyncIterator[Start]:
+async def start(tmp_path: Path, ports) -> AsyncIterator[Start]:
     """A factory for nodes that keep their keys in ``NAME.keyring`` and close with the test."""
     clusters: list[Cluster] = []
 
     async def start_one(name: str, **settings: Any) -> Cluster:
-        values = {"bind": "127.0.0.1", "port": 0, "keys": (OLD,), "query_timeout_mult": 8}
+        values = {
+            "bind": "127.0.0.1",
+            "port": ports.take(),
+            "keys": (OLD,),
+            "query_timeout_mult": 8,
+        }
         values["retransmit_mult"] = 4  # both copies might go to the unreachable node
         config = Config.local(name, **(values | settings))
         cluster = Cluster(config, keyring_file=tmp_path / f"{name}.keyring")

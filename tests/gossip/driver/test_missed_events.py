@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def config(name: str) -> Config:
-    return Config.local(name, bind="127.0.0.1", port=0, leave_propagate_delay=0.01)
+def config(name: str, port: int = 0) -> Config:
+    return Config.local(name, bind="127.0.0.1", port=port, leave_propagate_delay=0.01)
 
 
 @pytest.fixture
@@ -34,9 +34,11 @@ def file(tmp_path: Path) -> Path:
 
 
 @asynccontextmanager
-async def run(file: Path | None, got: list[str], *, leave: bool = True) -> AsyncIterator[Cluster]:
+async def run(
+    file: Path | None, got: list[str], *, leave: bool = True, port: int = 0
+) -> AsyncIterator[Cluster]:
     """One run of a member. Afterwards `got` holds the names of the events that it delivered."""
-    async with Cluster(config("member"), snapshot=file) as member:
+    async with Cluster(config("member", port), snapshot=file) as member:
         events = member.subscribe(kinds=(UserEvent,))
         yield member
         if member.member("pool") is not None:  # events wait until it knows where their runs start
@@ -56,18 +58,18 @@ async def fire(pool: Cluster, prefix: str, count: int) -> list[str]:
 @pytest.mark.parametrize("old", [0, 3])
 @pytest.mark.parametrize("way", ["joins", "is joined", "rejoins"])
 async def test_each_restart_delivers_exactly_the_events_fired_meanwhile(
-    pool: Cluster, file: Path, old: int, way: str
+    pool: Cluster, file: Path, old: int, way: str, ports
 ) -> None:
     got: list[str] = []
+    port = ports.take()
     await fire(pool, "old", old)
-    async with run(file, got, leave=way != "rejoins") as member:
+    async with run(file, got, leave=way != "rejoins", port=port) as member:
         await member.join([address(pool)])
-        port = member.local_address[1]
     assert got == []
 
     for prefix in "ab":
         missed = await fire(pool, prefix, 10)
-        async with Cluster(config("member").replace(port=port), snapshot=file) as member:
+        async with Cluster(config("member", port), snapshot=file) as member:
             events = member.subscribe(kinds=(UserEvent,))
             if way == "joins":
                 await member.join([address(pool)])
@@ -186,14 +188,16 @@ async def test_a_damaged_snapshot_gives_a_warning_and_a_torn_line_does_not(
     assert ("is damaged: events may repeat" in caplog.text) == damaged
 
 
-async def test_a_sync_cluster_can_subscribe_before_its_rejoin(pool: Cluster, file: Path) -> None:
-    async with run(file, [], leave=False) as member:
+async def test_a_sync_cluster_can_subscribe_before_its_rejoin(
+    pool: Cluster, file: Path, ports
+) -> None:
+    port = ports.take()
+    async with run(file, [], leave=False, port=port) as member:
         await member.join([address(pool)])
-        port = member.local_address[1]
     await pool.fire("missed")
 
     def restart() -> str:
-        member = SyncCluster(config("member").replace(port=port), snapshot=file)
+        member = SyncCluster(config("member", port), snapshot=file)
         events = member.subscribe(kinds=(UserEvent,))
         with member:
             return events.get(timeout=10).name

@@ -420,10 +420,10 @@ async def test_cancelled_close_still_releases_the_file(disk: FaultyOs, tmp_path:
 
 
 async def test_a_restarted_node_finds_its_pool_and_gets_only_what_it_has_missed(
-    tmp_path: Path, stack: AsyncExitStack
+    tmp_path: Path, stack: AsyncExitStack, ports
 ) -> None:
     one = await start(stack, "one", None)
-    two = await start(stack, "two", tmp_path / "two")
+    two = await start(stack, "two", tmp_path / "two", port=ports.take())
     await two.join([address(one)])
     await one.fire("seen")
     ltime = await two.fire("own")
@@ -431,7 +431,7 @@ async def test_a_restarted_node_finds_its_pool_and_gets_only_what_it_has_missed(
     await two.close()
     await one.fire("missed")
 
-    again = Cluster(two.config.replace(port=two.local_address[1]), snapshot=tmp_path / "two")
+    again = Cluster(two.config, snapshot=tmp_path / "two")
     subscription = again.subscribe()
     await stack.enter_async_context(again)
     assert again.node.event_clock.time == ltime + 1

@@ -63,13 +63,13 @@ class MixedPool:
 
         await eventually(kept, within=WITHIN, every=0.1, what=lambda: f"nothing of {wrong}")
 
-    async def others_have(self, names):
+    async def others_have(self, names, *only):
         """Wait until the others have these events. Consul ignores those in Serf's format."""
 
         def lacking():
             return [
                 (agent.name, name)
-                for agent in self.others
+                for agent in only or self.others
                 for name in set(names) - set(logged(agent))
                 if not (agent.name == "consul" and name.startswith("serf"))
             ]
@@ -95,11 +95,12 @@ class MixedPool:
         assert receipts["Complete"]
         return name
 
-    def cut(self, *side):
-        """Cut these agents off. Dials come from HOST whoever makes them, so all of them fail."""
+    def cut(self, *side, dialable=None):
+        """Cut these agents off. All dials come from HOST, so only those to `dialable` succeed."""
         inside = Among(frozenset(agent.gossip[0] for agent in side))
         outside = Among(frozenset(agent.gossip[0] for agent in self.all) - inside.addresses)
-        dials = [Rule(Among(frozenset([HOST])), port=agent.gossip[1]) for agent in self.all]
+        closed = [agent for agent in self.all if agent is not dialable]
+        dials = [Rule(Among(frozenset([HOST])), port=agent.gossip[1]) for agent in closed]
         replace_rules([Rule(inside, outside), Rule(outside, inside), *dials], local=True)
 
 
@@ -151,6 +152,10 @@ async def test_ours_get_everything_and_the_others_what_they_always_got(pool):
 
     await eventually(divided, within=WITHIN, every=0.1)
     assert not set(many) & set(logged(two)), "the cut holds"
+    # A Consul that joins ignores all events before its peer's clock, so it must catch up first.
+    pool.cut(one, consul, dialable=consul)
+    await one.join([consul.gossip])
+    await pool.others_have(many[-500:], consul)
     replace_rules([], local=True)
     await consul.join([two.gossip])  # its push/pull has the events, but not their stamps
     await pool.ours_have_all()

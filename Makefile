@@ -10,6 +10,8 @@ PYTHON  = /usr/bin/python3.11 python3.11 python3
 # `make run RUNS= PYTHON=...` uses that interpreter as it is, without an environment.
 PY      = $(if $(RUNS),$(VENV)/bin/python,$(PYTHON))
 PIP     = $(PY) -m pip install --disable-pip-version-check -c constraints.txt
+# The pip that comes with Python 3.11 needs twice as long to read the index, but it will do.
+NEW_PIP = $(PIP) --quiet pip || true
 RUNS    = $(VENV)/.runs
 READY   = $(VENV)/.ready
 BROWSER = $(VENV)/.browser
@@ -64,6 +66,7 @@ test-system: $(BROWSER)  ## All other tests: the slow ones, and those with peers
 	$(TESTS) -n 6 --tier=system $(PYTEST)
 
 lowest: | $(VENV)/bin/pip  ## Test with the lowest allowed versions of the dependencies
+	@$(NEW_PIP)
 	@$(PY) .ci/lowest.py
 
 newest:  ## Test a sample on the newest Python of conda-forge; needs micromamba
@@ -93,17 +96,20 @@ $(VENV)/bin/pip:
 	echo "make: needs Python 3.11 or newer with venv and ensurepip; tried $(PYTHON)" >&2; exit 1
 
 $(RUNS): pyproject.toml constraints.txt | $(VENV)/bin/pip
+	@$(NEW_PIP)
 	@$(PIP) -e .
 	@touch $(RUNS)
 
 # Each of these includes the ones before it, so one run of pip is enough.
 $(READY): pyproject.toml constraints.txt | $(VENV)/bin/pip
 	@echo "installing tools for tests, plots and types, once" >&2
+	@$(NEW_PIP)
 	@$(PIP) -e '.[test]'
 	@touch $(RUNS) $(READY)
 
 $(BROWSER): pyproject.toml constraints.txt | $(VENV)/bin/pip
 	@echo "installing tools for tests, with the browser's driver, once" >&2
+	@$(NEW_PIP)
 	@$(PIP) -e '.[dev]'
 	@touch $(RUNS) $(READY) $(BROWSER)
 

@@ -38,6 +38,12 @@ async def enter(page, selector, text):
     await page.keyboard.press("Enter")
 
 
+async def activate(page, selector):
+    """Use the keyboard. A click is lost if news move its target between press and release."""
+    await page.wait_for_selector(selector)
+    await page.press(selector, "Enter")
+
+
 @asynccontextmanager
 async def handling(name, command, **settings):
     """An agent that runs a command for each user event."""
@@ -60,7 +66,7 @@ async def fire(page, name, payload="", wait="5m"):
 
 async def open_events(page, url):
     await page.goto(url)
-    await page.click("#events summary")
+    await activate(page, "#events summary")
 
 
 async def join(agent, *others):
@@ -99,7 +105,7 @@ async def test_a_pause_a_kill_and_a_restart_of_processes_are_shown(page, tmp_pat
 
         await three.process.kill()
         await shows(page, "h1", "1 of 3 members has failed")
-        await page.click(f"{row('three')} button")
+        await activate(page, f"{row('three')} button")
         history = (await one.call("GET", "/v1/agent/members/three/history")).json()
         await shows(page, "#history", history[0]["Text"])
         await shows(page, "#findings", "Next: ")
@@ -122,7 +128,7 @@ async def test_an_event_is_fired_once_and_listed_after_earlier_ones(page):
     async with running() as agent:
         await agent.put("/v1/event/fire/earlier", b"\xff\xfe")
         await page.goto(url_of(agent))
-        await page.click("#events summary")
+        await activate(page, "#events summary")
         await page.fill("#event-name", "a/b?c")
         await enter(page, "#event-payload", "<b>ü</b>")
         await enter(page, "#confirm-name", "a/b?c")
@@ -202,7 +208,7 @@ async def test_an_event_that_is_too_large_for_gossip_is_offered_as_a_large_one(p
         assert (tmp_path / "sizes").read_text().split() == ["501", "10001"]  # with a newline
         await page.fill("#event-name", "huge")
         await page.evaluate("document.getElementById('event-payload').value = 'x'.repeat(2**20+1)")
-        await page.click("#fire-form button")
+        await activate(page, "#fire-form button")
         await shows(page, "#fire-error", "1,048,577 bytes. The limit is 1,048,576")
 
 
@@ -228,7 +234,7 @@ async def test_a_failure_at_a_member_that_the_token_may_not_read_is_reported(pag
         await agent.put("/v1/acl/create?token=root", json.dumps(token).encode())
         await page.goto(url_of(agent))
         await enter(page, "#token", "secret")
-        await page.click("#events summary")
+        await activate(page, "#events summary")
         await fire(page, "deploy")
         await shows(page, card(1), "Incomplete. The cause is at members that this token may not")
         assert "concealed" not in await page.content()
@@ -291,7 +297,7 @@ async def test_with_acls_the_page_asks_for_a_token_and_shows_what_it_may_read(pa
         await shows(page, row("one"), "alive")
         await page.reload()
 
-        await page.click("#events summary")
+        await activate(page, "#events summary")
         await enter(page, "#event-name", "deploy")
         await enter(page, "#confirm-name", "deploy")
         await shows(page, "#confirm-error", "Permission denied")
@@ -362,7 +368,7 @@ async def test_checks_datacenters_and_flaps_are_shown_as_text(page):
         await shows(page, row("restless"), "flapping 3")
         assert (await page.title()).startswith("✕ 1 check is critical: db on one")
         assert not await page.evaluate(OVERFLOWS)
-        await page.click(f"{row('restless')} button")
+        await activate(page, f"{row('restless')} button")
         await shows(page, "#findings", "restless is flapping")
 
 
@@ -497,7 +503,7 @@ async def test_axe_finds_no_violation(page, theme, width):
         await page.set_viewport_size({"width": width, "height": 1400})
         await page.goto(pool.url)
         for selector in ("#events summary", "#agent summary", "#open-token", "#incidents button"):
-            await page.click(selector)
+            await activate(page, selector)
         members = {"web-1": {"State": "failed", "Exit": 3}, "web-2": {"State": "silent"}}
         answer = json.dumps({"Receipts": {"Complete": False, "Members": members}}) + "\n"
         await page.route("**/event/fire/*", lambda route: route.fulfill(body=answer))

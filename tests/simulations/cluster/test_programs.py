@@ -30,7 +30,8 @@ async def main():
         await asyncio.sleep(600)
 asyncio.run(main())
 """
-DAEMON = "(setsid sleep 600 & echo $! >> daemons); "
+DAEMON = "{ echo $(setsid sleep 600 >&3 3>&- & echo $!) >> daemons; } 3>&1; "
+"""Notes its pid only after it is adopted. A walk of the process tree can miss it meanwhile."""
 
 
 def sh(script):

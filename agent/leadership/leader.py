@@ -190,7 +190,7 @@ class Leader:
     # Election
 
     async def _await_leave(self, cluster: Cluster, leader: str) -> None:
-        """Give up the leader of the last run if it is forced to leave at another agent.
+        """Give up the leader of the previous start if it is forced to leave at another agent.
 
         A restarted server is not told of failed members, so no member event would report that.
         """

@@ -9,7 +9,7 @@ There are three signs:
   member after `Config.gossip_to_the_dead_time`, and Serf keeps it as failed.
 
 The first two name an incarnation, which tells a repeated sign from a new failure. The third does
-not, so it is judged by time. Signs up to the first state exchange are about an earlier run.
+not, so it is judged by time. Signs up to the first state exchange are about an earlier start.
 
 This module does no I/O. It is outside the core, whose fields are part of every flight record.
 """
@@ -43,7 +43,7 @@ class OwnFailures:
         self._clock = clock
         self._joined = False
         self._by: str | None = None  # who declared the failure that is not yet reported
-        self._first_new = 0  # failures of lower incarnations are reported, or of an earlier run
+        self._first_new = 0  # failures of lower incarnations are reported, or of an earlier start
         self._earlier_run = False  # this turn had a sign with an incarnation that we never used
         self._awaits_exchange = False  # the pool may not know yet that we are back
         self._back_at = -inf  # the first exchange after the start or the last failure

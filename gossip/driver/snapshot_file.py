@@ -103,7 +103,7 @@ class SnapshotWriter:
         rejoin_after_leave: bool,
         machine: Machine | None = None,
     ) -> Self:
-        """Load the previous run's snapshot and return a writer for its file.
+        """Load the previous start's snapshot and return a writer for its file.
 
         Raises:
             ConfigError: the file cannot be used, or another node uses it.

@@ -115,7 +115,7 @@ class Failures:
     # The snapshot
 
     def restore(self, now: float) -> None:
-        """List the failures of the previous run."""
+        """List the failures of the previous start."""
         node, snapshot = self._node, self._snapshot
         if snapshot is not None and (failures := snapshot.failures.read(node.driver_time(now))):
             job = Job(Way.SNAPSHOT)

@@ -45,7 +45,7 @@ MAX_RECENT_INTENTS = 16384
 
 
 class ReportedLeave(LeaveIntent):
-    """A peer's state lists the member as left. This may be about an earlier run of the member."""
+    """A peer's state lists the member as left. This may be about an earlier start of the member."""
 
     __slots__ = ()
 

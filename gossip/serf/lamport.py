@@ -28,7 +28,7 @@ class LamportClock:
 
         Args:
             seen: the saved time, or 0.
-            gap: how many later values the previous run may have used. This node skips them until
+            gap: how many later values the previous start may have used. This node skips them until
                 `settle`; other nodes may use them.
         """
         if not self.witness(seen):
@@ -42,7 +42,7 @@ class LamportClock:
 
     @property
     def upcoming(self) -> int:
-        """The next result of `increment`: `time`, unless the previous run may have used it."""
+        """The next result of `increment`: `time`, unless the previous start may have used it."""
         return max(self.time, self._floor)
 
     def increment(self) -> int:

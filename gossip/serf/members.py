@@ -221,7 +221,7 @@ class MemberRegistry:
     def end_stuck_leaves(self, now: float, is_alive: Callable[[str], bool]) -> None:
         """Restore members to ALIVE that are stuck in LEAVING but still answer.
 
-        A leave intent can have the same time as the join intent of the member's next run. Nothing
+        A leave intent can have the same time as the join intent of the member's next start. Nothing
         else would undo it (compare serf issue 18).
         """
         for member in self.with_status(MemberStatus.LEAVING):

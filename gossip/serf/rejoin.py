@@ -1,4 +1,4 @@
-"""Rejoins the previous run's pool through the peers in the snapshot.
+"""Rejoins the previous start's pool through the peers in the snapshot.
 
                      .--nobody answered, a pause that doubles--.
                      v                                         |
@@ -13,7 +13,7 @@ later. Serf makes a single round, so after a full outage nodes give up before th
 (R-15). We retry for as long as the node is alone. Peers still missing after a join may have formed
 a separate pool, so they are tried too.
 
-As in Serf, events from before the rejoin are delivered if they are newer than the previous run's
+As in Serf, events from before the rejoin are delivered if they are newer than the previous start's
 last event. The ring's `min_time` enforces this.
 """
 
@@ -47,7 +47,7 @@ MAX_TOGETHER = 8
 MAX_PER_ROUND = 128
 """Peers tried in one round; the next one may try others."""
 SETTLE_TIME = 2.0
-"""Seconds after startup by which the previous run's last messages have reached the pool."""
+"""Seconds after startup by which the previous start's last messages have reached the pool."""
 MISSING_ROUNDS = 8
 """Rounds spent on missing peers after a successful join: about two minutes."""
 MISSING_TOGETHER = 3
@@ -69,7 +69,7 @@ class Rejoin:
         self._patience: Timer | None = None
         self._missing_rounds = MISSING_ROUNDS
         self._settle_at = now + SETTLE_TIME
-        # Peers of the previous run not yet seen in this one.
+        # Peers of the previous start not yet seen in this one.
         self._unseen = {*snapshot.alive, *snapshot.failed} - {node.config.name}
         node.membership.timers.call_at(now, self._look)
 
@@ -166,9 +166,9 @@ class Rejoin:
         return node.members.get(name) is None or bool(node.failures and node.failures.is_old(name))
 
     def _try_missing(self, now: float) -> None:
-        """Try peers that were in the last run's pool and are not in this one's.
+        """Try peers that were in the previous start's pool and are not in this one's.
 
-        Peers that failed during this run are left to the reconnect timer.
+        Peers that failed during this start are left to the reconnect timer.
         """
         known = self._snapshot
         self._unseen = {name for name in self._unseen if self._is_unseen(name)}

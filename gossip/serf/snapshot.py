@@ -81,7 +81,7 @@ class Snapshot:
         alive: addresses of the peers last known to be alive, by name.
         failed: addresses of failed peers, oldest first.
         left: this node left gracefully. Its peers are used only with `rejoin_after_leave`.
-        closed: the last run shut down cleanly and saved everything.
+        closed: the previous start shut down cleanly and saved everything.
         skipped: number of invalid lines and lines in damaged blocks.
     """
 

@@ -34,7 +34,7 @@ class StoredFailures:
     """The failures in a snapshot. `append` receives each new line.
 
     Attributes:
-        former: members of the pool that this node left in an earlier run, until it meets a pool.
+        former: members of the pool that this node left in an earlier start, until it meets a pool.
     """
 
     def __init__(self, append: Callable[[bytes], None]) -> None:

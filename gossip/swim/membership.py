@@ -501,7 +501,7 @@ class Membership(Outbox):
             alive.incarnation == own.incarnation
             and (alive.meta, alive.vsn) != (own.info.meta, own.info.vsn)
         ):
-            # Peers remember a previous run of this node. Supersede its incarnation.
+            # Peers remember a previous start of this node. Supersede its incarnation.
             self._refute(alive.incarnation, now)
 
     def _accept_alive(

@@ -231,7 +231,7 @@ SHOWS_THE_TIME = {
     "agent.monitoring.metrics.stability": {"now"},
     "agent.logs.file": {"time_ns"},  # in the names of files
     "agent.logs.stream": {"gmtime", "localtime", "strftime", "time"},  # log timestamps
-    # The first member index, which should exceed those of the previous run. If the clock was set
+    # The first member index, which should exceed those of the previous start. If the clock was set
     # back the index falls, which Consul's clients treat as a reset.
     "agent.pools.pool": {"time"},
     "agent.store.catalog_file": {"gmtime", "strftime", "time"},  # age of the copy, for an operator

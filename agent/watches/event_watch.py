@@ -62,10 +62,10 @@ async def watch_events(
         if plan is not runner.plan:
             continue
         reader.wake.clear()
-        if reader.again is None:
+        if reader.to_repeat is None:
             events, parts = await _next_run(reader, shows, may_skip=all(map(shows, plan.latest)))
         else:
-            events = [taken for taken in reader.again if shows(taken.event.name)]
+            events = [taken for taken in reader.to_repeat if shows(taken.event.name)]
             parts = [_json(taken.event) for taken in events]
         if events:
             index = event_index([events[-1].event])
@@ -77,8 +77,8 @@ async def watch_events(
                 next_at -= RUN_INTERVAL
             await asyncio.sleep(next_at - clock())
         else:
-            reader.rest()
-            runner.rest()
+            reader.save_progress()
+            runner.note_idle()
             await reader.wake.wait()
 
 
@@ -99,7 +99,7 @@ async def _next_run(
             part = _json(taken.event)
             size += len(part) + 1
             if size > MAX_BYTES and events:
-                reader.put_back()
+                reader.undo_take()
                 break
             events.append(taken)
             parts.append(part)

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, NamedTuple
 from agent.watches.serf_handlers import event_variables, user_event
 from gossip.api.handlers.event_reader import warn_missed
 from gossip.api.handlers.runner import NotStartedError
-from gossip.serf.coalesce import MAX_USER_EVENTS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -89,10 +88,6 @@ class HandlerQueue:
     async def run(self) -> None:
         """Run the handler for one event after the other, until cancelled."""
         reader, changes, bursts = self._reader, self._changes, self._bursts
-        if reader:
-            restored, reader.delayed = reader.delayed, []
-            for taken in restored:
-                _coalesce(reader.delayed, taken)
         while True:
             self._wake.clear()
             if bursts and reader and not (changes and changes[0].position < bursts[0]):
@@ -105,7 +100,7 @@ class HandlerQueue:
             else:
                 if reader:
                     await self._read(reader, reader.end)
-                self._runner.rest()
+                self._runner.note_idle()
                 await self._wake.wait()
 
     async def _run_change(self) -> None:
@@ -131,14 +126,14 @@ class HandlerQueue:
 
     async def _read(self, reader: EventReader, until: int) -> None:
         """Handle or delay the user events up to a position."""
-        while taken := await reader.take(until):
-            if not taken.logged.coalesce:
+        while True:
+            if taken := await reader.take(until):
                 await reader.run([taken], partial(self._handle_event, taken))
-                continue
-            _coalesce(reader.delayed, taken)
-            if len(reader.delayed) >= MAX_USER_EVENTS:
+            elif reader.must_flush:
                 await self._flush(reader)
-        reader.rest()
+            else:
+                break
+        reader.save_progress()
 
     async def _flush(self, reader: EventReader) -> None:
         while taken := await reader.take_delayed():
@@ -156,13 +151,3 @@ class HandlerQueue:
 
     def _warn(self, count: int, reason: str) -> None:
         warn_missed(self._runner.holdup.name, count, reason)
-
-
-def _coalesce(delayed: list[Taken], new: Taken) -> None:
-    """Add an event. As in Serf, only the highest Lamport time of each name is kept."""
-    name, ltime = new.event.name, new.event.ltime
-    highest = next((one.event.ltime for one in delayed if one.event.name == name), ltime)
-    if highest < ltime:
-        delayed[:] = [one for one in delayed if one.event.name != name]
-    if highest <= ltime:
-        delayed.append(new)

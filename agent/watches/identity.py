@@ -1,4 +1,4 @@
-"""Tells which plan is which: for its cursor, after an edit, and in the log."""
+"""Tells which plan is which: for its progress file, after an edit, and in the log."""
 
 from __future__ import annotations
 
@@ -10,16 +10,18 @@ from urllib.parse import urlsplit
 
 from agent.model.event_filters import USER
 from agent.model.watches import EVENT, POOL, HttpHandler, ScriptHandler
+from gossip.api.handlers.cursors import UNKNOWN
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from agent.model.watches import Plan
+    from gossip.api.handlers.cursors import ProgressFile
 
-__all__ = ["describe", "identity_of", "names_of", "predecessors", "traits_of"]
+__all__ = ["describe", "fingerprints_of", "identity_of", "match_edited", "names_of", "predecessors"]
 
 _Old = TypeVar("_Old")
-_TRAITS = 4
+_FINGERPRINTS = 4
 _USERS = frozenset({USER, "*"})
 _PROGRAM = re.compile(r"\s*([\w./+-]{1,200})(?:[\s;]|$)")
 """The first word of a shell command, unless it is more than a path."""
@@ -33,14 +35,14 @@ def names_of(plan: Plan) -> tuple[str, ...]:
 
 
 def identity_of(plan: Plan) -> str | None:
-    """Return the hash that names a plan's cursor, or None if the plan takes no user events.
+    """Return the hash that names a plan's progress file, or None if the plan takes no user events.
 
     It is part of the stored format. It leaves out token, timeout, ``idempotent`` and ``latest``.
     """
     return _hash([*_selection(plan), *_handler(plan)]) if names_of(plan) else None
 
 
-def traits_of(plan: Plan) -> tuple[str, ...]:
+def fingerprints_of(plan: Plan) -> tuple[str, ...]:
     """Return hashes of what an edit may leave the same, the most telling first. They are stored.
 
     These are filter and handler; the filter and the program or URL; the filter; the handler.
@@ -56,20 +58,37 @@ def traits_of(plan: Plan) -> tuple[str, ...]:
 def predecessors(
     new: Mapping[int, Sequence[str]], old: Mapping[_Old, Sequence[str]]
 ) -> dict[int, _Old]:
-    """Pair new plans with the old ones that they were edited from, given the traits of each.
+    """Pair new plans with the old ones that they were edited from, given the fingerprints of each.
 
-    Plans with the same first trait pair in order. A later trait must single out one on each side.
+    Plans with the same first fingerprint pair in order. A later fingerprint must single out one on each side.
     """
     pairs: dict[int, _Old] = {}
-    left = {one: traits for one, traits in old.items() if len(traits) >= _TRAITS}
-    for at in range(_TRAITS):
-        for key, traits in new.items():
-            found = [one for one in left if left[one][at] == traits[at]]
-            rivals = [one for one in new if one not in pairs and new[one][at] == traits[at]]
+    left = {
+        one: fingerprints for one, fingerprints in old.items() if len(fingerprints) >= _FINGERPRINTS
+    }
+    for at in range(_FINGERPRINTS):
+        for key, fingerprints in new.items():
+            found = [one for one in left if left[one][at] == fingerprints[at]]
+            rivals = [one for one in new if one not in pairs and new[one][at] == fingerprints[at]]
             if key in rivals and found and (at == 0 or len(found) == len(rivals) == 1):
                 pairs[key] = found[0]
                 del left[found[0]]
     return pairs
+
+
+def match_edited(
+    plans: Mapping[int, Plan], files: Sequence[ProgressFile]
+) -> dict[int, ProgressFile]:
+    """Pair plans that were edited while the agent was down with their progress files."""
+    states = {file: file.state or UNKNOWN for file in files}
+    if len(plans) == len(files) == 1:
+        state = states[files[0]]
+        if state.after and not state.fingerprints:  # release 0.3.0 stores none
+            return dict.fromkeys(plans, files[0])
+    return predecessors(
+        {at: fingerprints_of(plan) for at, plan in plans.items()},
+        {file: state.fingerprints for file, state in states.items()},
+    )
 
 
 def describe(plan: Plan) -> str:

@@ -1,12 +1,12 @@
-"""Puts a plan into the terms of the library's runner and reader."""
+"""Turns a plan into the options of the library's runner and reader."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from agent.model.watches import POOL, QUERY
-from agent.watches.identity import describe, names_of, traits_of
-from gossip.api.handlers.runner import Runner, Terms
+from agent.watches.identity import describe, fingerprints_of, names_of
+from gossip.api.handlers.runner import HandlerOptions, Runner
 
 if TYPE_CHECKING:
     import asyncio
@@ -28,13 +28,13 @@ class PlanRunner(Runner):
         after: Collection[asyncio.Task[None]],
         is_leaving: Callable[[], bool],
     ) -> None:
-        super().__init__(_terms_of(plan), counts, after, is_leaving)
+        super().__init__(_options_of(plan), counts, after, is_leaving)
         self.plan = plan
 
     def edit(self, plan: Plan) -> None:
         """Use another plan from the next run on."""
         self.plan = plan
-        self.change(_terms_of(plan))
+        self.change(_options_of(plan))
 
     def stop(self) -> None:
         """Also cancel the task of a query plan at once, so that it accepts no further query.
@@ -46,12 +46,12 @@ class PlanRunner(Runner):
         super().stop()
 
 
-def _terms_of(plan: Plan) -> Terms:
-    return Terms(
+def _options_of(plan: Plan) -> HandlerOptions:
+    return HandlerOptions(
         describe(plan),
         names_of(plan),
         plan.latest,
-        traits_of(plan),
+        fingerprints_of(plan),
         idempotent=plan.idempotent,
         coalesces=plan.kind == POOL,
     )

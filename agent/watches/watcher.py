@@ -21,7 +21,7 @@ from agent.model.watches import EVENT, KV_TYPES, POOL, QUERY, HttpHandler, Scrip
 from agent.net.dial import Dialer
 from agent.net.names import Names
 from agent.watches.event_watch import watch_events
-from agent.watches.identity import identity_of, predecessors, traits_of
+from agent.watches.identity import fingerprints_of, identity_of, match_edited, predecessors
 from agent.watches.plan_runner import PlanRunner
 from agent.watches.pool_events import PoolEvents
 from agent.watches.progress import AnswerError, Progress, retry_delay
@@ -29,7 +29,7 @@ from agent.watches.query_handler import QueryHandlers
 from agent.watches.script import run_handler
 from agent.watches.serf_handlers import ID_VARIABLE
 from agent.watches.webhook import call_handler
-from gossip.api.handlers.cursors import UNKNOWN, Cursors
+from gossip.api.handlers.cursors import UNKNOWN, ProgressFiles
 from gossip.api.handlers.event_reader import EventReader, warn_missed
 from gossip.api.handlers.holdup import BUSY, NOT_STARTED, REFUSED
 from gossip.api.handlers.outcomes import FAILED, RECEIVED, RUNNING, worst
@@ -39,7 +39,7 @@ from gossip.errors import GossipError
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Sequence
+    from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
     from pathlib import Path
 
     from agent.forward.messages import Answer
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from agent.watches.event_watch import Shows
     from agent.watches.progress import News
     from gossip.aio import Cluster
-    from gossip.api.handlers.cursors import Cursor
+    from gossip.api.handlers.cursors import ProgressFile
     from gossip.api.handlers.event_reader import Begin
     from gossip.api.handlers.holdup import Holdup
     from gossip.events import UserEvent
@@ -71,7 +71,7 @@ MAX_REMOVED = 16
 
 class _Running(NamedTuple):
     runner: PlanRunner
-    cursor: Cursor | None
+    file: ProgressFile | None
     reader: EventReader | None
 
 
@@ -81,7 +81,7 @@ class Watches:
     Args:
         ask: runs a GET inside the agent, given a target and a token.
         cluster: required for plans that handle events or queries.
-        folder: stores the cursors of those plans. Call `open` before `follow`.
+        folder: stores the progress of those plans. Call `open` before `follow`.
         readable: finds which events a token may read. Without it, every token reads all.
         is_leaving: while it is true, only member events and queries start a run.
     """
@@ -97,7 +97,7 @@ class Watches:
         self._ask = ask
         self._readable = readable
         self._is_leaving = is_leaving
-        self._cursors = Cursors(folder)
+        self._files = ProgressFiles(folder)
         self._cluster = cluster
         self._pool = PoolEvents(cluster) if cluster else None
         self._starting = True
@@ -111,13 +111,13 @@ class Watches:
         self._removed: deque[EventReader] = deque(maxlen=MAX_REMOVED)
 
     async def open(self) -> None:
-        """Load the cursors of the previous start."""
-        await self._cursors.open()
+        """Load the progress files of the previous start."""
+        await self._files.open()
 
     def follow(self, plans: Iterable[Plan]) -> None:
         """Run exactly these plans. Those already running continue undisturbed.
 
-        An edited event watch or event handler keeps its place. The cursor of a removed one is
+        An edited event watch or event handler keeps its progress. The file of a removed one is
         deleted. In both cases a current run gets some time to end. Does nothing after `close`.
         """
         if self._closed:
@@ -125,7 +125,7 @@ class Watches:
         wanted, previous, self._running = list(plans), self._running, []
         changed = []
         for one in previous:
-            if one.runner.task.done():  # it failed, and starts again from its cursor
+            if one.runner.task.done():  # it failed, and starts again from its saved state
                 continue
             if one.runner.plan in wanted:
                 wanted.remove(one.runner.plan)
@@ -133,27 +133,31 @@ class Watches:
             else:
                 changed.append(one)
         edits = predecessors(
-            {at: traits_of(plan) for at, plan in enumerate(wanted) if plan.kind in {EVENT, POOL}},
-            {one: traits_of(one.runner.plan) for one in changed},
+            {
+                at: fingerprints_of(plan)
+                for at, plan in enumerate(wanted)
+                if plan.kind in {EVENT, POOL}
+            },
+            {one: fingerprints_of(one.runner.plan) for one in changed},
         )
         for one in changed:
             if one not in edits.values():
                 self._remove(one)
-        self._cursors.keep(self._cursors.others([one.cursor for one in self._stopping]))
+        self._files.keep(self._files.others([one.file for one in self._stopping]))
         for at, one in edits.items():
-            if one.cursor is not None:
-                self._cursors.rename(one.cursor, identity_of(wanted[at]) or "")
+            if one.file is not None:
+                self._files.rename(one.file, identity_of(wanted[at]) or "")
             one.runner.edit(wanted[at])
             self._running.append(one)
         added = [plan for at, plan in enumerate(wanted) if at not in edits]
-        for plan, cursor in zip(added, self._cursors_for(added), strict=True):
-            self._start(plan, cursor)
+        for plan, file in zip(added, self._files_for(added), strict=True):
+            self._start(plan, file)
         self._starting = False
 
     async def close(self) -> None:
         """Stop all watches, after the time that their current runs get. Idempotent."""
         self._closed = True
-        self._cursors.keep_stored()
+        self._files.keep_stored()
         self._stopping += self._running
         self._running = []
         for one in self._stopping:
@@ -163,7 +167,7 @@ class Watches:
                 await asyncio.wait(tasks)
             if self._pool is not None:
                 await self._pool.close()
-            await self._cursors.close()
+            await self._files.close()
         finally:
             await self._tasks.cancel()
             self._names.close()
@@ -201,40 +205,53 @@ class Watches:
 
     # Starting and stopping
 
-    def _cursors_for(self, plans: Sequence[Plan]) -> list[Cursor | None]:
-        """Find the cursors of plans that are to start, and delete those that no plan needs."""
-        cursors, taken = self._cursors, [one.cursor for one in self._running]
-        identities = {at: one for at, plan in enumerate(plans) if (one := identity_of(plan))}
-        found: dict[int, Cursor] = {}
-        for at, identity in identities.items():
-            if cursor := cursors.find(identity, [*taken, *found.values()]):
-                found[at] = cursor
-        new = {at: traits_of(plans[at]) for at in identities if at not in found}
-        old = {one: one.place or UNKNOWN for one in cursors.others([*taken, *found.values()])}
-        heirs = predecessors(new, {one: place.traits for one, place in old.items()})
-        if len(new) == len(old) == 1 and all(one.after and not one.traits for one in old.values()):
-            heirs = dict(zip(new, old, strict=True))  # release 0.3.0 stores no traits
-        for cursor, place in old.items():
-            if cursor not in heirs.values() and self._cluster is not None:
-                lost = count_unfinished(self._cluster.feed, place)
-                warn_missed("a removed watch or handler", lost, "no other has taken its place")
-        cursors.keep([*taken, *found.values(), *heirs.values()])
-        for at, cursor in heirs.items():
-            cursors.rename(cursor, identities[at])
-        found |= {at: heirs.get(at) or cursors.create(identities[at]) for at in new}
-        return [found.get(at) for at in range(len(plans))]
+    def _files_for(self, plans: Sequence[Plan]) -> list[ProgressFile | None]:
+        """Find the progress files of plans that are to start, and delete those that none needs."""
+        identities = {at: name for at, plan in enumerate(plans) if (name := identity_of(plan))}
+        files = self._find_unchanged(identities)
+        new = {at: plans[at] for at in identities if at not in files}
+        matches = match_edited(new, self._unused_files(files))
+        files |= matches
+        self._delete_files(self._unused_files(files))
+        for at, file in matches.items():
+            self._files.rename(file, identities[at])
+        for at in new:
+            if at not in matches:
+                files[at] = self._files.create(identities[at])
+        return [files.get(at) for at in range(len(plans))]
 
-    def _start(self, plan: Plan, cursor: Cursor | None) -> None:
+    def _find_unchanged(self, identities: Mapping[int, str]) -> dict[int, ProgressFile]:
+        """Find the files that are stored under these identities. Equal plans get one each."""
+        in_use = [running.file for running in self._running]
+        found: dict[int, ProgressFile] = {}
+        for at, identity in identities.items():
+            if file := self._files.find(identity, [*in_use, *found.values()]):
+                found[at] = file
+        return found
+
+    def _unused_files(self, assigned: Mapping[int, ProgressFile]) -> list[ProgressFile]:
+        in_use = [running.file for running in self._running]
+        return self._files.others([*in_use, *assigned.values()])
+
+    def _delete_files(self, files: Sequence[ProgressFile]) -> None:
+        """Delete the files of removed plans, and warn about the events that waited for them."""
+        if self._cluster is not None:
+            for file in files:
+                lost = count_unfinished(self._cluster.feed, file.state or UNKNOWN)
+                warn_missed("a removed watch or handler", lost, "no other has taken its place")
+        self._files.keep(self._files.others(files))
+
+    def _start(self, plan: Plan, file: ProgressFile | None) -> None:
         # It may succeed any stopping plan of its kind. Queries cannot wait, and run side by side.
         stopping = [one.runner for one in self._stopping if plan.kind != QUERY]
         after = [runner.task for runner in stopping if runner.plan.kind == plan.kind]
         runner, reader = PlanRunner(plan, self._counts, after, self._is_leaving), None
-        if cursor is not None:
+        if file is not None:
             assert self._cluster is not None  # noqa: S101 - such plans require the pool
             feed = self._cluster.feed
             first = feed.position(feed.start if self._starting else feed.end) or 0
-            reader = EventReader(self._cluster, cursor, runner, first)
-        one = _Running(runner, cursor, reader)
+            reader = EventReader(self._cluster, file, runner, first)
+        one = _Running(runner, file, reader)
         runner.task = self._tasks.spawn(self._run(runner, reader))
         runner.task.add_done_callback(lambda _: self._end(one))
         self._running.append(one)
@@ -302,7 +319,7 @@ class Watches:
                     await runner.pause()
                     progress = Progress(plan, wait=WAIT)  # the next attempt gets the newest result
                     continue
-                runner.rest()
+                runner.note_idle()
             await asyncio.sleep(progress.pause)
 
     async def _back_off(self, runner: PlanRunner, error: GossipError, delay: float) -> None:
@@ -346,7 +363,7 @@ class Watches:
 
 
 async def _nothing() -> None:
-    """Begin the run of a watch that has no cursor."""
+    """Begin the run of a watch that has no progress file."""
 
 
 async def _answer(runner: PlanRunner, answering: Awaitable[Receipt]) -> Receipt:

@@ -1,10 +1,12 @@
 """Stores how far each watch and event handler has read the event log.
 
-Each has a file ``cursors/IDENTITY-NUMBER``. Its first line is a CRC-32 in eight hex digits, a space,
-and the JSON object that the checksum covers: ``version`` and the first fields of `Place`. A second
-line of the same form has the others. Release 0.3.0 neither writes nor reads that one. The file itself is
-overwritten, without a sync, and whatever a kill leaves behind it is ignored. No older place is kept,
-because going back to one would repeat events.
+Each has a progress file ``cursors/IDENTITY-NUMBER``. Its first line is a CRC-32 in eight hex digits,
+a space, and the JSON object that the checksum covers: ``version`` and the first fields of
+`ReaderState`. A second line of the same form has the others. Release 0.3.0 neither writes nor reads
+that one.
+
+The file itself is overwritten, without a sync, and whatever a kill leaves behind it is ignored. No
+older state is kept, because going back to one would repeat events.
 """
 
 from __future__ import annotations
@@ -33,7 +35,7 @@ if TYPE_CHECKING:
     from gossip.serf.event_log.latest import StoredLatest
     from gossip.system.worker import Worker
 
-__all__ = ["Cursor", "Cursors", "Place"]
+__all__ = ["ProgressFile", "ProgressFiles", "ReaderState"]
 
 log = logging.getLogger(__name__)
 
@@ -42,7 +44,7 @@ MAX_LINE = 512
 """Bytes. The first line fits one disk sector, so a kill cannot tear it."""
 MAX_FILE = 8192
 BLOCK = 4096
-"""Bytes. A file that would be longer loses its oldest marks."""
+"""Bytes. A file that would be longer loses its oldest high-water marks."""
 MAX_NAMES = 640
 """Bytes of stored names. With more, none is stored, so that a file never needs a second block."""
 MAX_WAIT = 0.25
@@ -54,7 +56,7 @@ CLOSE_TIMEOUT = 3.0
 _NAME = re.compile("[0-9a-f]+-[0-9]+")
 
 
-class Place(NamedTuple):
+class ReaderState(NamedTuple):
     """The saved state of a reader. The texts are cursors of the log; an empty one means "none".
 
     Attributes:
@@ -65,9 +67,9 @@ class Place(NamedTuple):
         repeats: how often that run has been repeated.
         delayed_after: the delayed events follow this cursor.
         delayed: the number of those events.
-        traits: identify the handler after an edit.
+        fingerprints: identify the handler after an edit.
         names: the event names that the handler takes; empty if they are unknown.
-        marks: identify the events that the handler has had; see `gossip.api.handlers.marks`.
+        high_water_marks: cover the events that the handler has had; see `high_water`.
         is_ahead: nothing was waiting when the reader ended, but writes of the log had failed. If
             the log now ends too early, the handler has lost nothing by that.
         latest: the latest events of the names for which the handler wants no older one.
@@ -80,28 +82,31 @@ class Place(NamedTuple):
     repeats: int = 0
     delayed_after: str = ""
     delayed: int = 0
-    traits: tuple[str, ...] = ()
+    fingerprints: tuple[str, ...] = ()
     names: tuple[str, ...] = ()
-    marks: tuple[tuple[str, int], ...] = ()
+    high_water_marks: tuple[tuple[str, int], ...] = ()
     is_ahead: bool = False
     latest: StoredLatest = ()
 
 
-_FIRST_LINE = Place._fields[: Place._fields.index("traits")]
-UNKNOWN = Place("")
+_FIRST_LINE = ReaderState._fields[: ReaderState._fields.index("fingerprints")]
+_STORED_KEYS = {"fingerprints": "traits", "high_water_marks": "marks"}
+"""The fields that have another name in the file."""
+UNKNOWN = ReaderState("")
 """Stands for a file that cannot be used."""
 
 
-class Cursor:
-    """The place of one reader, and its file. Without a `path`, it is kept in memory only.
+class ProgressFile:
+    """The state of one reader, and its file. Without a `path`, it is kept in memory only.
 
     Attributes:
-        place: None for a new reader. Change it with `save` or `save_now`.
+        state: None for a new reader. Change it with `save` or `save_now`.
         is_deleted: no reader will resume from it.
     """
 
-    def __init__(self, path: Path | None, worker: Worker | None, place: Place | None) -> None:
-        self.place = self._submitted = place
+    def __init__(self, path: Path | None, worker: Worker | None, state: ReaderState | None) -> None:
+        self.state = state
+        self._submitted = state
         self.is_deleted = False
         self._path = path
         self._worker = worker
@@ -117,17 +122,17 @@ class Cursor:
         """Its file, if it has one."""
         return self._path
 
-    def save(self, place: Place, within: float) -> None:
-        """Set the place, and write it after at most `within` seconds."""
-        self.place = place
+    def save(self, state: ReaderState, within: float) -> None:
+        """Set the state, and write it after at most `within` seconds."""
+        self.state = state
         due = self._loop.time() + within
-        if self._path and place != self._submitted and (not self._timer or due < self._due):
+        if self._path and state != self._submitted and (not self._timer or due < self._due):
             self._cancel_timer()
             self._timer, self._due = self._loop.call_later(within, self._write), due
 
-    async def save_now(self, place: Place) -> None:
-        """Set the place and wait until it is written, unless the disk is slow."""
-        self.place = place
+    async def save_now(self, state: ReaderState) -> None:
+        """Set the state and wait until it is written, unless the disk is slow."""
+        self.state = state
         if not self._is_slow and not await self.flush(MAX_WAIT):
             self._is_slow = True
             log.warning(
@@ -137,7 +142,7 @@ class Cursor:
         self._write()
 
     async def flush(self, seconds: float) -> bool:
-        """Write the place now. Return False if that takes longer than `seconds`."""
+        """Write the state now. Return False if that takes longer than `seconds`."""
         self._write()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
@@ -168,10 +173,10 @@ class Cursor:
             self._submit()
 
     def _submit(self) -> None:
-        if self._path and self._worker and self.place and self.place != self._submitted:
+        if self._path and self._worker and self.state and self.state != self._submitted:
             self._idle.clear()
-            self._submitted = self.place
-            self._worker.submit(partial(_write, self._path, _encode(self.place)), self._written)
+            self._submitted = self.state
+            self._worker.submit(partial(_write, self._path, _encode(self.state)), self._written)
         else:
             self._idle.set()
             self._is_slow = False
@@ -185,51 +190,51 @@ class Cursor:
             log.warning("cannot write a handler's cursor, trying again error=%s", Value(error))
         self._is_failing, self._submitted = True, None
         self._idle.set()
-        self.save(self.place or UNKNOWN, RETRY_INTERVAL)
+        self.save(self.state or UNKNOWN, RETRY_INTERVAL)
 
 
-class Cursors:
-    """A member's cursors, in the subfolder `name` of `folder`. None stores nothing."""
+class ProgressFiles:
+    """A member's progress files, in the subfolder `name` of `folder`. None stores nothing."""
 
     def __init__(self, folder: Path | None, name: str = "cursors") -> None:
         self._folder = folder and folder / name
         self._worker: Worker | None = None
-        self._cursors: dict[str, Cursor] = {}
+        self._files: dict[str, ProgressFile] = {}
 
     async def open(self) -> None:
         """Load the files."""
         if self._folder is not None:
-            for name, place in (await asyncio.to_thread(_read_all, self._folder)).items():
-                self._add(name, place)
+            for name, state in (await asyncio.to_thread(_read_all, self._folder)).items():
+                self._add(name, state)
 
-    def find(self, identity: str, taken: Collection[Cursor | None]) -> Cursor | None:
-        """Return the first cursor of an identity that is not taken."""
-        own = (one for name, one in self._cursors.items() if name.startswith(f"{identity}-"))
-        return next((cursor for cursor in own if cursor not in taken), None)
+    def find(self, identity: str, taken: Collection[ProgressFile | None]) -> ProgressFile | None:
+        """Return the first file of an identity that is not taken."""
+        own = (file for name, file in self._files.items() if name.startswith(f"{identity}-"))
+        return next((file for file in own if file not in taken), None)
 
-    def others(self, taken: Collection[Cursor | None]) -> list[Cursor]:
-        """Return the cursors that are not taken."""
-        return [cursor for cursor in self._cursors.values() if cursor not in taken]
+    def others(self, taken: Collection[ProgressFile | None]) -> list[ProgressFile]:
+        """Return the files that are not taken."""
+        return [file for file in self._files.values() if file not in taken]
 
-    def create(self, identity: str) -> Cursor:
-        """Return a new cursor."""
+    def create(self, identity: str) -> ProgressFile:
+        """Return a new file."""
         return self._add(self._free_name(identity), None)
 
-    def rename(self, cursor: Cursor, identity: str) -> None:
-        """Give a cursor to another identity."""
-        old = next(name for name, one in self._cursors.items() if one is cursor)
+    def rename(self, file: ProgressFile, identity: str) -> None:
+        """Give a file to another identity."""
+        old = next(name for name, known in self._files.items() if known is file)
         if not old.startswith(f"{identity}-"):
             name = self._free_name(identity)
-            self._cursors[name] = self._cursors.pop(old)
-            cursor.move(self._folder and self._folder / name)
+            self._files[name] = self._files.pop(old)
+            file.move(self._folder and self._folder / name)
 
-    def keep(self, wanted: Collection[Cursor | None]) -> None:
-        """Delete all other cursors."""
-        for name in [name for name, cursor in self._cursors.items() if cursor not in wanted]:
-            self._cursors.pop(name).delete()
+    def keep(self, wanted: Collection[ProgressFile | None]) -> None:
+        """Delete all other files."""
+        for name in [name for name, file in self._files.items() if file not in wanted]:
+            self._files.pop(name).delete()
 
     def keep_stored(self) -> None:
-        """Delete the cursors that would not outlast this process."""
+        """Delete the files that would not outlast this process."""
         if self._folder is None:
             self.keep(())
 
@@ -242,7 +247,7 @@ class Cursors:
         worker.submit(lambda: None, lambda _: removed.set())
         try:
             async with asyncio.timeout(CLOSE_TIMEOUT):
-                await asyncio.gather(*(one.flush(CLOSE_TIMEOUT) for one in self._cursors.values()))
+                await asyncio.gather(*(file.flush(CLOSE_TIMEOUT) for file in self._files.values()))
                 await removed.wait()
         except TimeoutError:
             log.warning("timed out writing the handlers' cursors; recent events may repeat")
@@ -251,13 +256,13 @@ class Cursors:
 
     def _free_name(self, identity: str) -> str:
         names = (f"{identity}-{number}" for number in count(1))
-        return next(name for name in names if name not in self._cursors)
+        return next(name for name in names if name not in self._files)
 
-    def _add(self, name: str, place: Place | None) -> Cursor:
+    def _add(self, name: str, state: ReaderState | None) -> ProgressFile:
         if self._folder is not None and self._worker is None:
             self._worker = machine_of().worker("cursors")
-        self._cursors[name] = Cursor(self._folder and self._folder / name, self._worker, place)
-        return self._cursors[name]
+        self._files[name] = ProgressFile(self._folder and self._folder / name, self._worker, state)
+        return self._files[name]
 
 
 def _report_not_removed(error: OSError | None) -> None:
@@ -268,15 +273,15 @@ def _report_not_removed(error: OSError | None) -> None:
 # The format
 
 
-def _encode(place: Place) -> bytes:
-    if len(json.dumps(place.names)) > MAX_NAMES:
-        place = place._replace(names=())
-    fields = place._asdict()
+def _encode(state: ReaderState) -> bytes:
+    if len(json.dumps(state.names)) > MAX_NAMES:
+        state = state._replace(names=())
+    fields = {_STORED_KEYS.get(name, name): value for name, value in state._asdict().items()}
     first = {"version": VERSION} | {name: fields.pop(name) for name in _FIRST_LINE}
     lines = (json.dumps(one).encode() for one in (first, fields))
     content = b"".join(b"%08x %b\n" % (zlib.crc32(data), data) for data in lines)
-    if len(content) > BLOCK and place.marks:
-        return _encode(place._replace(marks=place.marks[8:]))
+    if len(content) > BLOCK and state.high_water_marks:
+        return _encode(state._replace(high_water_marks=state.high_water_marks[8:]))
     return content
 
 
@@ -287,7 +292,7 @@ def _fields(line: bytes) -> dict[str, Any]:
     return fields
 
 
-def _decode(content: bytes) -> Place:
+def _decode(content: bytes) -> ReaderState:
     """Parse a file, or raise `ValueError`. Unknown keys and an unusable second line are ignored."""
     first, second, *_ = *content.split(b"\n", 2), b""
     fields = _fields(first[:MAX_LINE])
@@ -301,21 +306,21 @@ def _decode(content: bytes) -> Place:
             check_cursor(value)
     try:
         more = _fields(second)
-        return Place(*values)._replace(
-            traits=tuple(map(str, more["traits"])),
+        return ReaderState(*values)._replace(
+            fingerprints=tuple(map(str, more["traits"])),
             names=tuple(map(str, more["names"])),
-            marks=tuple((str(key), int(number)) for key, number in more["marks"]),
+            high_water_marks=tuple((str(key), int(number)) for key, number in more["marks"]),
             is_ahead=more["is_ahead"] is True,
             latest=tuple((str(key), int(at), str(one)) for key, at, one in more.get("latest", ())),
         )
     except (ValueError, TypeError, KeyError):
-        return Place(*values)
+        return ReaderState(*values)
 
 
 # These functions block
 
 
-def _read_all(folder: Path) -> dict[str, Place]:
+def _read_all(folder: Path) -> dict[str, ReaderState]:
     try:
         names = [path.name for path in folder.iterdir() if _NAME.fullmatch(path.name)]
     except FileNotFoundError:
@@ -326,7 +331,7 @@ def _read_all(folder: Path) -> dict[str, Place]:
     return {name: _read(folder / name) for name in sorted(names, key=lambda n: (len(n), n))}
 
 
-def _read(path: Path) -> Place:
+def _read(path: Path) -> ReaderState:
     try:
         # A file that cannot be written may be out of date.
         file = os.open(path, os.O_RDWR | os.O_NOFOLLOW)
@@ -364,7 +369,7 @@ def _move(old: Path, new: Path) -> None:
 
 
 def _invalidate(path: Path) -> None:
-    """Keep the next start from using an old place. An empty file makes it report a loss."""
+    """Keep the next start from using an old state. An empty file makes it report a loss."""
     with contextlib.suppress(OSError):
         path.unlink()
         path.touch(0o600)

@@ -17,11 +17,11 @@ from hashlib import blake2b
 from traceback import format_exception_only
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from gossip.api.handlers.cursors import Cursors
+from gossip.api.handlers.cursors import ProgressFiles
 from gossip.api.handlers.event_reader import EventReader
 from gossip.api.handlers.ids import KnownIds
 from gossip.api.handlers.outcomes import FAILED, HANDLED, RECEIVED, RUNNING, failure
-from gossip.api.handlers.runner import Runner, Terms
+from gossip.api.handlers.runner import HandlerOptions, Runner
 from gossip.arguments import checked_text
 from gossip.consul_events import (
     EVENT_PREFIX,
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from contextvars import Context
     from pathlib import Path
 
-    from gossip.api.handlers.cursors import Cursor
+    from gossip.api.handlers.cursors import ProgressFile
     from gossip.api.handlers.event_reader import Begin
     from gossip.api.view import PoolView
     from gossip.consul_events import FiredEvent, Service
@@ -61,24 +61,26 @@ class Registration(NamedTuple):
     send_error: bool
 
     @property
-    def terms(self) -> Terms:
+    def options(self) -> HandlerOptions:
         """What the runner and the reader need of them."""
-        return Terms(f"handler for {self.name}", (self.name,), (self.name,) if self.latest else ())
+        return HandlerOptions(
+            f"handler for {self.name}", (self.name,), (self.name,) if self.latest else ()
+        )
 
 
 class EventHandlers:
-    """The application's handlers, by event name. `folder` stores their cursors, if it is given."""
+    """The application's handlers, by event name. `folder` stores their progress, if it is given."""
 
     def __init__(
         self, cluster: PoolView, folder: Path | None, is_leaving: Callable[[], bool]
     ) -> None:
         self._cluster = cluster
         self._is_leaving = is_leaving
-        self._cursors = Cursors(folder.parent, folder.name) if folder else Cursors(None)
+        self._files = ProgressFiles(folder.parent, folder.name) if folder else ProgressFiles(None)
         self._ids = KnownIds(cluster.feed)
         self._handlers: dict[str, _Handler] = {}
         self._tasks = Tasks(log)
-        self._unclaimed: set[Cursor] = set()  # those that a warning has named
+        self._unclaimed: set[ProgressFile] = set()  # those that a warning has named
 
     def register(self, given: Registration) -> None:
         """Add a handler, which `start` starts. One that replaces another goes on in its place."""
@@ -96,8 +98,8 @@ class EventHandlers:
             self._handlers[given.name] = _Handler(given, services, node, self._ids)
 
     async def open(self) -> None:
-        """Load the cursors of the previous start."""
-        await self._cursors.open()
+        """Load the progress files of the previous start."""
+        await self._files.open()
 
     def start(self, context: Context) -> None:
         """Start the new handlers in the cluster's context, so that simulated faults reach them."""
@@ -106,22 +108,22 @@ class EventHandlers:
                 context.copy().run(self._start, handler, _identity(name))
 
     def _start(self, handler: _Handler, identity: str) -> None:
-        feed, cursors = self._cluster.feed, self._cursors
-        cursor = cursors.find(identity, ()) or cursors.create(identity)
-        runner = handler.runner = Runner(handler.given.terms, Counter(), (), self._is_leaving)
+        feed = self._cluster.feed
+        file = self._files.find(identity, ()) or self._files.create(identity)
+        runner = handler.runner = Runner(handler.given.options, Counter(), (), self._is_leaving)
         first = feed.position(feed.start) or 0
-        handler.reader = EventReader(self._cluster, cursor, runner, first, handler.accepts)
+        handler.reader = EventReader(self._cluster, file, runner, first, handler.accepts)
         runner.task = self._tasks.spawn(handler.follow(runner, handler.reader))
 
     def stop(self) -> None:
         """Start no more runs, and limit the time of the current ones."""
-        self._cursors.keep_stored()
+        self._files.keep_stored()
         for handler in self._handlers.values():
             if handler.runner is not None:
                 handler.runner.stop()
 
     async def close(self) -> None:
-        """After `stop`, wait for the current runs and write the cursors. Idempotent."""
+        """After `stop`, wait for the current runs and write the progress files. Idempotent."""
         handlers, current = self._handlers.values(), asyncio.current_task()
         is_handler = any(one.call is current for one in handlers)  # it may close its own cluster
         tasks = [one.runner.task for one in handlers if one.runner and one.call is not current]
@@ -135,7 +137,7 @@ class EventHandlers:
         finally:
             while self._handlers:
                 self._handlers.popitem()[1].close()
-            await self._cursors.close()
+            await self._files.close()
 
     def receipt(self, logged: UserEvent, *, handled: bool) -> Receipt:
         """Return this member's receipt for an event. A repeat has the receipt of the first copy."""
@@ -152,16 +154,16 @@ class EventHandlers:
 
     def _is_expected(self, name: str) -> bool:
         """Whether an earlier start had a handler for a name, which may yet be registered."""
-        cursor = self._cursors.find(_identity(name), ())
-        if cursor is not None and cursor not in self._unclaimed:
-            self._unclaimed.add(cursor)
+        file = self._files.find(_identity(name), ())
+        if file is not None and file not in self._unclaimed:
+            self._unclaimed.add(file)
             log.warning(
                 "receipts wait for a handler that is not registered since the restart; if it is"
                 " gone for good, delete its cursor and restart event=%s cursor=%s",
                 Value(name),
-                Value(cursor.path),
+                Value(file.path),
             )
-        return cursor is not None
+        return file is not None
 
 
 class _Handler:
@@ -181,8 +183,8 @@ class _Handler:
 
     def replace(self, given: Registration, services: list[Service]) -> None:
         self.given, self._services = given, services
-        if self.runner is not None and self.runner.terms != given.terms:
-            self.runner.change(given.terms)
+        if self.runner is not None and self.runner.options != given.options:
+            self.runner.change(given.options)
 
     def close(self) -> None:
         self._thread.shutdown(wait=False, cancel_futures=True)
@@ -213,13 +215,13 @@ class _Handler:
             taken = await reader.take(reader.end)
             if reader.missed and (on_missed := self.given.on_missed):
                 if taken:
-                    reader.put_back()
+                    reader.undo_take()
                 await reader.run([], partial(self._report_losses, on_missed))
             elif taken:
                 await reader.run([taken], partial(self._handle, taken.event))
             else:
-                reader.rest()
-                runner.rest()
+                reader.save_progress()
+                runner.note_idle()
                 await reader.wake.wait()
 
     async def _handle(self, event: FiredEvent, _missed: int, begin: Begin) -> Receipt:
@@ -266,5 +268,5 @@ def _in_thread(function: Callable[[Any], object], argument: object) -> object:
 
 
 def _identity(name: str) -> str:
-    """Return the hash that names a handler's cursor. It is part of the stored format."""
+    """Return the hash that names a handler's progress file. It is part of the stored format."""
     return blake2b(name.encode("utf-8", "surrogatepass"), digest_size=12).hexdigest()

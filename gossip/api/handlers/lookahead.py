@@ -16,7 +16,7 @@ from gossip.system.log_values import Value
 from gossip.system.machine import machine_of
 
 if TYPE_CHECKING:
-    from gossip.api.handlers.cursors import Place
+    from gossip.api.handlers.cursors import ReaderState
     from gossip.api.handlers.runner import Runner
     from gossip.api.handlers.selection import Selection, Taken
     from gossip.api.view import PoolView
@@ -34,20 +34,23 @@ PAGE = 256
 
 
 class Lookahead:
-    """The latest events for one reader, which has a saved `place` or starts at position `first`.
+    """The latest events for one reader, which has a `saved` state or starts at position `first`.
 
-    With a place, the whole log counts: the place may be damaged, or from before the handler had `latest`.
+    With a state, the whole log counts: the state may be damaged, or from before the handler had `latest`.
     """
 
-    def __init__(self, cluster: PoolView, runner: Runner, place: Place | None, first: int) -> None:
+    def __init__(
+        self, cluster: PoolView, runner: Runner, saved: ReaderState | None, first: int
+    ) -> None:
         self._cluster, self._feed = cluster, cluster.feed
         self._runner = runner
-        self._first = self._position = 0 if place else first
+        self._first = 0 if saved else first
+        self._position = self._first
         self._highest = 0  # the highest Lamport time that was noted from the log
         self._settled = 0  # the position of the last event that has waited
         self._deadline: float | None = None
-        self.latest = Latest(place.latest if place else ())
-        if place and place.latest and not self._feed.position(self._feed.start):  # the log is lost
+        self.latest = Latest(saved.latest if saved else ())
+        if saved and saved.latest and not self._feed.position(self._feed.start):  # the log is lost
             self._check_clock()
 
     def rewind(self) -> None:
@@ -74,7 +77,7 @@ class Lookahead:
     def skips(self, taken: Taken) -> bool:
         """Whether the handler must skip a prepared event. If so, log it."""
         event = taken.event
-        if event.name not in self._runner.terms.latest or not self.latest.supersedes(event):
+        if event.name not in self._runner.options.latest or not self.latest.supersedes(event):
             return False
         name = Value(self._runner.holdup.name)
         log.info("event is superseded id=%s ltime=%d watch=%s", event.id, event.ltime, name)
@@ -87,7 +90,7 @@ class Lookahead:
         for entry in page:
             self._position = feed.position(entry.cursor or "") or 0
             taken = isinstance(entry, UserEvent) and selection.wanted(self._position, entry)
-            if taken and taken.event.name in self._runner.terms.latest:
+            if taken and taken.event.name in self._runner.options.latest:
                 self.latest.note(taken.event)
                 self._highest = max(self._highest, taken.event.ltime)
         return len(page) < PAGE
@@ -97,7 +100,7 @@ class Lookahead:
 
         The clock has then started again, and they would supersede every new event.
         """
-        clock = max(int(self._cluster.stats()["event_time"]), self._highest + 1)
+        clock = max(self._cluster.event_time, self._highest + 1)
         if not self.latest.forget_from(clock):
             return False
         self.rewind()

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from gossip.wire.receipt import Receipt
 
-__all__ = ["GRACE", "OUTCOMES", "NotStartedError", "Runner", "Terms"]
+__all__ = ["GRACE", "OUTCOMES", "HandlerOptions", "NotStartedError", "Runner"]
 
 log = logging.getLogger(__name__)
 
@@ -41,14 +41,14 @@ class NotStartedError(GossipError):
         self.reason = reason
 
 
-class Terms(NamedTuple):
+class HandlerOptions(NamedTuple):
     """What the runner and the reader know about a handler.
 
     Attributes:
         description: names it in the log, without secrets.
         names: the names of the user events that it takes. An empty one stands for all.
         latest: the names of which it gets only the latest event.
-        traits: identify it after an edit. They are stored with its place.
+        fingerprints: identify it after an edit. They are stored in its progress file.
         idempotent: it gets an interrupted run again.
         coalesces: it delays coalescable events.
     """
@@ -56,7 +56,7 @@ class Terms(NamedTuple):
     description: str
     names: tuple[str, ...]
     latest: tuple[str, ...] = ()
-    traits: tuple[str, ...] = ()
+    fingerprints: tuple[str, ...] = ()
     idempotent: bool = False
     coalesces: bool = False
 
@@ -65,7 +65,7 @@ class Runner:
     """Every run of one handler passes through here.
 
     Args:
-        terms: `change` replaces them.
+        options: `change` replaces them.
         counts: counts the runs that are ``begun``, and those that ended by their `OUTCOMES`.
         after: tasks that must end before the first run.
         is_leaving: whether the member is leaving its pool.
@@ -79,13 +79,13 @@ class Runner:
 
     def __init__(
         self,
-        terms: Terms,
+        options: HandlerOptions,
         counts: Counter[str],
         after: Collection[asyncio.Task[None]],
         is_leaving: Callable[[], bool],
     ) -> None:
-        self.terms = terms
-        self.holdup = Holdup(terms.description)
+        self.options = options
+        self.holdup = Holdup(options.description)
         self.on_edit: list[Callable[[], None]] = []
         self.is_stopping = False
         self._counts = counts
@@ -148,14 +148,16 @@ class Runner:
                 await self._edited.wait()
         self._edited.clear()
 
-    def rest(self) -> None:
+    def note_idle(self) -> None:
         """Note that nothing waits for the handler."""
         self._pause = 0.0
         self.holdup.release()
 
-    def change(self, terms: Terms) -> None:
+    def change(self, options: HandlerOptions) -> None:
         """Note an edit of the handler, which applies from the next run on."""
-        self.terms, self.holdup.name, self._pause = terms, terms.description, 0.0
+        self.options = options
+        self.holdup.name = options.description
+        self._pause = 0.0
         self._limit_runs(GRACE)
         self._edited.set()
         for notify in self.on_edit:

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from gossip.api.event_feed import EventFeed
-    from gossip.api.handlers.cursors import Place
+    from gossip.api.handlers.cursors import ReaderState
     from gossip.consul_events import FiredEvent
 
     Accepts: TypeAlias = Callable[[UserEvent], bool]
@@ -76,8 +76,9 @@ class Selection:
         return [*(names for until, names in self._former if until >= position), self.names]
 
 
-def count_unfinished(feed: EventFeed, place: Place) -> int:
+def count_unfinished(feed: EventFeed, saved: ReaderState) -> int:
     """Return the events that a reader of an earlier start has left unfinished."""
-    selection, start = Selection(feed, place.names or ("",)), feed.position(feed.start) or 0
-    waiting = sum(1 for _ in selection.between(place.after, start)) if place.after else 0
-    return place.running + place.delayed + waiting
+    selection = Selection(feed, saved.names or ("",))
+    start = feed.position(feed.start) or 0
+    waiting = sum(1 for _ in selection.between(saved.after, start)) if saved.after else 0
+    return saved.running + saved.delayed + waiting

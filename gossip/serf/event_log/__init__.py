@@ -17,8 +17,15 @@ These words have one meaning on the whole path of an event, also in the driver a
     entry      an event or notice in the log
     position   the number of visible entries up to a point of the log
     cursor     a position as text, which stays valid after a restart
-    place      the saved state of a handler's reader: its cursor and its unfinished work. (The stored
-               name `Places` is unrelated: it counts a listener's connection slots.)
+    start      one lifetime of a member's process, as in "the previous start"
+    backlog    the events that wait for one handler
+    progress file
+               holds the `ReaderState` of one handler: its cursor and its unfinished work. Folders,
+               log lines and the manual call this file the handler's cursor
+    high-water mark
+               the highest number of a series that a handler has had
+    fingerprint
+               a hash of a part of a handler's definition, which identifies it after an edit
 
 The states of an event at one member, in order:
 

@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from agent.model.watches import event_handler_plans
-from agent.watches.identity import describe, predecessors, traits_of
+from agent.watches.identity import describe, fingerprints_of, predecessors
 from gossip.api.handlers import runner
 from tests.agent.daemon.test_run import client, started
 from tests.agent.http.api.test_fire import ID, state
@@ -175,7 +175,7 @@ async def test_a_replaced_query_handler_finishes_its_answer_and_takes_no_other_q
 def test_a_place_is_inherited_only_where_that_is_unambiguous():
     def pairs(old, new):
         return predecessors(
-            dict(enumerate(map(traits_of, new))), dict(enumerate(map(traits_of, old)))
+            dict(enumerate(map(fingerprints_of, new))), dict(enumerate(map(fingerprints_of, old)))
         )
 
     x, y = hook("http://a/x?key=1"), hook("http://a/y?key=1")

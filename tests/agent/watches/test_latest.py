@@ -14,7 +14,7 @@ from agent.decode import Body, DecodeError
 from agent.events import merged_events
 from agent.model.watches import PlanError, event_handler_plans, watch_plan
 from gossip.api.handlers import lookahead, runner
-from gossip.api.handlers.cursors import Cursors, Place
+from gossip.api.handlers.cursors import ProgressFiles, ReaderState
 from gossip.events import UserEvent
 from gossip.system.machine import machine_of
 from simulations.local.agent import DEFAULT_COMMAND, LocalAgent
@@ -238,14 +238,16 @@ async def test_only_late_events_wait_for_newer_ones_and_not_for_ever(one):
 async def test_the_fullest_cursor_fits_one_block_and_keeps_its_latest_events(tmp_path):
     latest = tuple((f"{n:016}", 2**63, "0" * 36) for n in range(16))
     marks = tuple((f"{n:016}", 2**32) for n in range(80))
-    before, after = Cursors(tmp_path), Cursors(tmp_path)
-    before.create("ab").save(Place("", names=("n" * 600,), marks=marks, latest=latest), 0.0)
+    before, after = ProgressFiles(tmp_path), ProgressFiles(tmp_path)
+    before.create("ab").save(
+        ReaderState("", names=("n" * 600,), high_water_marks=marks, latest=latest), 0.0
+    )
     await before.close()
     await after.open()
-    place = after.find("ab", ()).place
+    state = after.find("ab", ()).state
     await after.close()
 
-    assert (place.latest, place.marks[-1]) == (latest, marks[-1])
+    assert (state.latest, state.high_water_marks[-1]) == (latest, marks[-1])
     assert (tmp_path / "cursors" / "ab-1").stat().st_size <= 4096
 
 

@@ -14,7 +14,7 @@ import pytest
 
 from agent.model.watches import event_handler_plans
 from agent.watches.identity import identity_of
-from gossip.api.handlers.cursors import Cursors, Place
+from gossip.api.handlers.cursors import ProgressFiles, ReaderState
 from tests.agent.daemon.test_run import client, started
 from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_missed import busy, counts, fire, losses
@@ -273,12 +273,12 @@ async def test_equal_watches_are_numbered_and_a_reload_deletes_only_removed_curs
 async def test_a_cursor_of_version_1_opens(tmp_path: Path) -> None:
     (tmp_path / "cursors").mkdir()
     (tmp_path / "cursors" / "abc-1").write_bytes(SAMPLE)
-    cursors, start = Cursors(tmp_path), "0123456789abcdef"
+    cursors, start = ProgressFiles(tmp_path), "0123456789abcdef"
     await cursors.open()
-    place = cursors.find("abc", ()).place
+    state = cursors.find("abc", ()).state
     await cursors.close()
 
-    assert place == Place(f"{start}-9", 2, f"{start}-8", 1, 0, f"{start}-4", 3)
+    assert state == ReaderState(f"{start}-9", 2, f"{start}-8", 1, 0, f"{start}-4", 3)
 
 
 def test_the_names_of_cursors_stay_the_same() -> None:

@@ -1,8 +1,8 @@
 """Recognizes the events that a handler has had, whatever their positions in the log.
 
-A full disk lets a cursor be overwritten while the log cannot grow. After a restart, other members
-supply the lost entries again. A cursor therefore has a mark for each recent series: the
-highest number that the handler got. An event without a stamp has a mark of its own.
+A full disk lets a progress file be overwritten while the log cannot grow. After a restart, other
+members supply the lost entries again. The file therefore has a high-water mark for each recent
+series: the highest sequence number that the handler got. An event without a stamp has its own mark.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ if TYPE_CHECKING:
 
     from gossip.events import EventsMissed, UserEvent
 
-__all__ = ["Marks", "is_marked", "marked", "unmarked_count"]
+__all__ = ["HighWaterMarks", "count_above", "is_covered", "raised"]
 
 MAX_MARKS = 80
-"""The oldest marks are dropped beyond this, so that a cursor fits one block of the disk."""
+"""The oldest marks are dropped beyond this, so that a progress file fits one block of the disk."""
 
-Marks: TypeAlias = tuple[tuple[str, int], ...]
+HighWaterMarks: TypeAlias = tuple[tuple[str, int], ...]
 
 
-def marked(marks: Marks, events: Iterable[UserEvent]) -> Marks:
+def raised(marks: HighWaterMarks, events: Iterable[UserEvent]) -> HighWaterMarks:
     """Return the marks with those of some more events."""
     numbers = dict(marks)
     for key, number in map(_mark, events):
@@ -31,13 +31,13 @@ def marked(marks: Marks, events: Iterable[UserEvent]) -> Marks:
     return tuple(numbers.items())[-MAX_MARKS:]
 
 
-def is_marked(marks: Mapping[str, int], event: UserEvent) -> bool:
+def is_covered(marks: Mapping[str, int], event: UserEvent) -> bool:
     """Whether the handler has had an event."""
     key, number = _mark(event)
     return number <= marks.get(key, 0)
 
 
-def unmarked_count(marks: Mapping[str, int], notice: EventsMissed) -> int:
+def count_above(marks: Mapping[str, int], notice: EventsMissed) -> int:
     """Return how many events of a notice come after those that the handler has had."""
     return max(min(notice.count, notice.last - marks.get(_key(notice.run), 0)), 0)
 

@@ -50,6 +50,13 @@ def release_0_3_0(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
     return require_release(release, tmp_path_factory.mktemp("release"))
 
 
+@pytest.fixture(scope="session")
+def release_0_4_0(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
+    """The command that starts an agent of release 0.4.0, the first that selects members by tag."""
+    release = os.environ.get("GOSSIP_0_4_0_BIN", "1e675d8")
+    return require_release(release, tmp_path_factory.mktemp("release"))
+
+
 @pytest.fixture
 async def start_serf(tmp_path: Path, ports: Ports) -> AsyncIterator[StartSerf]:
     """A function that starts one more genuine Serf agent, ended with the test."""

@@ -8,6 +8,12 @@ from http.client import HTTPMessage
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
 from agent.commands.support.client import DEFAULT_TIMEOUT, ApiError, Response, segment
 from agent.commands.support.requests import heading
+from agent.commands.support.selection import (
+    SELECTOR_FLAGS,
+    refuses_selectors,
+    selector_query,
+    warn_of_partial_matches,
+)
 from agent.durations import parse_duration
 from agent.flags import Flag, UsageError
 
@@ -24,6 +30,10 @@ WAIT = "10s"
 INCOMPLETE = 2
 """The exit status if the event was fired, but not everything that was asked for is confirmed."""
 TOO_OLD_FOR_TAGS = "nothing was fired: only a gossip-agent from 0.4.0 on selects members by tag"
+TOO_OLD_FOR_EXACT = (
+    "nothing was fired: -where and -member need gossip-agent 0.5.0, "
+    "on this agent and on the servers that forward the request"
+)
 
 
 def run(context: Context) -> int:
@@ -35,6 +45,8 @@ def run(context: Context) -> int:
     if len(args) > 1:
         raise UsageError(["too many arguments: after the name there is one payload"])
     query = _delivery(flags) | _query(flags)
+    if not ("dc" in query and _guard(query)):  # then each datacenter's answer has the warnings
+        warn_of_partial_matches(context, query)
     if "batch" in flags.values:
         from agent.commands.rollout import roll_out  # noqa: PLC0415 - most events have no batches
 
@@ -53,10 +65,11 @@ def _report(context: Context, query: dict[str, object], event: dict[str, Any]) -
     has_receipts = "receipts" in query
     lines, is_good = [f"Event ID: {event['ID']}"], True
     if has_receipts or event.keys() & {"Datacenters", "AlreadyFired", "Selection"}:
-        from agent.commands.receipts import judge, repeat_notes  # noqa: PLC0415 - most events have none
+        from agent.commands.receipts import judge, repeat_notes, selection_warnings  # noqa: PLC0415 - most events have none
 
         try:
-            for note in repeat_notes(event):
+            warnings = selection_warnings(event) if "dc" in query else []
+            for note in (*warnings, *repeat_notes(event)):
                 context.note(note)
             results, is_good = judge(
                 event, receipts=has_receipts, handled=context.flags.on("handled")
@@ -86,10 +99,8 @@ def _payload(context: Context, args: list[str]) -> bytes:
 def _fire(context: Context, name: str, query: dict[str, object], payload: bytes) -> dict[str, Any]:
     client, path = context.client(), f"/v1/event/fire/{segment(name)}"
     seconds = parse_duration(str(query.get("wait", WAIT)))
-    if "member-tag" in query:
-        from agent.events.selectors import REFUSED_BY_OLDER  # noqa: PLC0415 - as in `_filter`
-
-        query = query | {"node": [REFUSED_BY_OLDER, *filter(None, [query.get("node")])]}
+    if guard := _guard(query):
+        query = query | {"node": [guard, *filter(None, [query.get("node")])]}
     shows_progress = "receipts" in query and not context.json and sys.stderr.isatty()
     try:
         if shows_progress and "dc" not in query:
@@ -103,8 +114,10 @@ def _fire(context: Context, name: str, query: dict[str, object], payload: bytes)
             timeout = DEFAULT_TIMEOUT + min(seconds, 3600)
             response = client.request("PUT", path, query, body=payload, timeout=timeout, accept=502)
     except ApiError as error:
-        if "member-tag" in query and REFUSED_BY_OLDER in str(error):
-            raise ApiError(TOO_OLD_FOR_TAGS, status=error.status) from None
+        if guard and refuses_selectors(error, guard):
+            is_exact = query.keys() & {"where", "member"}
+            cause = TOO_OLD_FOR_EXACT if is_exact else TOO_OLD_FOR_TAGS
+            raise ApiError(cause, status=error.status) from None
         if "?large" in str(error):
             raise ApiError(str(error).replace("?large", "-large"), status=error.status) from None
         if error.sent and not error.status:
@@ -143,14 +156,7 @@ def _delivery(flags: ParsedFlags) -> dict[str, object]:
 
 def _query(flags: ParsedFlags) -> dict[str, object]:
     """Build the query parameters for the event's filters and format."""
-    query: dict[str, object] = {}
-    for key in ("node", "service", "tag"):
-        if not any(values := _given(flags, key)):
-            continue
-        if key == "tag" and "service" not in query:
-            query["member-tag"] = _member_tags(values)
-        else:
-            query[key] = _filter(key, values)
+    query = selector_query(flags)
     if flags.on("serf") and query:
         raise CommandError("A Serf event reaches every member: it cannot have filters.")
     for key in ("serf", "coalesce"):
@@ -161,36 +167,12 @@ def _query(flags: ParsedFlags) -> dict[str, object]:
     return query
 
 
-def _given(flags: ParsedFlags, key: str) -> list[str]:
-    return [value for name, value in flags.given if name == key]
+def _guard(query: dict[str, object]) -> str:
+    if not query:
+        return ""
+    from agent.events.selectors import guard_for  # noqa: PLC0415 - a plain event needs none
 
-
-def _member_tags(tags: list[str]) -> list[str]:
-    from agent.events.selectors import Selector, SelectorError  # noqa: PLC0415 - as in `_filter`
-
-    if not any("=" in tag for tag in tags):
-        raise CommandError(
-            "Cannot provide tag filter without service filter. For a member's tag, write KEY=PATTERN."
-        )
-    try:
-        Selector(tags)
-    except SelectorError as error:
-        raise CommandError(str(error)) from None
-    return tags
-
-
-def _filter(key: str, patterns: list[str]) -> str:
-    from agent.events.selectors import SelectorError, one_filter  # noqa: PLC0415 - most events have no filter
-    from gossip.patterns import PatternError, compile_pattern  # noqa: PLC0415 - as above
-
-    try:
-        pattern = one_filter(key, patterns)
-        compile_pattern(pattern)  # the same engine as in the receiving agents
-    except PatternError as error:
-        raise CommandError(f"Failed to compile {key} filter regexp: {error}") from None
-    except SelectorError as error:
-        raise CommandError(str(error)) from None
-    return pattern
+    return guard_for(query)
 
 
 COMMAND = Command(
@@ -203,21 +185,15 @@ COMMAND = Command(
     "whose handler failed, with the end of its standard error. It exits with 2 if there are such "
     "members, if no member matches or confirms the event, or if receipts are unavailable. It exits "
     "with 1 on any other error.\n\n"
-    "Filters are regular expressions. Each receiver keeps the event only if they match its own "
-    "node and services. Of several -node, or several -service, one has to match.\n\n"
+    "-where and -member compare whole values at the moment of firing. A selected member that has "
+    "left is named, and gets the event on its return. An unknown -member gives status 2.\n\n"
+    "-node, -service and -tag are regular expressions that may match any part of a value. Of "
+    "several -node, or several -service, one has to match. An empty selector is an error.\n\n"
     "-serf fires a plain Serf event, which runs the matching handlers of Serf agents and "
     "cannot have filters. This is the default on an agent with serf_events set.",
     flags=(
         Flag("name", "Name of the event.", value="name"),
-        Flag("node", "Only for nodes whose name matches.", value="regexp", many=True),
-        Flag("service", "Only for nodes with a matching service.", value="regexp", many=True),
-        Flag(
-            "tag",
-            "Only for members whose tags match every -tag at the moment of firing. With -service: "
-            "one regexp for the tags of that service.",
-            value="name=regexp",
-            many=True,
-        ),
+        *SELECTOR_FLAGS,
         Flag(
             "batch",
             "Fire at this many members at a time, or at a share such as 25%, in the order of their "
@@ -264,8 +240,8 @@ COMMAND = Command(
     examples=(
         ("gossip event deploy 1609030", "Fire an event with a payload."),
         ("gossip event -wait=30s -handled deploy v2", "Learn whose handler failed."),
-        ("gossip event -tag=app=web -batch=2 deploy v2", "Two at a time, until one fails."),
-        ("gossip event -service=web -tag=canary restart", "Address some of the nodes."),
+        ("gossip event -where=app=web -batch=2 deploy v2", "Two at a time, until one fails."),
+        ("gossip event -member=web-1 -member=web-2 restart", "Address two members."),
         ("gossip event -serf deploy 1609030", "Run the handlers of Serf agents."),
         ("gossip event -name=level -- -3", "A payload that begins with a dash follows --."),
     ),

@@ -8,6 +8,13 @@ from agent.commands.keyring import relay_query
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
 from agent.commands.support.client import ApiError, Client, segment
 from agent.commands.support.requests import heading, known, unknown
+from agent.commands.support.selection import (
+    EXACT_FLAGS,
+    exact_query,
+    refuse_empty,
+    refuses_selectors,
+    warn_of_partial_matches,
+)
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False
@@ -20,8 +27,13 @@ __all__ = ["COMMAND", "send_query"]
 
 NOT_COMPLETE = 2
 _ALL_TAGS = "all"
-"""See `agent.http.api.serf_query.ALL_TAGS`. Importing that module would slow the command."""
-_REFUSAL_OF_ALL_TAGS = "it has to be name=expression"
+_EXACT = "exact"
+"""See `agent.http.api.serf_query.GUARDS`. Importing that module would slow the command."""
+_REFUSAL_OF_GUARD = "it has to be name=expression"
+_TOO_OLD_FOR_EXACT = (
+    "nothing was sent: the agent is older than 0.5.0 and would ignore -where and -member; "
+    "upgrade it, or name a newer agent with -http-addr"
+)
 _TOO_OLD = (
     "nothing was sent: the agent is older than 0.4.0 and would apply only one -node and one -tag; "
     "upgrade it, or name a newer agent with -http-addr"
@@ -46,27 +58,13 @@ def run(context: Context) -> int:
     if not 1 <= len(args) <= 2:
         raise UsageError(["a query has a name and at most one payload"])
     query = relay_query(context)
-    nodes, tags = (
-        [one for one in dict.fromkeys(flags.list(key)) if one] for key in ("node", "tag")
-    )
-    if wrong := [tag for tag in tags if tag.find("=") < 1]:
-        raise UsageError(f'flag -tag: "{tag}" is not name=regexp' for tag in wrong)
-    has_several = len(nodes) > 1 or len(tags) > 1
-    query |= {"node": nodes, "tag": [_ALL_TAGS, *tags] if has_several else tags}
     if timeout := flags.text("timeout"):
         query["timeout"] = timeout
     if not flags.on("no-ack"):
         query["ack"] = ""
     payload = args[1].encode("utf-8", "surrogateescape") if len(args) > 1 else b""
     with heading("Error sending query"):
-        client = context.client()
-        _check_members(client, nodes)
-        try:
-            result = send_query(client, args[0], query, payload)
-        except ApiError as error:
-            if has_several and _REFUSAL_OF_ALL_TAGS in str(error):
-                raise CommandError(_TOO_OLD) from None
-            raise
+        result = _send_to_selected(context, query, payload)
     if context.json:
         context.print_json(result)
     else:
@@ -74,6 +72,32 @@ def run(context: Context) -> int:
     if problem := result.get("Problem"):
         raise CommandError(f"Query '{args[0]}' is not complete: {problem}", NOT_COMPLETE)
     return 0
+
+
+def _send_to_selected(context: Context, query: dict[str, object], payload: bytes) -> dict[str, Any]:
+    """Check the selectors, and send the query with them and their guards."""
+    flags = context.flags
+    refuse_empty(flags)
+    exact = exact_query(flags)
+    nodes = list(dict.fromkeys(flags.list("node")))
+    tags = list(dict.fromkeys(flags.list("tag")))
+    if wrong := [tag for tag in tags if tag.find("=") < 1]:
+        raise UsageError(f'flag -tag: "{tag}" is not name=regexp' for tag in wrong)
+    guards = [_EXACT] if exact else []
+    if len(nodes) > 1 or len(tags) > 1:
+        guards.append(_ALL_TAGS)
+    client = context.client()
+    _check_members(client, nodes)
+    if tags:
+        names = nodes + exact.get("member", [])
+        warn_of_partial_matches(context, exact | {"member-tag": tags, "member": names})
+    selectors = exact | {"node": nodes, "tag": guards + tags}
+    try:
+        return send_query(client, context.args[0], query | selectors, payload)
+    except ApiError as error:
+        if guards and refuses_selectors(error, _REFUSAL_OF_GUARD):
+            raise CommandError(_TOO_OLD_FOR_EXACT if exact else _TOO_OLD) from None
+        raise
 
 
 def _print(context: Context, name: str, result: dict[str, Any]) -> None:
@@ -148,11 +172,17 @@ COMMAND = Command(
     "Sends a Serf query to the LAN pool and prints the responses. It ends when all members "
     "have responded, or at the deadline. Members without a handler only acknowledge it.\n\n"
     "Exits with 2 if no member matches or has a handler, a handler fails or is too slow, an answer "
-    "is too large, or a member does not reply. Serf agents do not report how "
+    "is too large, or a member is unknown or does not reply. Serf agents do not report how "
     "their handlers fared.",
     flags=(
-        Flag("node", "Ask this member, and no member that is not named.", value="name", many=True),
-        Flag("tag", "Ask only members that match every -tag.", value="name=regexp", many=True),
+        *EXACT_FLAGS,
+        Flag("node", "Like -member, but an unknown name sends nothing.", value="name", many=True),
+        Flag(
+            "tag",
+            "Only members whose tag contains a match, for every -tag.",
+            value="name=regexp",
+            many=True,
+        ),
         Flag("no-ack", "Do not ask for acknowledgements."),
         Flag(
             "relay-factor",
@@ -164,7 +194,7 @@ COMMAND = Command(
     ),
     examples=(
         ("gossip query load", "Ask every member."),
-        ("gossip query -tag=dc=dc1 -timeout=2s uptime -s", "Ask some, with a payload."),
+        ("gossip query -where=dc=dc1 -timeout=2s uptime -s", "Ask some, with a payload."),
     ),
     run=run,
 )

@@ -8,8 +8,8 @@ import sys
 
 from agent.commands.support.base import printable
 from agent.commands.support.client import MAX_BODY, ApiError
-from agent.events.answers import reason_of
-from gossip.serf.event_log.verdict import NO_EVIDENCE
+from agent.events.answers import UNKNOWN_MEMBER, reason_of, unknown_members
+from gossip.serf.event_log.verdict import NO_EVIDENCE, NO_MATCH
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -18,8 +18,17 @@ if TYPE_CHECKING:
 
     from agent.commands.support.client import Client
 
-__all__ = ["ending_of", "fire_with_progress", "judge", "repeat_notes", "show_progress"]
+__all__ = [
+    "ending_of",
+    "fire_with_progress",
+    "judge",
+    "repeat_notes",
+    "selection_warnings",
+    "show_progress",
+]
 
+MAX_AWAY_SHOWN = 50
+"""Names in one line of away members. ``-format=json`` has them all."""
 _GOOD = ("handled", "superseded", "received", "filtered", "unsupported")
 _BAD = ("failed", "missed", "down", "running", "pending", "silent")
 _PARTS = {
@@ -80,19 +89,33 @@ def judge(answer: Mapping[str, Any], *, receipts: bool, handled: bool) -> tuple[
         lines += _bad_members(found) if found else ()
         if datacenter and "Selection" in result:
             lines += (f"  {line}" for line in _selection(result["Selection"]))
+    chosen = _selections(answer)
+    unknown = unknown_members(answer)
+    lines += (f'There is no member "{name}".' for name in unknown)
     if receipts:
         reason = reason_of(answer, handled=handled)
-        if reason in NO_EVIDENCE:  # the lines above already show the other reasons
+        if reason == NO_MATCH and any(one.get("Away") for one in chosen):
+            lines.append("No present member matches the filters.")
+        elif reason in NO_EVIDENCE:  # the lines above already show the other reasons
             lines.append(f"{reason.capitalize()}.")
         is_good = not reason
     else:
         is_good = not any(result.get("Error") for result in results.values())
-        if chosen := [
-            one["Selection"] for one in (answer, *results.values()) if "Selection" in one
-        ]:
+        if chosen:
             is_good &= any(one["Members"] for one in chosen)
             is_good &= not any(one["Unreachable"] for one in chosen)
-    return [printable(line) for line in lines], is_good
+    return [printable(line) for line in lines], is_good and not unknown
+
+
+def selection_warnings(answer: Mapping[str, Any]) -> list[str]:
+    """Return the datacenters' warnings about partial matches, each once."""
+    warnings = (text for one in _selections(answer) for text in one.get("Warnings", ()))
+    return list(dict.fromkeys(map(printable, warnings)))
+
+
+def _selections(answer: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    results = answer.get("Datacenters") or {"": answer}
+    return [one["Selection"] for one in results.values() if "Selection" in one]
 
 
 def repeat_notes(answer: Mapping[str, Any]) -> Iterator[str]:
@@ -119,9 +142,23 @@ def ending_of(receipt: Mapping[str, Any]) -> str:
 
 def _selection(selection: Mapping[str, Any]) -> Iterator[str]:
     count = selection["Members"]
-    yield f"{count or 'No'} member{'s are' if count > 1 else ' is'} selected."
+    away = selection.get("Away")  # release 0.4.0 has no fields for away members
+    noun = "present member" if away else "member"
+    yield f"{count or 'No'} {noun}{'s are' if count > 1 else ' is'} selected."
     for name, reason in selection["Unreachable"].items():
         yield f"  {name} does not get the event: {reason}"
+    if away:
+        yield f"  Away, and will get the event on return: {_listed(away)}"
+    omitted = selection.get("AwayUnreachable", {})
+    for reason in dict.fromkeys(omitted.values()):
+        names = [name for name in omitted if omitted[name] == reason]
+        yield f"  Away, and will not get the event ({reason}): {_listed(names)}"
+
+
+def _listed(names: list[str]) -> str:
+    shown = ", ".join(names[:MAX_AWAY_SHOWN])
+    hidden = len(names) - MAX_AWAY_SHOWN
+    return f"{shown} and {hidden} more" if hidden > 0 else shown
 
 
 def _bad_members(receipts: Mapping[str, Any]) -> Iterator[str]:
@@ -132,5 +169,6 @@ def _bad_members(receipts: Mapping[str, Any]) -> Iterator[str]:
         yield f"  {name:{width}}  {one['State']}{ending_of(one)}"
         if stderr := one.get("Stderr"):  # the bar keeps it from passing for a line of ours
             yield from (f"    | {line.expandtabs()}" for line in stderr.split("\n"))
-    if not bad and not receipts["Complete"] and receipts.get("Reason") not in NO_EVIDENCE:
+    is_explained = bad or receipts.get("Reason") in {*NO_EVIDENCE, UNKNOWN_MEMBER}
+    if not receipts["Complete"] and not is_explained:
         yield "  incomplete at members that the token may not read"

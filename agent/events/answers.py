@@ -9,10 +9,12 @@ from gossip.serf.event_log.verdict import BAD_STATE, reason_for, reason_over
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["reason_of", "repeat_fields"]
+__all__ = ["UNKNOWN_MEMBER", "reason_of", "repeat_fields", "unknown_members"]
 
 NO_RECEIPTS = "an older agent fired the event, and gives no receipts"
 NO_DATACENTER = "a datacenter reported an error or did not answer"
+UNKNOWN_MEMBER = "a named member is unknown"
+"""Agents compare this text."""
 _FILTERS = ("NodeFilter", "ServiceFilter", "TagFilter")
 
 
@@ -44,3 +46,10 @@ def repeat_fields(first: Mapping[str, Any], repeat: Mapping[str, Any]) -> dict[s
     """Return the fields which say that a request fired nothing, given both rendered events."""
     differs = [key for key in ("Payload", *_FILTERS) if first.get(key) != repeat[key]]
     return {"AlreadyFired": True, "Differs": differs}
+
+
+def unknown_members(answer: Mapping[str, Any]) -> list[str]:
+    """Return the names in ``?member=`` that every datacenter of the answer reports as unknown."""
+    results = answer.get("Datacenters") or {"": answer}
+    first, *others = (one.get("Selection", {}).get("Unknown", ()) for one in results.values())
+    return sorted(set(first).intersection(*others))

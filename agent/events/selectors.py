@@ -1,20 +1,35 @@
-"""Turns repeated ``-node``, ``-service`` and ``-tag`` into an event's filters, or selects by them."""
+"""Selects members by name and tags, exactly or by pattern, and combines an event's filters."""
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 from gossip.patterns import Budget, PatternError, compile_pattern, searches
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Container, Iterable, Mapping
 
-__all__ = ["FILTERS", "REFUSED_BY_OLDER", "Selector", "SelectorError", "one_filter"]
+__all__ = [
+    "EXACT_GUARD",
+    "FILTERS",
+    "MEMBER_SELECTORS",
+    "TAG_GUARD",
+    "Selector",
+    "SelectorError",
+    "guard_for",
+    "one_filter",
+]
 
 FILTERS = ("node", "service", "tag")
-REFUSED_BY_OLDER = "(member-tag needs gossip-agent 0.4.0"
-"""An invalid pattern. An agent that ignores ``?member-tag=`` would fire at all members, so requests
-have this as their first ``?node=``: such an agent then refuses them, and a newer one skips it."""
+"""The parameters that travel in an event. Each receiver applies them to itself."""
+MEMBER_SELECTORS = ("member-tag", "where", "member")
+"""The parameters that the firing agent applies to its member list."""
+TAG_GUARD = "(member-tag needs gossip-agent 0.4.0"
+EXACT_GUARD = "(where and member need gossip-agent 0.5.0"
+MAX_SHOWN = 10
+"""Values that one warning names."""
+_PLAIN_WORD = re.compile(r"(?!\.)[^\\+*?()|\[\]{}^$]+")  # it may have inner dots, as host names do
 
 
 class SelectorError(ValueError):
@@ -22,31 +37,119 @@ class SelectorError(ValueError):
 
 
 class Selector:
-    """Tells whether a member matches all `tags`, each ``KEY=PATTERN``, and the pattern `node`.
+    """Tells whether a member meets all the given conditions.
 
-    As in a query, a pattern may match any part of the value, and a missing tag is empty.
+    Args:
+        tags: each ``KEY=PATTERN``. A pattern may match any part, and a missing tag is empty.
+        node: a pattern for the name.
+        where: each ``KEY=VALUE``. The member must have that tag with exactly this value.
+        members: exact names. If there are any, the member must have one of them.
+
+    Attributes:
+        where: the exact values by key.
+        members: the exact names.
 
     Raises:
-        SelectorError: a tag or a pattern is malformed.
+        SelectorError: a condition is malformed or empty, or `where` has two values for one key.
     """
 
-    def __init__(self, tags: Iterable[str], node: str = "") -> None:
-        budget, pairs = Budget(), [tag.partition("=") for tag in dict.fromkeys(tags)]
-        for key, equals, pattern in pairs:
-            if not (key and equals):
-                raise SelectorError(
-                    f'Invalid member tag: "{key}{equals}{pattern}" is not KEY=PATTERN'
-                )
+    def __init__(
+        self,
+        tags: Iterable[str] = (),
+        node: str = "",
+        *,
+        where: Iterable[str] = (),
+        members: Iterable[str] = (),
+    ) -> None:
+        self.where = _exact_values(where)
+        self.members = frozenset(members)
+        if "" in self.members:
+            raise SelectorError("Invalid member: the name is empty")
+        pairs = [_pair(tag, "member tag", "KEY=PATTERN") for tag in dict.fromkeys(tags)]
+        budget = Budget()
         try:
-            self._tags = [(key, compile_pattern(pattern, budget)) for key, _, pattern in pairs]
-            self._node = compile_pattern(node, budget)
+            self._tags = [(key, compile_pattern(pattern, budget)) for key, pattern in pairs]
+            self._node = compile_pattern(node, budget) if node else None
         except PatternError as error:
             raise SelectorError(f"Invalid member tag or node filter: {error}") from None
+        self._tag_words = [(key, word) for key, word in pairs if _PLAIN_WORD.fullmatch(word)]
+        self._node_words = [word for word in _uncombined(node) if _PLAIN_WORD.fullmatch(word)]
+
+    @property
+    def has_plain_words(self) -> bool:
+        """Whether a pattern looks like an exact value. Only those have `partial_matches`."""
+        return bool(self._tag_words or self._node_words)
 
     def selects(self, name: str, tags: Mapping[str, str]) -> bool:
         """Whether the member with this name and these tags is selected."""
-        has_tags = all(searches(pattern, tags.get(key, "")) for key, pattern in self._tags)
-        return has_tags and searches(self._node, name)
+        return (
+            (not self.members or name in self.members)
+            and all(tags.get(key) == value for key, value in self.where.items())
+            and all(searches(pattern, tags.get(key, "")) for key, pattern in self._tags)
+            and (self._node is None or searches(self._node, name))
+        )
+
+    def partial_matches(self, members: Iterable[tuple[str, Mapping[str, str]]]) -> list[str]:
+        """Return a warning for each plain word that selects members by only a part of a value."""
+        return self.warnings_about([member for member in members if self.selects(*member)])
+
+    def warnings_about(self, selected: list[tuple[str, Mapping[str, str]]]) -> list[str]:
+        """Like `partial_matches`, for members that are known to be selected."""
+        warnings = []
+        for key, word in self._tag_words:
+            if values := {tags.get(key, "") for _, tags in selected} - {word}:
+                warnings.append(_warning(f"-tag={key}={word}", values, f"-where={key}={word}"))
+        unnamed = {name for name, _ in selected}.difference(self._node_words)
+        for word in self._node_words:
+            names = {name for name in unnamed if word in name}
+            if names:
+                warnings.append(_warning(f"-node={word}", names, f"-member={word}"))
+        return warnings
+
+
+def _pair(text: str, kind: str, form: str) -> tuple[str, str]:
+    key, equals, value = text.partition("=")
+    if not (key and equals):
+        raise SelectorError(f'Invalid {kind}: "{text}" is not {form}')
+    if not value:
+        raise SelectorError(f'Invalid {kind}: "{text}" has an empty value')
+    return key, value
+
+
+def _exact_values(where: Iterable[str]) -> dict[str, str]:
+    values: dict[str, str] = {}
+    for text in where:
+        key, value = _pair(text, "where", "KEY=VALUE")
+        if values.setdefault(key, value) != value:
+            raise SelectorError(
+                f'Invalid where: the tag "{key}" cannot be both "{values[key]}" and "{value}"'
+            )
+    return values
+
+
+def _uncombined(pattern: str) -> list[str]:
+    """Return the patterns that `one_filter` combined into this one."""
+    if pattern.startswith("(?:") and pattern.endswith(")"):
+        return pattern[3:-1].split(")|(?:")
+    return [pattern]
+
+
+def _warning(flag: str, values: set[str], exact_flag: str) -> str:
+    shown = ", ".join(f'"{value}"' for value in sorted(values)[:MAX_SHOWN])
+    if len(values) > MAX_SHOWN:
+        shown += f" and {len(values) - MAX_SHOWN} more"
+    return f"{flag} is a pattern, and also selects {shown}. For an exact match, use {exact_flag}."
+
+
+def guard_for(parameters: Container[str]) -> str:
+    """Return the guard for a request to fire with these parameters. Empty if it needs none.
+
+    An agent that ignores a selector would fire at all members. So the request has a *guard*, an
+    invalid pattern, as its first ``?node=``. Only a release that knows the selector skips that value.
+    """
+    if "where" in parameters or "member" in parameters:
+        return EXACT_GUARD
+    return TAG_GUARD if "member-tag" in parameters else ""
 
 
 def one_filter(kind: str, values: Iterable[str]) -> str:

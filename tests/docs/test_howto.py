@@ -99,7 +99,7 @@ HOW_TOS = [
     HowTo(
         "events",
         "Filters",
-        before=ONE.replace("one", "web-1") + "gossip services register -name=db -tag=primary\n",
+        before=ONE.replace("one", "web-1"),
         shows={"gossip events": r"(?s)\A(?!.*backup).*restart.*vacuum"},
     ),
     HowTo(

@@ -212,14 +212,21 @@ async def test_an_event_that_is_too_large_for_gossip_is_offered_as_a_large_one(p
         await shows(page, "#fire-error", "1,048,577 bytes. The limit is 1,048,576")
 
 
-async def test_the_form_selects_members_by_their_tags(page):
+async def test_the_form_selects_members_by_their_tags_and_names(page):
     async with running() as agent, handling("web", "true", tags={"app": "web"}) as web:
         await join(agent, web)
         await open_events(page, url_of(agent))
         await page.fill("#event-tags", " app=web  dc=dc1")
         await fire(page, "deploy")
-        await shows(page, card(1), "The tags selected 1 member.")
+        await shows(page, card(1), "1 member selected.")
         await shows(page, card(1), re.compile("Complete.*1 filtered.*one.*1 handled.*web"))
+        await page.fill("#event-tags", "app=we")
+        await fire(page, "deploy")
+        await shows(page, card(1), "0 members selected.")
+        await page.fill("#event-tags", "")
+        await page.fill("#event-members", "web on")
+        await fire(page, "deploy")
+        await shows(page, card(1), re.compile("1 member sel.*on is not a known member.*Incomplete"))
 
 
 async def test_a_failure_at_a_member_that_the_token_may_not_read_is_reported(page):

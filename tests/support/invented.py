@@ -7,7 +7,8 @@ from unittest.mock import patch
 
 from gossip.swim.evidence import Probe, State
 from gossip.swim.journal import Case
-from gossip.swim.members import Record
+from gossip.swim.members import Record, Status
+from gossip.wire.serf import LeaveIntent
 from gossip.wire.values import encode_tags
 from tests.support.agents import running
 
@@ -29,6 +30,16 @@ class Invented:
         for name in names:
             self.node.journal.cases[name] = Case(by, tcp and Probe(1.0, tcp))
             self.node.members.gone(*self._record(name))
+
+    def begin_to_leave(self, name):
+        members = self.node.members
+        members.apply_leave(members.get(name), LeaveIntent(1, name), self._record(name)[1])
+
+    def leave(self, *names):
+        for name in names:
+            record, now = self._record(name)
+            record.status = Status.LEFT
+            self.node.members.gone(record, now)
 
     def flap(self, name, times=3):
         for _ in range(times):

@@ -9,16 +9,16 @@ from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
-from agent.events.answers import reason_of, repeat_fields
+from agent.events.answers import UNKNOWN_MEMBER, reason_of, repeat_fields, unknown_members
 from agent.events.joint_receipts import JointCollection
 from agent.events.recent import SIZE_LIMIT, new_event
 from agent.events.rendering import render_event
-from agent.events.selectors import FILTERS
+from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.forward.forwarder import NO_SERVERS
 from agent.forward.messages import TOKEN_HEADER
 from agent.http.access import in_path, writes
 from agent.http.answers import to_json
-from agent.http.api.fire_options import MEMBER_TAG, fire_options, prepare_fire
+from agent.http.api.fire_options import fire_options, prepare_fire
 from agent.http.api.fire_selection import Selection, select
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError, TooLargeError
@@ -61,7 +61,7 @@ def routes() -> tuple[Route, ...]:
             check=prepare_fire,
             waits=lambda call: fire_options(call).wait,
             fans_out=True,
-            combines=(*FILTERS, "dc"),
+            combines=(*FILTERS, *MEMBER_SELECTORS, "dc"),
         ),
     )
 
@@ -69,8 +69,8 @@ def routes() -> tuple[Route, ...]:
 async def fire(call: Call) -> Reply:
     """Fire an event with the body as its payload, and return it.
 
-    ``?node=``, ``?service=`` and ``?tag=`` select its receivers; several nodes or services add up.
-    Each ``?member-tag=key=expression`` must match a member's tags at the moment of firing.
+    Every ``?where=key=value`` must equal a member's tag, and each ``?member=`` adds a member by its
+    name. ``?node=``, ``?service=``, ``?tag=`` and ``?member-tag=key=expression`` select by pattern.
     A Consul event is returned without its Lamport time. ``?serf`` fires a plain Serf event and
     ``?serf=false`` a Consul event. ``?coalesce`` applies to Serf events only, and is their default
     without ``?receipts``.
@@ -89,7 +89,7 @@ async def fire(call: Call) -> Reply:
             payload = await _payload(call)
             selection = await select(call, payload, large=options.large)
         if options.receipts:
-            _reserve_receipts(call, slots, len(selection.filters) if selection else 1)
+            _reserve_receipts(call, slots, selection.awaited if selection else 1)
         fired = await _fire_here(call, options, payload, selection)
         if selection and fired.repeat:
             selection = selection.without(await _excluded(call, fired))
@@ -180,7 +180,10 @@ async def _collect(
     if fired.series is None:
         return None
     collect, wait, handled = call.agent.cluster.firing.collect, options.wait, options.handled
-    parts = zip((fired, *fired.parts), await _excluded(call, fired), strict=True)
+    excluded = await _excluded(call, fired)
+    if selection:
+        excluded = selection.not_asked(excluded)
+    parts = zip((fired, *fired.parts), excluded, strict=False)
     return JointCollection(
         [collect((one.series or b"", one.seq or 0, handled), wait, names) for one, names in parts],
         selection.unreachable if selection else (),
@@ -191,7 +194,14 @@ async def _collect(
 def _with_receipts(call: Call, body: dict[str, Any], collection: JointCollection) -> dict[str, Any]:
     receipts = collection.receipts()
     members = {name: _member(one) for name, one in receipts.members.items() if _may_see(call, name)}
-    return body | {"Receipts": _verdict(receipts.reason) | {"Members": members}}
+    for name in body.get("Selection", {}).get("Away", ()):
+        members.pop(name, None)  # it was not asked, but it is not `filtered` either
+    reason = receipts.reason or _reason_of_names(body)
+    return body | {"Receipts": _verdict(reason) | {"Members": members}}
+
+
+def _reason_of_names(body: dict[str, Any]) -> str:
+    return UNKNOWN_MEMBER if unknown_members(body) else ""
 
 
 def _verdict(reason: str) -> dict[str, Any]:
@@ -233,12 +243,12 @@ async def _fire_everywhere(call: Call, options: FireOptions) -> Reply:
     kept = {key: call.get(key) for key in ("large", "receipts") if call.has(key)}
     query = kept | _filters(call) | {"id": event.id, "serf": "false", "wait": f"{wait:.3f}s"}
 
-    tags = {MEMBER_TAG: call.all(MEMBER_TAG)}
+    selectors = {key: call.all(key) for key in MEMBER_SELECTORS}
     body = render_event(event)
 
     async def fire_in(datacenter: str) -> dict[str, Any]:
         parameters = urlencode(
-            query | tags | {"dc": datacenter}, doseq=True, errors="surrogateescape"
+            query | selectors | {"dc": datacenter}, doseq=True, errors="surrogateescape"
         )
         try:
             async with asyncio.timeout_at(deadline):
@@ -257,8 +267,11 @@ async def _fire_everywhere(call: Call, options: FireOptions) -> Reply:
 def _judge_everywhere(body: dict[str, Any], *, handled: bool) -> None:
     """Add the verdict over all datacenters. One without a match is complete if another confirms."""
     results = [result for result in body["Datacenters"].values() if result["Receipts"]]
+    for result in results:
+        if result["Receipts"].get("Reason") == UNKNOWN_MEMBER:  # it may be in another datacenter
+            result["Receipts"] |= _verdict("")
     reasons = [reason_of(body | {"Datacenters": {"": one}}, handled=handled) for one in results]
-    body["Receipts"] = _verdict(reason_of(body, handled=handled))
+    body["Receipts"] = _verdict(reason_of(body, handled=handled) or _reason_of_names(body))
     for result, reason in zip(results, reasons, strict=True):
         result["Receipts"] |= _verdict("" if "" in reasons and reason in NO_EVIDENCE else reason)
 

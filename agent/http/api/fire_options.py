@@ -8,7 +8,16 @@ from urllib.parse import urlencode
 
 from agent.durations import parse_duration
 from agent.events.recent import UserEvent, check_event
-from agent.events.selectors import FILTERS, REFUSED_BY_OLDER, Selector, SelectorError, one_filter
+from agent.events.selectors import (
+    EXACT_GUARD,
+    FILTERS,
+    MEMBER_SELECTORS,
+    TAG_GUARD,
+    Selector,
+    SelectorError,
+    guard_for,
+    one_filter,
+)
 from agent.http.endpoint import EVERY_DATACENTER
 from agent.http.error_responses import HttpError, refuse_controls
 from agent.http.query import MAX_WAIT, parse_truth, unquote
@@ -16,12 +25,11 @@ from agent.http.query import MAX_WAIT, parse_truth, unquote
 if TYPE_CHECKING:
     from agent.http.endpoint import Call
 
-__all__ = ["MEMBER_TAG", "FireOptions", "fire_options", "prepare_fire", "selector_of"]
+__all__ = ["FireOptions", "fire_options", "prepare_fire", "selector_of"]
 
 WAIT = 10.0
 """Seconds for receipts and for other datacenters, unless ``?wait=`` is given."""
 HANDLED = "handled"
-MEMBER_TAG = "member-tag"
 _UUID = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE | re.ASCII)
 
 
@@ -55,7 +63,7 @@ def prepare_fire(call: Call) -> None:
     options = fire_options(call)
     is_here = call.get("dc") in {"", call.agent.config.datacenter} and not call.hops
     for is_wrong, cause in (
-        (options.serf and (node or service or call.has(MEMBER_TAG)), "A Serf event reaches every member: it cannot have filters"),
+        (options.serf and (node or service or _selects_members(call)), "A Serf event reaches every member: it cannot have filters"),
         (options.serf and options.ident, "A Serf event has no ID: ?id cannot be combined with ?serf"),
         (options.serf and options.everywhere, "A Serf event has no ID: ?dc=* cannot be combined with ?serf"),
         (options.coalesce and call.has("coalesce") and not options.serf, "Only Serf events are coalesced: add ?serf"),
@@ -70,20 +78,31 @@ def prepare_fire(call: Call) -> None:
 
 
 def selector_of(call: Call) -> Selector | None:
-    """Return what ``?member-tag=`` and ``?node=`` select, if the former is given."""
-    return Selector(call.all(MEMBER_TAG), call.get("node")) if call.has(MEMBER_TAG) else None
+    """Return what the `MEMBER_SELECTORS` and ``?node=`` select, if one of the former is given."""
+    if not _selects_members(call):
+        return None
+    return Selector(
+        call.all("member-tag"),
+        call.get("node"),
+        where=call.all("where"),
+        members=call.all("member"),
+    )
+
+
+def _selects_members(call: Call) -> bool:
+    return any(map(call.has, MEMBER_SELECTORS))
 
 
 def _combine_filters(call: Call) -> None:
-    """Leave one value for each filter. Raise `SelectorError`."""
-    by_tag, given = call.has(MEMBER_TAG), {key: call.all(key) for key in FILTERS}
-    if by_tag:
-        given["node"] = [value for value in given["node"] if value != REFUSED_BY_OLDER]
-    several = [key for key in FILTERS if len(given[key]) > 1 or (by_tag and key == "node")]
+    """Leave one value for each filter, and put the guard into the target. Raise `SelectorError`."""
+    guard = guard_for(call.parameters)
+    given = {key: call.all(key) for key in FILTERS}
+    if guard:
+        given["node"] = [value for value in given["node"] if value not in {TAG_GUARD, EXACT_GUARD}]
+    several = [key for key in FILTERS if len(given[key]) > 1 or (guard and key == "node")]
     _rewrite(call, {key: one_filter(key, given[key]) for key in several})
     if selector_of(call):
-        guard = urlencode({"node": REFUSED_BY_OLDER})
-        call.target = call.target.replace("?", f"?{guard}&", 1)
+        call.target = call.target.replace("?", f"?{urlencode({'node': guard})}&", 1)
 
 
 def _rewrite(call: Call, values: dict[str, str]) -> None:
@@ -91,7 +110,13 @@ def _rewrite(call: Call, values: dict[str, str]) -> None:
     if values:
         path, _, query = call.target.partition("?")
         kept = [pair for pair in query.split("&") if unquote(pair.partition("=")[0]) not in values]
-        call.target = f"{path}?{'&'.join([*kept, urlencode(values, errors='surrogateescape')])}"
+        # Release 0.4.0 would report an empty ?node= instead of the guard, which names the cause.
+        added = [
+            urlencode({key: value}, errors="surrogateescape")
+            for key, value in values.items()
+            if value
+        ]
+        call.target = f"{path}?{'&'.join(kept + added)}"
         call.parameters = {**call.parameters, **values}
 
 
@@ -104,7 +129,7 @@ def fire_options(call: Call) -> FireOptions:
         raise HttpError(400, "Invalid id: it has to be a UUID, as from uuidgen")
     handled, everywhere = call.get("receipts") == HANDLED, call.get("dc") == EVERY_DATACENTER
     receipts = handled or _truth(call, "receipts", default=False, also=f", or {HANDLED}")
-    has_filter = call.get("node") or call.get("service") or call.has(MEMBER_TAG)
+    has_filter = call.get("node") or call.get("service") or _selects_members(call)
     needs_consul = has_filter or call.has("id") or everywhere
     return FireOptions(
         serf=_truth(call, "serf", default=serf_events and not needs_consul),

@@ -1,88 +1,197 @@
-"""``?member-tag=`` of ``/v1/event/fire``: turns the members' tags into node filters."""
+"""Turns ``?where=``, ``?member=`` and ``?member-tag=`` of ``/v1/event/fire`` into node filters.
+
+A selected member that has left or is leaving is *away*; the others are *present*. An away member may
+only be rebooting, so a filter names it too, and it fetches the event on its return. It may also be
+gone for good, so it never makes a request fail or wait for a receipt.
+"""
 
 from __future__ import annotations
 
 import asyncio
+from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from agent.events.parts import filter_room, name_order, node_filters, why_unnameable
+from agent.events.parts import filter_for, filter_room, name_order, node_filters, why_unnameable
 from agent.events.recent import new_event
 from agent.events.sending import NAMES_PER_TURN
 from agent.http.api.fire_options import selector_of
 from agent.http.error_responses import HttpError
 from gossip.errors import LimitError
 from gossip.events import MemberStatus
+from gossip.patterns import compile_pattern, searches
 from gossip.serf.event_log.receipts import MAX_TALLIES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from agent.events.selectors import Selector
     from agent.events.sending import Fired
     from agent.http.endpoint import Call
+    from gossip.events import Member
 
 __all__ = ["Selection", "select"]
 
 MAX_PARTS = MAX_TALLIES
 """The receipts of all parts are collected at once."""
+MAX_AWAY_PARTS = 16
+"""Further events for away members. A pool that replaces its machines often lists thousands of them."""
+TOO_MANY_AWAY = "too many selected members have left"
 IS_SERF = "it is a Serf agent, which knows no filters"
 NOT_IN_FIRST = "it was not selected when this ID was first fired"
+_AWAY = (MemberStatus.LEAVING, MemberStatus.LEFT)
 
 
 class Selection(NamedTuple):
-    """The selected members, the filters that name them, and why some cannot be reached."""
+    """The selected members, and the filters that name them.
+
+    Attributes:
+        names: the present members.
+        filters: the node filter of each part.
+        awaited: how many parts need receipts. The parts after them name only away members.
+        unreachable: why no filter names a present member.
+        away: for each away member, why no filter names it, or an empty string.
+        unknown: the names in ``?member=`` that are not in the member list.
+        warnings: about plain words that match only a part of a value.
+    """
 
     names: list[str]
     filters: list[str]
+    awaited: int
     unreachable: dict[str, str]
+    away: dict[str, str]
+    unknown: list[str]
+    warnings: list[str]
 
-    def without(self, excluded: Iterable[Iterable[str]]) -> Selection:
+    def without(self, excluded: list[list[str]]) -> Selection:
         """Return the selection of a retry, given the members that each earlier part excluded."""
-        late = sorted(set(self.names).intersection(*excluded))
-        return self._replace(unreachable={n: self.unreachable.get(n, NOT_IN_FIRST) for n in late})
+        late = {*self.names, *self.away}.intersection(*excluded)
+        present = sorted(late.difference(self.away))
+        away = dict.fromkeys(self.away, "")
+        for name in late.intersection(away):
+            away[name] = self.away[name] or NOT_IN_FIRST
+        return self._replace(
+            awaited=len(excluded),  # a member of any part may have returned
+            unreachable={name: self.unreachable.get(name, NOT_IN_FIRST) for name in present},
+            away=away,
+        )
+
+    def not_asked(self, excluded: list[list[str]]) -> list[list[str]]:
+        """Return for each awaited part the members that it excludes, and those that are away."""
+        return [[*names, *self.away] for names in excluded[: self.awaited]]
 
     def render(self, fired: Fired) -> dict[str, Any]:
         """Return the JSON data."""
-        events = 1 + len(fired.parts)
-        return {"Members": len(self.names), "Events": events, "Unreachable": self.unreachable}
+        away = sorted(self.away, key=name_order)
+        return {
+            "Members": len(self.names),
+            "Events": 1 + len(fired.parts),
+            "Unreachable": self.unreachable,
+            "Away": [name for name in away if not self.away[name]],
+            "AwayUnreachable": {name: self.away[name] for name in away if self.away[name]},
+            "Unknown": self.unknown,
+            "Warnings": self.warnings,
+        }
 
 
 async def select(call: Call, payload: bytes, *, large: bool) -> Selection | None:
-    """Select among the members that have not left. Return None if the request has no member tags.
+    """Select among all known members. Return None if only the receivers apply the request's filters.
 
     Raises:
-        HttpError: the token may not read a selected member, or too many parts are needed.
+        HttpError: the token may not read a named or present member, or too many parts are needed.
         LimitError: the payload leaves no room for a filter.
     """
     if (selector := selector_of(call)) is None:
         return None
-    cluster, filters = call.agent.cluster, {key: call.get(key) for key in ("service", "tag")}
+    cluster = call.agent.cluster
+    filters = {key: call.get(key) for key in ("service", "tag")}
     event = new_event(call.rest, b"" if large else payload, **filters)
     room = filter_room(event, cluster.config.user_event_size_limit)
-    names, unreachable = [], {}
-    for count, member in enumerate(cluster.members(), 1):
-        name = member.name
-        if member.status is not MemberStatus.LEFT and selector.selects(name, member.tags):
-            if call.rights is not None and not call.rights.reads("node", name):
-                # The answer's node filter would show the name.
-                raise HttpError(
-                    403, "Permission denied: ?member-tag needs node read on its members"
-                )
-            names.append(name)
-            is_serf = "vsn" not in member.tags and not cluster.is_our_kind(name)
-            if reason := IS_SERF if is_serf else why_unnameable(name, room):
-                unreachable[name] = reason
+    unknown = sorted(name for name in selector.members if not cluster.member(name))
+    members = await _matching(call, selector)
+    present = _obstacles(call, (one for one in members if one.status not in _AWAY), room)
+    away = _obstacles(call, (one for one in members if one.status in _AWAY), room)
+    if all(why_unnameable(name, room) for name in present or [""]):
+        raise LimitError("user event leaves no room for the name of a selected member")
+    patterns = await _present_filters(present, room)
+    awaited = len(patterns)
+    together = filter_for(_reachable(present | away)) if awaited == 1 else ""
+    if together and len(together.encode()) <= room:
+        patterns = [together]
+    else:
+        limit = min(MAX_AWAY_PARTS, MAX_PARTS - awaited)
+        further, omitted = await _away_filters(call, _reachable(away), room, limit)
+        patterns += further
+        away |= dict.fromkeys(omitted, TOO_MANY_AWAY)
+    unreachable = {name: reason for name, reason in present.items() if reason}
+    warnings = selector.warnings_about([(one.name, one.tags) for one in members])
+    return Selection(list(present), patterns, awaited, unreachable, away, unknown, warnings)
+
+
+async def _matching(call: Call, selector: Selector) -> list[Member]:
+    """Return the selected members. The answer shows their names, so the token must read them."""
+
+    def may_read(name: str) -> bool:
+        return call.rights is None or call.rights.reads("node", name)
+
+    denied = HttpError(403, "Permission denied: selecting members needs node read on them")
+    if not all(map(may_read, selector.members)):  # also unknown ones, to hide which exist
+        raise denied
+    members = []
+    for count, member in enumerate(call.agent.cluster.members(), 1):
+        if selector.selects(member.name, member.tags):
+            if may_read(member.name):
+                members.append(member)
+            elif member.status not in _AWAY:
+                raise denied
         if count % NAMES_PER_TURN == 0:
             await asyncio.sleep(0)
-    if all(why_unnameable(name, room) for name in names or [""]):
-        raise LimitError("user event leaves no room for the name of a selected member")
+    return members
+
+
+def _obstacles(call: Call, members: Iterable[Member], room: int) -> dict[str, str]:
+    """Return for each member why no filter can reach it, or an empty string."""
+    reasons = {}
+    for member in members:
+        is_serf = "vsn" not in member.tags and not call.agent.cluster.is_our_kind(member.name)
+        reasons[member.name] = IS_SERF if is_serf else why_unnameable(member.name, room)
+    return reasons
+
+
+def _reachable(obstacles: dict[str, str]) -> list[str]:
+    return sorted((name for name, reason in obstacles.items() if not reason), key=name_order)
+
+
+async def _present_filters(present: dict[str, str], room: int) -> list[str]:
     patterns = []
-    for pattern in node_filters(sorted(set(names) - set(unreachable), key=name_order), room):
+    for pattern in node_filters(_reachable(present), room):
         patterns.append(pattern)
         if len(patterns) > MAX_PARTS:
             raise HttpError(
                 400,
-                f"The names of the {len(names)} selected members need more than {MAX_PARTS} events. "
-                "Shorten the payload, or use gossip event -batch",
+                f"The names of the {len(present)} selected members need more than {MAX_PARTS} "
+                "events. Shorten the payload, or use gossip event -batch",
             )
         await asyncio.sleep(0)
-    return Selection(names, patterns, unreachable)
+    return patterns
+
+
+async def _away_filters(
+    call: Call, names: list[str], room: int, limit: int
+) -> tuple[list[str], list[str]]:
+    """Return at most `limit` filters, and the names that do not fit in them.
+
+    The members that left last come first, because they are the most likely to return.
+    """
+    if not names:
+        return [], []
+    changes = call.agent.cluster.last_changes()
+    names = sorted(names, key=lambda name: -changes[name].number if name in changes else 0)
+    patterns = []
+    covered = 0
+    for pattern in islice(node_filters(names, room), limit):
+        patterns.append(pattern)
+        compiled = compile_pattern(pattern)
+        while covered < len(names) and searches(compiled, names[covered]):
+            covered += 1
+        await asyncio.sleep(0)
+    return patterns, names[covered:]

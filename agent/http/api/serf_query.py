@@ -10,6 +10,8 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 from agent.durations import parse_duration
+from agent.events.parts import filter_for
+from agent.events.selectors import Selector, SelectorError
 from agent.http.access import in_path, writes
 from agent.http.api.operator import relay_factor_of
 from agent.http.api.query_replies import Expected
@@ -32,9 +34,10 @@ MAX_REPLY_BYTES = 4 * 1024 * 1024
 """Maximum total size of the replies. Beyond it, collection stops and `Truncated` is set."""
 PING = "_serf_ping"
 """The only internal query that clients may send. Members just acknowledge it."""
-ALL_TAGS = "all"
-"""A value of ``?tag=`` that selects nothing. Releases before 0.4.0 read only the first ``?tag=`` and
-``?node=``. They refuse this value, so a client with several selectors sends it first."""
+GUARDS = ("all", "exact")
+"""Values of ``?tag=`` that select nothing. A client sends one first, so that an older release refuses
+the request instead of asking too many members. Releases before 0.4.0 read only the first ``?tag=`` and
+``?node=``, and refuse both. Release 0.4.0 ignores ``?where=`` and ``?member=``, and refuses "exact"."""
 _NOT_SELECTORS = ("service", "filter", "node-meta")
 
 
@@ -47,7 +50,7 @@ def routes() -> tuple[Route, ...]:
             query,
             writes("event", in_path),
             check=_check,
-            combines=("node", "tag"),
+            combines=("node", "tag", "where", "member"),
         ),
     )
 
@@ -55,12 +58,14 @@ def routes() -> tuple[Route, ...]:
 async def query(call: Call) -> Reply:
     """Send the body as a query, and collect replies until all have arrived or time is up.
 
-    Each ``?node=`` adds a member, and every ``?tag=key=expression`` must match. ``?ack`` requests
+    Each ``?member=`` or ``?node=`` adds a member by its name. Every ``?where=key=value`` must equal a
+    member's tag, and every ``?tag=key=expression`` must match one. ``?ack`` requests
     acknowledgements. ``?relay-factor=`` and ``?timeout=`` work as in Serf. ``Outcomes`` tells how
     the handlers fared, and ``Problem`` why the query did not succeed.
     """
     payload = await call.read_body(MAX_PAYLOAD)
-    nodes, tags = [name for name in dict.fromkeys(call.all("node")) if name], _tags(call)
+    nodes = list(dict.fromkeys(call.all("node") + call.all("member")))
+    tags = _tags(call)
     is_ping = call.rest == PING
     replies: list[dict[str, Any]] = []
     size = 0
@@ -85,7 +90,19 @@ async def query(call: Call) -> Reply:
                 replies.append(_render(reply))
     is_truncated = size > MAX_REPLY_BYTES
     result = {"Name": call.rest, "Replies": replies, "Truncated": is_truncated}
-    return Reply(result if is_ping else result | expected.verdict(is_truncated=is_truncated))
+    if is_ping:
+        return Reply(result)
+    verdict = expected.verdict(is_truncated=is_truncated)
+    problems = [verdict["Problem"], *_unknown_members(call, replies)]
+    return Reply(result | verdict | {"Problem": "; ".join(filter(None, problems))})
+
+
+def _unknown_members(call: Call, replies: list[dict[str, Any]]) -> list[str]:
+    """Return a problem for each ``?member=`` that is not listed and has not replied."""
+    silent = sorted(set(call.all("member")) - {reply["From"] for reply in replies})
+    return [
+        f'there is no member "{name}"' for name in silent if not call.agent.cluster.member(name)
+    ]
 
 
 def _check(call: Call) -> None:
@@ -100,6 +117,9 @@ def _check(call: Call) -> None:
         raise HttpError(400, "Invalid dc: a query reaches only this agent's datacenter")
     if other := next((name for name in _NOT_SELECTORS if any(call.all(name))), ""):
         raise HttpError(400, f"Invalid {other}: a query selects members only by node and tag")
+    for key in ("node", "member"):
+        if "" in call.all(key):
+            raise HttpError(400, f"Invalid {key}: the name is empty")
     budget = Budget()
     try:
         for expression in chain.from_iterable(_tags(call).values()):
@@ -111,13 +131,17 @@ def _check(call: Call) -> None:
 
 
 def _tags(call: Call) -> dict[str, list[str]]:
-    """Return the expressions by tag."""
-    tags: dict[str, list[str]] = {}
+    """Return the expressions by tag. ``?where=`` gives anchored ones, which Serf understands too."""
+    try:
+        where = Selector(where=call.all("where")).where
+    except SelectorError as error:
+        raise HttpError(400, str(error)) from None
+    tags = {name: [filter_for([value])] for name, value in where.items()}
     for text in dict.fromkeys(call.all("tag")):
-        name, equals, expression = text.partition("=")
-        if name and equals:
+        name, _, expression = text.partition("=")
+        if name and expression:
             tags.setdefault(name, []).append(expression)
-        elif text not in {"", ALL_TAGS}:
+        elif text not in GUARDS:
             raise HttpError(400, "Invalid tag: it has to be name=expression")
     return tags
 

@@ -8,6 +8,10 @@ import { setView, state, view } from "./state.js";
 
 const GOSSIP_MAX = 512; // bytes of a payload
 const LARGE_MAX = 1024 * 1024;
+// An older agent, as behind a load balancer, refuses this pattern instead of firing at all members.
+const EXACT_GUARD = "(where and member need gossip-agent 0.5.0";
+
+const wordsIn = (id) => $(id).value.split(/\s+/).filter(Boolean);
 
 /** Ask, then call `write`. If that returns a function, call it after the dialog has closed. */
 function confirmThen(verb, name, consequence, write) {
@@ -38,7 +42,9 @@ function confirmThen(verb, name, consequence, write) {
 async function fire(event, wait) {
   const query = new URLSearchParams(wait && { receipts: "handled", progress: "", wait });
   if (event.isLarge) query.set("large", "");
-  for (const tag of event.tags) query.append("member-tag", tag);
+  for (const tag of event.tags) query.append("where", tag);
+  for (const name of event.members) query.append("member", name);
+  if (query.has("where") || query.has("member")) query.set("node", EXACT_GUARD);
   const path = `event/fire/${encodeURIComponent(event.name)}?${query}`;
   const options = { method: "PUT", body: event.payload };
   const controller = new AbortController();
@@ -50,8 +56,9 @@ async function fire(event, wait) {
 }
 
 function confirmEvent(event) {
-  const tags = event.tags.length ? ` with tags that match ${event.tags.join(" and ")}` : "";
-  const members = `Every member of ${state.overview.Datacenter}${tags}`;
+  const tags = event.tags.length ? ` with ${event.tags.join(" and ")}` : "";
+  const names = event.members.length ? ` named ${event.members.join(" or ")}` : "";
+  const members = `Every member of ${state.overview.Datacenter}${names}${tags}`;
   const text = event.isLarge
     ? `This event is too large for gossip, and has not been fired. ${members} that supports large ` +
       "events can fetch it and run its handlers. Serf, Consul and older agents will not get it, " +
@@ -69,11 +76,12 @@ function confirmEvent(event) {
 
 export function fireEvent() {
   const [name, payload] = [$("event-name").value, $("event-payload").value];
-  const tags = $("event-tags").value.split(/\s+/).filter(Boolean);
+  const tags = wordsIn("event-tags");
+  const members = wordsIn("event-members");
   const { size } = new Blob([payload]);
   const refusal = `The payload has ${number(size)} bytes. The limit is ${number(LARGE_MAX)} (1 MiB).`;
   fill($("fire-error"), size > LARGE_MAX && refusal);
-  if (size <= LARGE_MAX) confirmEvent({ name, payload, tags, isLarge: size > GOSSIP_MAX });
+  if (size <= LARGE_MAX) confirmEvent({ name, payload, tags, members, isLarge: size > GOSSIP_MAX });
 }
 
 export function forgetMember() {

@@ -69,10 +69,22 @@ function result({ Complete, Reason, Members }) {
   return [title, isLong && tally("In all:", counts), ...states.map((name) => group(name, groups.get(name)))];
 }
 
-function selection({ Members, Unreachable }) {
-  const unreachable = Object.entries(Unreachable).slice(0, FIRST_SHOWN).map(([name, reason]) =>
-    html("p", {}, bdi(short(name)), muted(` does not get the event: ${reason}.`)));
-  return [html("p", {}, `The tags selected ${plural(Members, "member")}.`), ...unreachable];
+/** One line for each of the first [name, remark] pairs. */
+function remarks(pairs) {
+  const lines = pairs.slice(0, FIRST_SHOWN).map(([name, remark]) =>
+    html("p", {}, bdi(short(name)), muted(` ${remark}.`)));
+  const hidden = pairs.length - FIRST_SHOWN;
+  return hidden > 0 ? [...lines, html("p", {}, muted(`And ${number(hidden)} more.`))] : lines;
+}
+
+function selection({ Members, Unreachable, Away, AwayUnreachable, Unknown }) {
+  const omitted = [...Object.entries(Unreachable), ...Object.entries(AwayUnreachable)];
+  return [
+    html("p", {}, `${plural(Members, Away.length ? "present member" : "member")} selected.`),
+    ...remarks(Unknown.map((name) => [name, "is not a known member"])),
+    ...remarks(omitted.map(([name, reason]) => [name, `does not get the event: ${reason}`])),
+    ...remarks(Away.map((name) => [name, "is away, and will get the event on its return"])),
+  ];
 }
 
 function tally(label, counts) {

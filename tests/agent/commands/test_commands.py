@@ -263,7 +263,7 @@ def test_invalid_utf8_arguments_reach_the_agent(fake, gossip, command, sent, dat
     code, _, err = gossip(*command.format(data.decode(errors="surrogateescape")).split())
 
     assert code == 0, err
-    (request,) = fake.requests
+    (request,) = fake.requests_for(path)
     assert (request.path, request.query[key]) == (path, value)
 
 

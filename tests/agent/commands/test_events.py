@@ -28,7 +28,7 @@ LIST = "/v1/event/list"
         (["-datacenter=dc2", "a b/c"], ("a%20b%2Fc", {"dc": "dc2"}, b"")),
         (["-name=level", "--", "-3"], ("level", {}, b"-3")),
         (["-serf", "deploy", "v2"], ("deploy", {"serf": "true"}, b"v2")),
-        (["-serf=false", "-node=a", "x"], ("x", {"serf": "false", "node": "a"}, b"")),
+        (["-serf=false", "-node=^a", "x"], ("x", {"serf": "false", "node": "^a"}, b"")),
         (["-serf", "-coalesce=false", "x"], ("x", {"serf": "true", "coalesce": "false"}, b"")),
         (["k\u00f6ln", "\u00fc"], ("k%C3%B6ln", {}, b"\xc3\xbc")),
         (["x", "\udcff"], ("x", {}, b"\xff")),
@@ -370,7 +370,7 @@ def test_repeated_selectors_add_up_and_receipts_turn_coalescing_off(fake, gossip
     gossip("event", "-serf", "-wait=1s", "x")
     gossip("event", "-serf", "-wait=1s", "-coalesce", "x")
 
-    filters, *waits = (request.query for request in fake.requests)
+    filters, *waits = (request.query for request in fake.requests_for("/v1/event/fire/x"))
     assert filters == {"node": "(?:a)|(?:(?i)b)", "service": "(?:c)|(?:d)", "tag": "e"}
     assert [query["coalesce"] for query in waits] == ["false", "true"]
 

@@ -230,5 +230,5 @@ def test_control_characters_in_a_response_are_escaped(fake: FakeAgent, gossip: A
     assert code == 0
     assert out == "Query 'q' dispatched\nResponse from 'a': \\x1b[2m\nTotal Responses: 1\n"
     assert err == "there were more answers than the agent collects\n"
-    (request,) = fake.requests
+    (request,) = fake.requests_for("/v1/agent/query/q")
     assert (request.query, request.body) == ({"tag": "role=web"}, b"x")

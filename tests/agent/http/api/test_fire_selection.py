@@ -1,4 +1,4 @@
-"""`?member-tag=` of /v1/event/fire."""
+"""`?where=`, `?member=` and `?member-tag=` of /v1/event/fire."""
 
 import json
 import uuid
@@ -13,12 +13,13 @@ from agent.http.api.fire_options import prepare_fire
 from agent.http.endpoint import Call
 from agent.http.query import parse_parameters
 from gossip.consul_events import fired_event
+from gossip.events import MemberStatus
 from gossip.patterns import PatternError, compile_pattern, searches
 from tests.agent.http.api.test_fire import ID, fire, logged, states
 from tests.agent.watches.test_event_handlers import handling
 from tests.support.agents import eventually, running
 from tests.support.forwarding import SERVER, two_datacenters
-from tests.support.invented import invented
+from tests.support.invented import Invented, invented
 
 WEB = {"app": "web", "vsn": "2"}  # as of a Consul agent
 
@@ -66,6 +67,10 @@ async def test_a_thousand_members_are_selected_and_have_one_receipt_each():
         "Members": 1000,
         "Events": retry["Selection"]["Events"],
         "Unreachable": {},
+        "Away": [],
+        "AwayUnreachable": {},
+        "Unknown": [],
+        "Warnings": [],
     }
     assert answer["Receipts"]["Complete"]
     assert Counter(states(answer).values()) == {
@@ -103,6 +108,12 @@ async def test_members_that_no_filter_reaches_are_named():
     [
         ("member-tag=app", 0, 400, "is not KEY=PATTERN"),
         ("member-tag=", 0, 400, "is not KEY=PATTERN"),
+        ("member-tag=app=", 0, 400, "has an empty value"),
+        ("where=app=", 0, 400, "has an empty value"),
+        ("where=", 0, 400, "is not KEY=VALUE"),
+        ("where=app=web&where=app=db", 0, 400, "cannot be both"),
+        ("member=one&member=", 0, 400, "the name is empty"),
+        ("member=one&serf", 0, 400, "cannot have filters"),
         ("member-tag=app=(", 0, 400, "Invalid member tag"),
         ("member-tag=app=web&serf", 0, 400, "cannot have filters"),
         ("member-tag=app=web", 350, 400, "need more than 256 events"),
@@ -130,6 +141,10 @@ async def test_the_token_must_be_able_to_read_the_selected_members():
         await agent.put("/v1/acl/create?token=root", json.dumps(token).encode())
         refused = await agent.put("/v1/event/fire/x?member-tag=dc=dc1&token=secret")
         await fire(agent, "x?member-tag=dc=dc1&node=one&token=secret")
+        for name in ("concealed", "absent"):
+            assert (await agent.put(f"/v1/event/fire/x?member={name}&token=secret")).status == 403
+        Invented(agent).leave("concealed")
+        assert "concealed" not in str(await fire(agent, "x?where=dc=dc1&token=secret"))
 
     assert refused.status == 403
     assert "concealed" not in refused.text
@@ -156,3 +171,75 @@ async def test_a_forwarded_request_is_invalid_for_a_server_that_ignores_member_t
 
     with pytest.raises(PatternError):
         compile_pattern(parse_parameters(call.target.partition("?")[2])["node"])
+
+
+async def test_exact_selectors_compare_whole_values_and_combine_with_filters():
+    async with invented(tags={"env": "prod"}) as (agent, others):
+        others.join("web-1", "web-10", tags=WEB | {"env": "prod"})
+        others.join("pre", tags=WEB | {"env": "preprod"})
+        others.join("bare", tags=WEB)
+        for query, names in {
+            "where=env=prod&node=&service=&tag=": ["one", "web-1", "web-10"],
+            "where=env=prod&where=app=web": ["web-1", "web-10"],
+            "where=env=.*": [],
+            "member=web-1&member=pre": ["web-1", "pre"],
+            "member=web-1&member=pre&where=env=prod": ["web-1"],
+            "node=&service=&tag=": ["one", "web-1", "web-10", "pre", "bare"],
+        }.items():
+            pattern = (await fire(agent, f"x?{query}"))["NodeFilter"]
+            assert list(matches([pattern], ["one", "web-1", "web-10", "pre", "bare"])) == names
+        await agent.put("/v1/agent/service/register", b'{"Name": "db"}')
+        for service, state in (("db", "received"), ("other", "filtered")):
+            answer = await fire(agent, f"x?member=one&service={service}&receipts")
+            assert states(answer)["one"] == (state, None)
+
+
+async def test_a_member_is_unknown_only_if_no_datacenter_knows_it():
+    async with two_datacenters() as (client, *_):
+        both = f"member=web-2&member={client.agent.cluster.config.name}&receipts"
+        known = await fire(client, f"x?dc=*&{both}")
+        typo = await fire(client, f"x?dc=*&{both}&member=web")
+        forwarded = await fire(client, f"x?dc=dc2&{both}&where=dc=dc2")
+
+    assert known["Receipts"]["Complete"]
+    assert [one["Selection"]["Members"] for one in known["Datacenters"].values()] == [1, 1]
+    assert typo["Receipts"] == {"Complete": False, "Reason": "a named member is unknown"}
+    assert (forwarded["NodeFilter"], forwarded["Receipts"]["Complete"]) == ("^web-2$", False)
+
+
+async def test_away_members_are_in_the_filter_and_not_in_the_receipts():
+    async with invented(tags={"app": "web"}) as (agent, others):
+        others.join("left", tags=WEB)
+        others.join("leaving", tags=WEB)
+        others.leave("left")
+        others.begin_to_leave("leaving")
+        assert agent.agent.cluster.member("leaving").status is MemberStatus.LEAVING
+        answer = await fire(agent, "x?where=app=web&receipts")
+
+    assert answer["NodeFilter"] == "^(?:leaving|left|one)$"
+    assert answer["Selection"]["Away"] == ["leaving", "left"]
+    assert (answer["Receipts"]["Complete"], list(states(answer))) == (True, ["one"])
+
+
+async def test_of_too_many_away_members_the_last_to_leave_get_the_event():
+    names = [uuid.uuid5(uuid.NAMESPACE_DNS, str(n)).hex for n in range(300)]
+    async with invented(tags={"app": "web"}) as (agent, others):
+        others.join(*names, tags=WEB)
+        others.leave(*names)
+        target = f"x?member-tag=app=web&receipts&id={ID}"
+        answer = await fire(agent, target, b"p" * 350)  # it leaves room for one name
+        others.join(names[-1], tags=WEB)
+        retry = await fire(agent, target, b"p" * 350)
+
+        assert matches(fired_filters(agent), names) == dict.fromkeys(names[-16:], 1)
+    assert answer["Receipts"]["Complete"]
+    assert set(answer["Selection"]["Away"]) == set(names[-16:])
+    assert set(answer["Selection"]["AwayUnreachable"]) == set(names[:-16])
+    assert set(retry["Selection"]["Away"]) == set(names[-16:-1])
+    assert states(retry)[names[-1]] == ("unsupported", None)
+
+
+async def test_a_query_refuses_empty_and_contradictory_selectors():
+    async with running() as agent:
+        for query in ("node=", "member=", "tag=", "tag=a=", "where=a=", "where=a=b&where=a=c"):
+            assert (await agent.put(f"/v1/agent/query/x?{query}")).status == 400, query

@@ -1,0 +1,165 @@
+"""The flags that select members, their validation, and the warning about partial matches.
+
+Most events have no selector, so `agent.events.selectors` is imported only when one is given.
+"""
+
+from __future__ import annotations
+
+from agent.commands.support.base import CommandError, printable
+from agent.commands.support.client import ApiError
+from agent.flags import Flag, UsageError
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from typing import Any
+
+    from agent.commands.support.base import Context
+    from agent.flags import ParsedFlags
+
+__all__ = [
+    "EXACT_FLAGS",
+    "SELECTOR_FLAGS",
+    "exact_query",
+    "refuse_empty",
+    "refuses_selectors",
+    "selector_query",
+    "warn_of_partial_matches",
+]
+
+EXACT_FLAGS = (
+    Flag(
+        "where",
+        "Only members whose tag has exactly this value. Every -where must hold.",
+        value="key=value",
+        many=True,
+    ),
+    Flag("member", "Only the member of exactly this name. Names add up.", value="name", many=True),
+)
+SELECTOR_FLAGS = (
+    *EXACT_FLAGS,
+    Flag("node", "Only members whose name contains a match.", value="regexp", many=True),
+    Flag("service", "Only members with a matching service.", value="regexp", many=True),
+    Flag(
+        "tag",
+        "Only members whose tag contains a match, for every -tag. With -service: one regexp for "
+        "the tags of that service.",
+        value="name=regexp",
+        many=True,
+    ),
+)
+_REPEATED_MEMBER = '"member" - Given twice'
+"""Release 0.4.0 refuses several ``?member=`` with this, before it reads a guard."""
+
+
+def selector_query(flags: ParsedFlags) -> dict[str, Any]:
+    """Return the query parameters for those `SELECTOR_FLAGS` that are given, without guards.
+
+    ``node``, ``service`` and ``tag`` are patterns. ``member-tag``, ``where`` and ``member`` are lists.
+
+    Raises:
+        UsageError: a value is empty.
+        CommandError: a value is malformed, or several cannot be combined.
+    """
+    refuse_empty(flags)
+    query: dict[str, Any] = exact_query(flags)
+    for key in ("node", "service", "tag"):
+        if not (values := flags.list(key)):
+            continue
+        if key == "tag" and "service" not in query:
+            query["member-tag"] = _member_tags(values)
+        else:
+            query[key] = _filter(key, values)
+    return query
+
+
+def exact_query(flags: ParsedFlags) -> dict[str, list[str]]:
+    """Return the query parameters for those `EXACT_FLAGS` that are given, or raise `CommandError`."""
+    query = {one.name: flags.list(one.name) for one in EXACT_FLAGS if one.name in flags.values}
+    if "where" in query:
+        _validate(tags=[], where=query["where"])
+    return query
+
+
+def refuse_empty(flags: ParsedFlags) -> None:
+    """Raise `UsageError` for selectors without a value. As patterns, they would match all members."""
+    errors = []
+    for flag in SELECTOR_FLAGS:
+        for text in flags.list(flag.name):
+            is_pair = flag.name in {"where", "tag"} and "=" in text
+            value = text.partition("=")[2] if is_pair else text
+            if not value:
+                errors.append(
+                    f"flag -{flag.name}={text} has an empty value, so nothing was sent; "
+                    "is a shell variable unset?"
+                )
+    if errors:
+        raise UsageError(errors)
+
+
+def refuses_selectors(error: ApiError, refusal_of_guard: str) -> bool:
+    """Whether an error shows that an agent is too old for the selectors of a guarded request."""
+    return refusal_of_guard in str(error) or _REPEATED_MEMBER in str(error)
+
+
+def warn_of_partial_matches(context: Context, query: Mapping[str, Any]) -> None:
+    """Warn if a plain word in a `selector_query` matches only a part of a name or tag.
+
+    This sees only the members of the agent's own datacenter that the token may read.
+    """
+    if not query.keys() & {"node", "member-tag"}:
+        return
+    from agent.events.selectors import Selector, SelectorError  # noqa: PLC0415 - see above
+
+    try:
+        selector = Selector(
+            query.get("member-tag", ()),
+            query.get("node", ""),
+            where=query.get("where", ()),
+            members=query.get("member", ()),
+        )
+        if not selector.has_plain_words:
+            return
+        members = context.client().get("/v1/agent/members").objects()
+        warnings = selector.partial_matches(
+            (one["Name"], one["Tags"])
+            for one in members
+            if query.get("dc", "*") in {"*", one["Tags"].get("dc")}
+        )
+    except (SelectorError, ApiError, KeyError, TypeError, AttributeError):
+        return  # the request itself may still work, and otherwise reports its own error
+    for warning in warnings:
+        context.note(printable(warning))
+
+
+def _validate(*, tags: list[str], where: list[str]) -> None:
+    from agent.events.selectors import Selector, SelectorError  # noqa: PLC0415 - see above
+
+    try:
+        Selector(tags, where=where)
+    except SelectorError as error:
+        raise CommandError(str(error)) from None
+
+
+def _member_tags(tags: list[str]) -> list[str]:
+    if not any("=" in tag for tag in tags):
+        raise CommandError(
+            "Cannot provide tag filter without service filter. "
+            "For a member's tag, write -where=KEY=VALUE."
+        )
+    _validate(tags=tags, where=[])
+    return tags
+
+
+def _filter(key: str, patterns: list[str]) -> str:
+    from agent.events.selectors import SelectorError, one_filter  # noqa: PLC0415 - see above
+    from gossip.patterns import PatternError, compile_pattern  # noqa: PLC0415 - see above
+
+    try:
+        pattern = one_filter(key, patterns)
+        compile_pattern(pattern)  # the same engine as in the receiving agents
+    except PatternError as error:
+        raise CommandError(f"Failed to compile {key} filter regexp: {error}") from None
+    except SelectorError as error:
+        raise CommandError(str(error)) from None
+    return pattern

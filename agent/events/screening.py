@@ -65,7 +65,7 @@ class Screening:
             hides=self._reason_to_hide,
             judges=self._receipt,
             on_hidden=self._read_hidden,
-            early=True,
+            may_put_off=lambda: not log.isEnabledFor(logging.DEBUG),  # that level shows each event
         )
         self.ids = KnownIds(self.feed)
 

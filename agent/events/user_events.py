@@ -42,7 +42,11 @@ class UserEvents:
         self._delayed: list[tuple[UserEvent, SerfEvent]] = []
 
     async def fill_list(self) -> None:
-        """Copy the log's entries of this start to the list, until the cluster closes."""
+        """Copy the log's entries of this start to the list, until the cluster closes.
+
+        Only released entries are copied. An unwritten event would arrive again after a kill, and
+        a client without a cursor, such as ``consul watch``, would handle it twice.
+        """
         self._after = self._cluster.feed.start
         async with aclosing(self._cluster.feed.follow(self._after)) as entries:
             async for entry in entries:

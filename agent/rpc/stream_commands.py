@@ -6,13 +6,15 @@ stream also reports how many lines were lost.
 
 from __future__ import annotations
 
+import asyncio
 import logging
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 
 from agent.events.merged_events import MEMBER_KINDS
 from agent.logs.lines import level_of
 from agent.logs.stream import LogEntry, lost
-from agent.model.event_filters import Filter, FilterError
+from agent.model.event_filters import USER, Filter, FilterError
 from agent.model.event_filters import parse_filters as parse_event_filters
 from agent.rpc.command_error import RpcError
 from gossip.events import Gap, QueryReceived, UserEvent
@@ -49,10 +51,18 @@ def parse_filters(expression: str) -> list[Filter]:
 async def stream(session: Session, request: Request) -> None:
     """Stream the events that match the filter, coalesced by `agent.events.merged_events`."""
     filters = parse_filters(text(request.body, b"Type"))
-    session.check_room_to_watch()
-    subscription = session.events.subscribe(QUEUE, session.counter("rpc_events_dropped"))
-    records = _send_events(session, request.seq, subscription, filters)
-    session.open(request.seq, records, subscription.close)
+    with ExitStack() as stack:
+        if any(one.kind in {USER, "*"} for one in filters):
+            feed = session.agent.cluster.feed
+            stack.enter_context(feed.awaited())
+            # Events whose write was put off are older than this stream. Let them pass the merger.
+            await feed.stored()
+            await asyncio.sleep(0)
+        session.check_room_to_watch()
+        subscription = session.events.subscribe(QUEUE, session.counter("rpc_events_dropped"))
+        stack.callback(subscription.close)
+        records = _send_events(session, request.seq, subscription, filters)
+        session.open(request.seq, records, stack.pop_all().close)
 
 
 async def _send_events(

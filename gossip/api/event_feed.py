@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from gossip.api.subscriptions import Subscription
@@ -44,8 +45,8 @@ class EventFeed:
         judges: returns this member's receipt for a delivered event. Its second argument says
             whether the sender wants the outcome of handlers.
         on_hidden: gets each event that `hides` hid, with the reason, after the node's input.
-        early: subscriptions without a cursor get withheld events too, so a kill can repeat these.
-            The log is then written a little later, unless somebody waits for its entries.
+        may_put_off: whether the log's write may be put off while nobody waits for its entries.
+            `follow` and subscriptions without a cursor do not count as waiting; see `awaited`.
 
     Attributes:
         on_wanted: called when somebody begins to wait for withheld entries.
@@ -57,9 +58,9 @@ class EventFeed:
         hides: Callable[[UserEvent], str] | None = None,
         judges: Callable[[UserEvent, bool], Receipt] | None = None,
         on_hidden: Callable[[UserEvent, str], None] = lambda _event, _reason: None,
-        early: bool = False,
+        may_put_off: Callable[[], bool] | None = None,
     ) -> None:
-        self.early = early
+        self._may_put_off = may_put_off
         self.on_wanted: Callable[[], None] = lambda: None
         self.hides = hides
         self.judges = judges
@@ -72,7 +73,7 @@ class EventFeed:
         self._wanted: Extent = 0, 0
         self._waiters: Waiters[None] = Waiters()
         self._followers: Waiters[None] = Waiters()
-        self._followed = 0  # the position of which the followers know
+        self._awaiting = 0  # open `awaited` blocks
         self._closed = False
 
     @property
@@ -149,6 +150,16 @@ class EventFeed:
         """Undo `listen`."""
         self._listeners.discard(listener)
 
+    @contextmanager
+    def awaited(self) -> Iterator[None]:
+        """Put off no write during the block, because a client waits for new events."""
+        self._awaiting += 1
+        try:
+            self._want()
+            yield
+        finally:
+            self._awaiting -= 1
+
     async def wait(self, after: str = "", seconds: float | None = None) -> bool:
         """Wait until `read` has something. Return False after `seconds`, or if the cluster closes."""
         self._want()
@@ -163,24 +174,23 @@ class EventFeed:
             await self._waiters.wait(None)
 
     async def follow(self, after: str) -> AsyncGenerator[Entry]:
-        """Yield the entries after a cursor until the cluster closes, without waiting for the disk.
-
-        A cursor among them may not survive a kill. Pass it on only after `stored`.
-        """
+        """Yield the released entries after a cursor until the cluster closes. It hurries no write."""
         while True:
-            page = self._log.read(after, self._log.end, PAGE)
+            page = self.read(after, PAGE)
             for entry in page:
                 after = entry.cursor or ""
                 yield entry
             if len(page) == PAGE:
                 await asyncio.sleep(0)
-            elif self._log.position(after) == self._log.end:
+            elif self._log.position(after) == self._until:
                 if self._closed:
                     return
                 await self._followers.wait(None)
 
     def _want(self) -> None:
-        if self.early and self.is_open and self._log.extent > max(self._wanted, self._released):
+        if self._may_put_off is None or not self.is_open:
+            return
+        if self._log.extent > max(self._wanted, self._released):
             self._wanted = self._log.extent
             self.on_wanted()
 
@@ -216,16 +226,14 @@ class EventFeed:
     def is_awaited(self) -> bool:
         """Whether somebody waits, or may wait, for the withheld entries."""
         return (
-            not self.early
+            self._may_put_off is None
+            or not self._may_put_off()
             or self._wanted > self._released
-            or bool(self._listeners or self._waiters)
+            or bool(self._awaiting or self._listeners or self._waiters)
         )
 
     def report(self) -> None:
-        """Wake those who `follow` if there are new entries, and pass hidden events to `on_hidden`."""
-        if self._log.end != self._followed:
-            self._followed = self._log.end
-            self._followers.wake(None)
+        """Pass the hidden events to `on_hidden`."""
         while self._hidden:
             try:
                 self._on_hidden(*self._hidden.popleft())
@@ -257,6 +265,8 @@ class EventFeed:
             self._wake()
 
     def _wake(self) -> None:
+        # Followers run first, so that a caller of `stored` finds the entries in their copy too.
+        self._followers.wake(None)
         self._waiters.wake(None)
         for listener in self._listeners:
             listener.set()

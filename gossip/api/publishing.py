@@ -70,17 +70,8 @@ class Publisher:
         self.writer = writer if await writer.open() else None
 
     def add(self, event: UserEvent | EventsMissed, node: Node) -> None:
-        """Queue an event until it is released. With an `early` feed, those of others need not be.
-
-        Our own events always wait, so that the client that fired one gets its answer first.
-        """
-        feed, extent = self._feed, node.event_log.entries.extent
-        waits = not feed.early or (
-            event.origin == node.config.name
-            and isinstance(event, UserEvent)
-            and feed.withholds(event)
-        )
-        self._backlog.append((extent if waits else (0, 0), event))
+        """Queue an event until it is released."""
+        self._backlog.append((node.event_log.entries.extent, event))
 
     def write_and_publish(self, node: Node) -> None:
         """Start writing the node's new entries, and publish the released ones."""

@@ -18,6 +18,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError
+from gossip.serf.event_log.entries import size_of
 from gossip.serf.event_log.stored import NewerFormatError, StoredLog
 from gossip.system.locked_file import InUseError, LockedFile
 
@@ -41,6 +42,8 @@ PUT_OFF, PUT_OFF_AT_MOST = 0.5, 1.0
 """Seconds after which a write that was put off joins the next turn, and after which it gets its own."""
 MAX_PUT_OFF = 128
 """Entries whose write is put off. The snapshot waits with them, and must lag by under `CLOCK_GAP`."""
+MAX_PUT_OFF_SHARE = 0.25
+"""The share of the log's size that they may take, so that none is pushed out before its release."""
 QUIET_TURNS, MAX_GATHERING = 4, 0.005
 """Gathering ends after this many turns of the loop without a new entry, or this many seconds.
 An HTTP request needs three turns from its arrival to its event."""
@@ -144,7 +147,7 @@ class EventLogWriter:
     def write_changes(self, node: Node) -> None:
         """Write what has changed, unless a write is in flight or can be put off."""
         self._node = node
-        if self._puts_off():
+        if self._puts_off(node):
             return
         if self._later is not None:
             self._later.cancel()
@@ -200,11 +203,14 @@ class EventLogWriter:
                 if timer is not None:
                     timer.cancel()
 
-    def _puts_off(self) -> bool:
+    def _puts_off(self, node: Node) -> bool:
         taken, _ = self._writing
         if not 0 < self._entries.appended - taken <= MAX_PUT_OFF or self._hurried > taken:
             return False
         if self._is_awaited() or self._whole or self._closing or self._stored.has_new_floor:
+            return False
+        size = sum(map(size_of, self._entries.newest(self._entries.appended - taken)))
+        if size > MAX_PUT_OFF_SHARE * node.config.event_log_size:
             return False
         if self._later is None:
             self._due_at = self._loop.time() + PUT_OFF

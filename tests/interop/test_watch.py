@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from simulations.cluster import LocalCluster
 from simulations.local.http_requests import request
 from simulations.local.wait import eventually
 from simulations.peers import find_peer
@@ -185,3 +186,33 @@ async def test_handlers_of_both_get_the_same_input(address: str, tmp_path: Path)
     assert lines[0] == lines[1]
     assert lines[0][0] == "[] 1"
     assert all(process.returncode == 0 for process in processes)
+
+
+async def test_consul_watch_runs_an_event_once_although_it_kills_the_agent(tmp_path: Path) -> None:
+    file = tmp_path / "input"
+    file.touch()
+
+    async def handled(text: str) -> None:
+        await eventually(lambda: text in file.read_text(), within=60, what=f"a run for {text}")
+
+    async with LocalCluster(2) as cluster:
+        sender, victim = cluster.agents
+        # A member's first events are written at once in any case.
+        await sender.call("PUT", "/v1/event/fire/first?receipts")
+        kill = f"mkdir {tmp_path}/killed && kill -9 {victim.process.pid}"
+        handler = f"tee -a {file} | grep deploy && {kill}; true"
+        address = "{}:{}".format(*victim.http)
+        watch = await start([find_peer("consul")], address, "-type=event", handler)
+        try:
+            await handled("first")
+            event = await sender.fire("deploy")
+            await victim.process.wait(20)
+            await victim.restart()
+            await victim.join([sender.gossip])
+            await handled(await sender.fire("last"))
+        finally:
+            watch.terminate()
+            await watch.communicate()
+
+        assert file.read_text().count(event) == 1
+        assert [one["Name"] for one in (await victim.events())[0]] == ["last"]

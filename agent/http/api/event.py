@@ -40,15 +40,17 @@ async def recent(call: Call) -> Reply:
     ``?detailed`` gives the events as entries of the feed, with the latest 32 notices among them.
     """
     query, detailed = blocking(call.parameters), call.has("detailed")
-    events, index = await call.agent.events.query(
-        call.get("name"), index=query.index, wait=query.wait, notices=detailed
-    )
+    feed = call.agent.cluster.feed
+    with feed.awaited():
+        await feed.stored()  # the list lacks the events whose write was put off
+        events, index = await call.agent.events.query(
+            call.get("name"), index=query.index, wait=query.wait, notices=detailed
+        )
     ends = (events[0].id, events[-1].id, len(events)) if events else None
     headers = {"X-Consul-Index": str(index)}
     if detailed:
         version = call.get("name"), (index, ends), "detailed"
         listed = call.agent.events.detailed(call.get("name"))
-        await call.agent.cluster.feed.stored()  # their cursors must survive a kill
         return Reply(partial(_detailed_json, call, listed), headers, version=version)
     return Reply(
         lambda: _list_json(call.visible(events), pretty=call.pretty),

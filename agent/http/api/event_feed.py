@@ -51,7 +51,7 @@ async def feed(call: Call) -> Reply:
     Guard.of(call.agent.config).check_path("/v1/event/list")  # it has the same events
     clock, log = asyncio.get_running_loop().time, call.agent.cluster.feed
     deadline = clock() + _wait(call)
-    await log.stored()  # or it could lack an event that the list has shown
+    await log.stored()  # or it would lack the events whose write was put off
     limit, cursor = _limit(call), _after(call)
     shared, is_waiting = shared_json(log), True
     while True:

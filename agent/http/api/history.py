@@ -29,6 +29,7 @@ async def history(call: Call) -> Reply:
     """
     tracker, rights = call.monitor.incidents, call.rights
     seconds = min(_seconds(call.get("since") or "24h"), RETENTION)
+    await call.agent.cluster.feed.stored()  # events are counted once they are written
     tracker.refresh()
     now = tracker.now()
     since = now - seconds

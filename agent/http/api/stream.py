@@ -81,6 +81,8 @@ async def stream(call: Call, of: str = "") -> Reply:
         Guard.of(call.agent.config).check_path(PARTS[part])
     pool = pool_of(call)
     feed = call.monitor.feeds[pool.name]
+    if "events" in parts:
+        await call.agent.cluster.feed.stored()  # or the stream would begin with earlier events
     return Reply(headers=dict(HEADERS), lines=_Stream(call, feed, parts).messages())
 
 
@@ -115,6 +117,7 @@ class _Stream:
                 stack.enter_context(self._feed.waking(self._woken))
                 await self._feed.ready.wait()
             if "events" in self._parts:
+                stack.enter_context(self._call.agent.cluster.feed.awaited())
                 self._buffer.listeners.add(self._woken)
                 stack.callback(self._buffer.listeners.remove, self._woken)
             deadline = clock()
@@ -154,8 +157,6 @@ class _Stream:
             self._index = self._history.index
         if "events" in self._parts:
             news += self._events()
-            if self._call.has("detailed"):  # their cursors must survive a kill
-                await self._call.agent.cluster.feed.stored()
         return news
 
     async def _members(self, shows: Shows) -> list[str]:

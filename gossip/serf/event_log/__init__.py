@@ -32,7 +32,7 @@ The states of an event at one member, in order:
     held       it came before an earlier event of its series, and waits outside the log
     delivered  it is in the log, as either of these:
       hidden     other members can pull it, but it has no position and no reader gets it
-      visible    it has a position. It is *withheld* from readers with a cursor until it is on
+      visible    it has a position. It is *withheld* from all readers until it is on
                  disk, and *released* to them afterwards
     delayed    a reader has it and passes it on later, to coalesce or to sort it
     superseded a handler that wants only the latest event of a name skips it for a newer one

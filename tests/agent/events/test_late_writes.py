@@ -1,16 +1,22 @@
-"""An agent shows a received event at once, and writes it later unless somebody needs it on disk."""
+"""An agent shows no event before it is written, and puts the write off while nobody reads."""
 
 import asyncio
+import errno
 import json
+import logging
 import shutil
-from contextlib import asynccontextmanager
+import threading
+from contextlib import asynccontextmanager, closing
 
 import pytest
 
 from agent.daemon.reload import Reloader
+from agent.rpc.server import RpcServer
 from gossip import Cluster, Config, UserEvent
 from gossip.driver import event_log_file
 from gossip.serf.snapshot import Snapshot
+from gossip.system.locked_file import LockedFile
+from simulations.peers.rpc import SerfRpc
 from tests.support.agents import eventually, running
 from tests.support.driver import address
 
@@ -24,11 +30,7 @@ class Member:
 
     async def receive(self, name):
         await self.sender.fire(name, coalesce=False)
-
-        async def is_listed():
-            return (await self.agent.get(f"/v1/event/list?name={name}")).json
-
-        await eventually(is_listed)
+        await eventually(lambda: any(one.name == name for one in self.cluster.feed.events()))
 
     def has_written(self, name):
         return name.encode() in (self.folder / "events/log").read_bytes()
@@ -38,10 +40,10 @@ class Member:
 
 
 @asynccontextmanager
-async def joined(folder):
+async def joined(folder, **settings):
     async with (
         Cluster(Config.local("sender", bind="127.0.0.1", port=0)) as sender,
-        running("one", data_dir=str(folder)) as agent,
+        running("one", data_dir=str(folder), rpc_addr="127.0.0.1:0", **settings) as agent,
     ):
         member = Member(agent, sender, folder)
         await agent.agent.join(address(sender))
@@ -52,21 +54,122 @@ async def joined(folder):
 
 
 @pytest.fixture
-async def member(tmp_path, monkeypatch):
+async def member(tmp_path, monkeypatch, request):
     """An agent that writes no event by itself."""
     monkeypatch.setattr(event_log_file, "MAX_DELAY", 600)
     monkeypatch.setattr(event_log_file, "PUT_OFF", 600)
     monkeypatch.setattr(event_log_file, "PUT_OFF_AT_MOST", 600)
-    async with joined(tmp_path / "data") as member:
+    async with joined(tmp_path / "data", **getattr(request, "param", {})) as member:
         yield member
 
 
-async def test_the_list_and_plain_subscriptions_do_not_wait_for_the_disk(member):
-    events, clock = member.cluster.subscribe(kinds=(UserEvent,)), member.written_clock()
+@asynccontextmanager
+async def blocking_list(member):
+    query = asyncio.ensure_future(member.agent.get("/v1/event/list?name=deploy&index=1"))
+    await eventually(lambda: member.agent.agent.events.waiting)
+
+    async def read():
+        return (await query).json[0]
+
+    yield read
+
+
+@asynccontextmanager
+async def http_stream(member, path="/v1/event/stream"):
+    reader, writer = await asyncio.open_connection("127.0.0.1", member.agent.port)
+    writer.write(f"GET {path} HTTP/1.0\r\n\r\n".encode())
+    assert b"event: event" not in await reader.readuntil(b"\nid: ")
+
+    async def read():
+        await reader.readuntil(b"event: event\ndata: ")
+        return json.loads(await reader.readline())
+
+    with closing(writer):
+        yield read
+
+
+def detailed_stream(member):
+    return http_stream(member, "/v1/agent/stream?detailed")
+
+
+@asynccontextmanager
+async def rpc_stream(member, kind="user"):
+    server = RpcServer(member.agent.agent)
+    records = asyncio.Queue()
+    await server.start()
+    host, port = server.address.split(":")
+    try:
+        async with SerfRpc((host, int(port))) as client:
+            await member.receive("before-the-stream")
+            await client.subscribe("stream", {"Type": kind}, records.put_nowait)
+            yield records.get
+    finally:
+        await server.close()
+
+
+@pytest.mark.parametrize("client", [blocking_list, http_stream, detailed_stream, rpc_stream])
+async def test_a_waiting_client_gets_a_new_event_after_its_write(member, client):
+    await member.receive("earlier")
+    async with asyncio.timeout(20), client(member) as read:
+        await member.sender.fire("deploy", coalesce=False)
+        assert ((await read())["Name"], member.has_written("deploy")) == ("deploy", True)
+
+    await eventually(lambda: not member.cluster.feed.is_awaited())
+
+
+@pytest.mark.parametrize("path", ["/v1/event/list", "/v1/agent/history"])
+async def test_a_request_shows_a_received_event_after_its_write(member, path):
+    await member.agent.monitor.incidents.start()
     await member.receive("deploy")
 
-    assert (await anext(events)).name == "deploy"
+    assert "deploy" in str((await member.agent.get(path)).json)
+    assert member.has_written("deploy")
+
+
+async def test_the_debug_log_shows_an_event_after_its_write(member, caplog):
+    caplog.set_level(logging.DEBUG, "agent")
+    await member.receive("deploy")
+    await eventually(lambda: "event name=deploy" in caplog.text)
+
+    assert member.has_written("deploy")
+
+
+async def test_an_event_that_nobody_reads_is_neither_written_nor_published(member):
+    events, clock = member.cluster.subscribe(kinds=(UserEvent,)), member.written_clock()
+    async with rpc_stream(member, "member-join"), http_stream(member, "/v1/agent/members/stream"):
+        await member.receive("deploy")
+
+    assert not events.take_queued(1)
     assert (member.has_written("deploy"), member.written_clock()) == (False, clock)
+
+
+@pytest.mark.parametrize("client", [blocking_list, http_stream, rpc_stream])
+@pytest.mark.parametrize("disk", ["full", "hung"])
+async def test_a_broken_disk_does_not_hold_up_a_client(member, monkeypatch, client, disk):
+    ended = threading.Event()
+
+    def append(*_args, **_options):
+        if disk == "hung":
+            ended.wait()
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    async with asyncio.timeout(20), client(member) as read:
+        monkeypatch.setattr(LockedFile, "append", append)
+        if disk == "hung":
+            monkeypatch.setattr(event_log_file, "MAX_DELAY", 0.01)
+        try:
+            await member.sender.fire("deploy", coalesce=False)
+            assert (await read())["Name"] == "deploy"
+        finally:
+            ended.set()
+
+
+@pytest.mark.parametrize("member", [{"event_log_size": 4096}], indirect=True)
+async def test_a_small_log_is_written_before_the_list_would_lose_events(member):
+    for number in range(4):
+        await member.receive(f"event-{number}")
+
+    await eventually(lambda: member.agent.agent.events.recent("event-0"))
 
 
 @pytest.mark.parametrize(
@@ -81,21 +184,6 @@ async def test_a_cursor_is_given_only_for_what_a_kill_would_leave(member, path, 
     async with Cluster(Config.local("one", port=0), event_log=tmp_path / "left") as restarted:
         assert restarted.feed.read(entry["Cursor"]) == []
         assert restarted.feed.read()[-1].cursor == entry["Cursor"]
-
-
-@pytest.mark.parametrize("detailed", [False, True])
-async def test_a_stream_waits_for_the_disk_only_if_it_gives_cursors(member, detailed):
-    reader, writer = await asyncio.open_connection("127.0.0.1", member.agent.port)
-    writer.write(b"GET /v1/event/stream%b HTTP/1.0\r\n\r\n" % (b"?detailed" * detailed))
-    async with asyncio.timeout(20):
-        await reader.readuntil(b": idle")
-        await member.sender.fire("deploy", coalesce=False)
-        await reader.readuntil(b"data: ")
-        event = json.loads(await reader.readline())
-    writer.close()
-
-    assert event["Name"] == "deploy"
-    assert ("Cursor" in event, member.has_written("deploy")) == (detailed, detailed)
 
 
 async def test_a_reader_of_the_log_has_old_and_new_events_written_at_once(member):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextlib
 import json
 import sys
@@ -15,7 +16,7 @@ from simulations.reports.tables import text_table
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
-__all__ = ["Screen", "clock", "table_of"]
+__all__ = ["Screen", "clock", "payload_text", "table_of"]
 
 
 class Screen:
@@ -51,6 +52,14 @@ class Screen:
 def clock() -> str:
     """Format the time of day."""
     return time.strftime("%H:%M:%S")
+
+
+def payload_text(payload: bytes) -> str:
+    """Format a payload as ``gossip events`` does: as text if it is printable, or else in base64."""
+    with contextlib.suppress(UnicodeDecodeError):
+        if (text := payload.decode()).isprintable():
+            return text
+    return f"base64:{base64.b64encode(payload).decode()}"
 
 
 def table_of(members: Sequence[dict[str, Any]], tag: str) -> str:

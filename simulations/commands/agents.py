@@ -18,13 +18,15 @@ import os
 import shlex
 import shutil
 import sys
+import tempfile
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from simulations.cluster.cluster import LocalCluster, leader_of
 from simulations.cluster.datacenters import LocalDatacenters
-from simulations.cluster.screen import Screen, clock, table_of
+from simulations.cluster.demo_deployment import deployment_flags, deployment_hint
+from simulations.cluster.screen import Screen, clock, payload_text, table_of
 from simulations.commands.terminal import add_command, between
 from simulations.local.agent import STATUS
 from simulations.local.http_requests import HttpError
@@ -57,6 +59,7 @@ meanwhile, in another terminal:
   curl http://127.0.0.1:8500/v1/agent/members
   curl http://127.0.0.1:8500/v1/catalog/nodes
   curl -X PUT -d v2 http://127.0.0.1:8500/v1/event/fire/deploy
+  gossip event -where=app=web -batch=2 deploy v2  a rollout; the version "broken" fails on node3
   dig @127.0.0.1 -p 8600 members.consul SRV
   kill -9 PID                                     kill an agent and watch the others detect it
 """
@@ -243,8 +246,11 @@ async def registered(agents: Sequence[LocalAgent]) -> None:
     )
 
 
-async def follow(clusters: Sequence[LocalCluster], screen: Screen) -> None:
-    """Print membership changes and events until cancelled or all agents have exited."""
+async def follow(clusters: Sequence[LocalCluster], screen: Screen, *, deploys: bool) -> None:
+    """Print membership changes and events until cancelled or all agents have exited.
+
+    `deploys` says whether the agents have the ``deploy`` handler.
+    """
     first, last = clusters[0], clusters[-1]
     pools = [(cluster.running, False) for cluster in clusters]
     pools += [(cluster.servers, True) for cluster in clusters if len(clusters) > 1]
@@ -261,6 +267,7 @@ async def follow(clusters: Sequence[LocalCluster], screen: Screen) -> None:
             f"  curl {url}/v1/kv/greeting?raw\n"
             f"  curl {url}{HEALTH}?pretty\n"
         )
+    rollout = deployment_hint(first.agents[0].url, first.folder) if deploys else ""
     dig = ""
     if first.dns_port:
         at = f"  dig @{first.agents[0].http[0]} -p {first.dns_port} +short"
@@ -270,6 +277,7 @@ async def follow(clusters: Sequence[LocalCluster], screen: Screen) -> None:
         f"\nThe page: {first.agents[0].url}/ui/\n"
         "\nFollowing membership and events; Ctrl-C ends the cluster. Try, in another terminal:\n"
         f"  curl -X PUT -d v2 {first.agents[0].url}/v1/event/fire/deploy\n"
+        f"{rollout}"
         f'  curl -X PUT -d \'{{"Name": "web"}}\' {first.agents[-1].url}/v1/agent/service/register\n'
         f"  curl {first.agents[0].url}/v1/health/service/web?pretty\n"
         f"{dig}{faults}",
@@ -340,9 +348,10 @@ async def follow_events(cluster: LocalCluster, screen: Screen) -> None:
             continue
         for event in events:
             if event["ID"] not in seen and event["Name"] != EVENT:
+                payload = payload_text(event["Payload"])
                 screen.say(
                     "event",
-                    f"{clock()}  event {event['Name']} {event['Payload']!r} (time {event['LTime']})",
+                    f"{clock()}  event {event['Name']} {payload} (time {event['LTime']})",
                     id=event["ID"],
                     name=event["Name"],
                     payload=event["Payload"].decode(errors="replace"),
@@ -352,10 +361,16 @@ async def follow_events(cluster: LocalCluster, screen: Screen) -> None:
 
 
 @contextlib.contextmanager
-def emptied(folder: Path | None, *, exclusive: bool) -> Iterator[None]:
-    """Remove the last run's data. A run on etcd is `exclusive`: its sockets are in the folder."""
+def emptied(folder: Path | None, *, exclusive: bool) -> Iterator[Path]:
+    """Yield the folder without the last run's data, or a temporary one for None.
+
+    A run on etcd is `exclusive`: its sockets are in the folder.
+    """
     if folder is None:
-        yield
+        with tempfile.TemporaryDirectory(
+            prefix="gossip-cluster-", ignore_cleanup_errors=True
+        ) as name:
+            yield Path(name)
         return
     folder.mkdir(parents=True, exist_ok=True)
     lock = os.open(folder, os.O_RDONLY)
@@ -371,16 +386,18 @@ def emptied(folder: Path | None, *, exclusive: bool) -> Iterator[None]:
             for earlier in folder.glob(pattern):
                 if earlier.name[-1].isdigit():  # spares node_modules
                     shutil.rmtree(earlier)
-        yield
+        yield folder
     finally:
         os.close(lock)
 
 
-async def run(options: argparse.Namespace) -> None:
+async def run(options: argparse.Namespace, folder: Path) -> None:
     """Start the cluster, show it and follow it."""
     screen = Screen("json" if options.json else "text")
     settings: dict[str, Any] = {
-        "folder": options.keep,
+        "folder": folder,
+        # Another program, or an earlier release, may refuse these flags.
+        "arguments": [] if options.program else deployment_flags(folder),
         "http_port": options.http_port,
         "dns": not options.program,
         "join": False,
@@ -390,7 +407,7 @@ async def run(options: argparse.Namespace) -> None:
     if options.servers > 1:
         settings["etcd_members"] = options.servers | 1  # an even size tolerates no more failures
     if options.encrypt:
-        settings["arguments"] = [f"-encrypt={options.encrypt}"]
+        settings["arguments"].append(f"-encrypt={options.encrypt}")
     if options.program:
         settings["command"] = options.program
     if options.datacenters > 1:
@@ -411,7 +428,7 @@ async def run_cluster(
             cluster = await stack.enter_async_context(LocalCluster(options.n, **settings))
         await show(cluster, screen)
         if not options.exit:
-            await follow([cluster], screen)
+            await follow([cluster], screen, deploys=not options.program)
 
 
 async def run_datacenters(
@@ -436,7 +453,7 @@ async def run_datacenters(
             await show(cluster, screen)
         await show_wan(datacenters, screen)
         if not options.exit:
-            await follow(datacenters.clusters, screen)
+            await follow(datacenters.clusters, screen, deploys=not options.program)
 
 
 def agents(options: argparse.Namespace) -> int:
@@ -452,8 +469,8 @@ def agents(options: argparse.Namespace) -> int:
         )
         return 2
     try:
-        with emptied(options.keep, exclusive=options.servers > 1):
-            asyncio.run(run(options))
+        with emptied(options.keep, exclusive=options.servers > 1) as folder:
+            asyncio.run(run(options, folder))
     except KeyboardInterrupt:
         if options.exit:  # the checks did not finish
             raise

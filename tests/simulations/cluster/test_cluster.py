@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import shlex
 import signal
 import socket
 import sys
@@ -234,6 +235,39 @@ async def test_make_run_prints_a_dig_command_that_works() -> None:
     assert sorted(data.split()[3] for data in reply.data) == [
         f"node{n}.node.dc1.consul." for n in (1, 2)
     ]
+
+
+@pytest.mark.system
+async def test_make_run_rolls_out_a_version_and_stops_at_a_broken_one(tmp_path) -> None:
+    with Ports() as ports:
+        port = ports.take()
+    folder = tmp_path / "Ann's demo"
+    child = await demo("-n", "3", "--http-port", str(port), "--keep", str(folder))
+
+    async def printed(text):
+        async with asyncio.timeout(60):
+            while text not in (line := (await child.stdout.readuntil()).decode()):
+                pass
+        return line
+
+    async def deploy(version):
+        command = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-m", "agent", *hint[1:-1], version),
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.PIPE,
+        )
+        output = "".join(await finished(command))
+        versions = [file.read_text() for file in sorted(folder.glob("*/version"))]
+        return command.returncode, versions, "exit 3: this version does not start" in output
+
+    try:
+        hint = shlex.split((await printed("gossip event")).replace("-where=", "-tag="))
+        assert await deploy("v2") == (0, ["v2\n"] * 3, False)
+        assert "event deploy v2 (time" in await printed("event deploy")
+        assert await deploy("broken") == (2, ["broken\n", "broken\n", "v2\n"], True)
+    finally:
+        child.send_signal(signal.SIGINT)
+        await finished(child)
 
 
 async def test_interrupting_with_exit_flag_returns_130() -> None:

@@ -132,7 +132,7 @@ __all__ = [
     "read_event",
 ]
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 _HOMES = {
     "gossip.aio": {"Cluster"},

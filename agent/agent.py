@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from agent.acl.resolver import TokenResolver
 from agent.events.merged_events import BACKLOG
 from agent.events.recent import EventBuffer
+from agent.events.rollouts.records import RolloutRecords
 from agent.events.screening import Screening
 from agent.events.user_events import UserEvents
 from agent.forward.cache import Cache
@@ -25,6 +26,7 @@ from agent.forward.forwarder import Forwarder
 from agent.local.anti_entropy.catalogs import ForwardedCatalog
 from agent.local.anti_entropy.own_entry import node_entry
 from agent.local.anti_entropy.schedule import Syncer
+from agent.local.report import add_local_state
 from agent.local.state import LocalState
 from agent.logs.lines import Value
 from agent.logs.stream import LogStream
@@ -68,6 +70,7 @@ if TYPE_CHECKING:
     from gossip.config import Config
     from gossip.events import Member, MemberEvent, UserEvent
     from gossip.wire.receipt import Receipt
+    from gossip.wire.report import Question, Report
 
 __all__ = ["Agent"]
 
@@ -102,6 +105,7 @@ class Agent:
         cluster: this agent's member of the LAN pool.
         seeds: the seeds of the LAN pool.
         user_events: fires user events, and adds the received ones to `events`.
+        rollouts: the recent rollouts of the LAN pool.
         answering: predicates on a query name, true if a client of the RPC may answer the query.
         local: this agent's services and checks.
         leading: runs the election; None if this agent cannot lead.
@@ -143,21 +147,19 @@ class Agent:
         self.finished: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self.shared: SharedServer | None = None
         self.leading: Leader | SharedServer | None = None
-        if config.store:
-            from agent.leadership.shared import SharedServer  # noqa: PLC0415 - only with etcd
-
-            self.leading = self.shared = SharedServer(config, node_id, changed=self._follow_leader)
-        elif config.leads:
-            from agent.leadership.leader import Leader  # noqa: PLC0415 - clients need no SQLite
-
-            self.leading = Leader(config, node_id, changed=self._follow_leader)
+        self._prepare_to_lead()
         self.store: Store | None = self.leading.store if self.leading else None
+        self.rollouts = RolloutRecords(
+            config.events_dir and config.events_dir / "rollouts",
+            stores_payloads=bool(config.event_retention),
+        )
         screening = Screening(
             config.node_name,
             lambda: (one.entry for one in self.local.services.values()),
             outcome_of=outcome_of,
             sends_stderr=lambda: self.config.event_handler_send_stderr,
             on_new_leader=lambda: self.sync.compare_soon(),  # noqa: PLW0108 - `sync` is made later
+            on_rollout=self.rollouts.note,
         )
         self.lan = Pool(
             "lan",
@@ -188,6 +190,7 @@ class Agent:
         self.pools: list[Pool] = [self.lan, *([self.wan] if self.wan else [])]
         self._server_port: int | None = None
         self.local = LocalState(config, config.local_dir)
+        self.cluster.reports.sources += (self.rollouts.report, self._report)
         self.servers = Servers(
             self.cluster, self.wan.cluster if self.wan else None, config.datacenter
         )
@@ -219,6 +222,19 @@ class Agent:
         self._leaving: asyncio.Task[None] | None = None
         self._tasks = Tasks(log)
 
+    def _prepare_to_lead(self) -> None:
+        config = self.config
+        if config.store:
+            from agent.leadership.shared import SharedServer  # noqa: PLC0415 - only with etcd
+
+            self.leading = self.shared = SharedServer(
+                config, self.node_id, changed=self._follow_leader
+            )
+        elif config.leads:
+            from agent.leadership.leader import Leader  # noqa: PLC0415 - clients need no SQLite
+
+            self.leading = Leader(config, self.node_id, changed=self._follow_leader)
+
     # Lifecycle
 
     async def start(self, before_bind: Callable[[], None] = lambda: None) -> None:
@@ -234,6 +250,7 @@ class Agent:
         if self.leading is not None:
             await self.leading.open()
         await self.local.start()
+        await self.rollouts.open()
         before_bind()
         events = self.cluster.subscribe(limit=BACKLOG, kinds=_FOLLOWED)  # before a rejoin
         if self.config.dev:
@@ -315,6 +332,7 @@ class Agent:
         await self.forwarder.close()
         for pool in reversed(self.pools):
             await pool.stop()
+        await self.rollouts.close()
         if self.leading is not None:
             await self.leading.close()
 
@@ -324,6 +342,11 @@ class Agent:
             return lambda _name: True
         rights = await self.acl.rights(token or self.config.acl_token, local=True)
         return lambda name: rights.management or rights.reads("event", name)
+
+    def _report(self, question: Question, report: Report) -> Report:
+        if not self.config.event_handler_send_stderr:
+            report = report.without_stderr()
+        return add_local_state(self.local, question, report._replace(is_leaving=self.leaving))
 
     def _give_up(self) -> None:
         self._finish(1)

@@ -26,6 +26,7 @@ from gossip.api.insight import PoolInsight
 from gossip.api.member_data import DATA_QUERY, DATA_TAG, MemberData, without_digest
 from gossip.api.publishing import Publisher
 from gossip.api.queries import QueryHandlers, QueryReplies
+from gossip.api.reports import MAX_ASKED, MAX_ASKERS, Reports
 from gossip.api.retry import Joiner
 from gossip.api.subscriptions import Subscription
 from gossip.arguments import (
@@ -159,6 +160,8 @@ class Cluster(PoolInsight):
         )
         self.takes_calls = True
         """Set before `start`: whether other members may `ask` this one. The agent turns it off."""
+        self.reports = self._new_reports()
+        """What members say about their runs, services and checks. It is for the agent."""
         self._notices = NoticeLog(self._clock, self._stats)
         self._data = MemberData(
             config.name, self.member, self._announce_tags, self._asking.ask, self._stats
@@ -259,6 +262,7 @@ class Cluster(PoolInsight):
         await self.joiner.close()
         await self._asking.close()
         await self._answering.close()
+        await self.reports.close()
         await self.query_handlers.close()
         if self._keyring_file is not None:
             await self._keyring_file.close()
@@ -437,6 +441,7 @@ class Cluster(PoolInsight):
         The call ends when every state is final, after `timeout` seconds, or when the cluster closes.
         Unlike `fire`, it coalesces only if asked to. With `handled`, it also waits for the handlers
         of agents and of `on_event`, and the receipts are complete only if at least one has run.
+        A member that leaves without an outcome is `left`, and the call waits for its return.
 
         Raises:
             LimitError: as for `fire`, or 256 events wait for receipts; nothing was sent.
@@ -704,6 +709,7 @@ class Cluster(PoolInsight):
             self._event_handlers = EventHandlers(
                 self, self._cursors_path, lambda: self._left is not None
             )
+            self.reports.sources.append(self._event_handlers.report)
         return self._event_handlers
 
     async def _load_files(self, machine: Machine) -> EventLog:
@@ -750,9 +756,25 @@ class Cluster(PoolInsight):
             self.config.replace(keys=keys)  # validates the keys against the other settings
         return Keyring(keys) if keys else None
 
+    def _new_reports(self) -> Reports:
+        """Give reports channels of their own, which reach none of the application's handlers."""
+        driver = self._driver
+        nobody = QueryHandlers(self.respond, self._usable, driver.wake, self._clock, self._stats)
+        answering = Answering(nobody, self._clock, self._stats, max_channels=MAX_ASKERS)
+        asking = Asking(
+            self.config,
+            self.member,
+            driver.streams.connect,
+            answering,
+            self._stats,
+            max_channels=MAX_ASKED,
+        )
+        return Reports(asking, answering, is_leaving=lambda: self._left is not None)
+
     def _start_calls(self) -> None:
         codec, nonce = self.node.membership.stream_codec, self._machine.nonce
         self._asking.start(codec, nonce)
+        self.reports.start(codec, self._machine, self._driver.streams)
         if self.takes_calls:
             self._driver.streams.on_channel = partial(self._answering.serve, codec, nonce)
 

@@ -8,6 +8,8 @@ is a msgpack map (current specification) with keys in this order and empty field
     nf  node filter                                        v   version, 1
     p   payload
 
+The events of a rollout add ``ro``: its ID in 16 bytes, its age and the `Step`. Consul ignores that key.
+
 Every member receives the event and applies the filters itself.
 
 A plain Serf event has only a name, a payload and a Lamport time. It gets `SERF_VERSION`
@@ -20,6 +22,7 @@ import logging
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import IntEnum
 from functools import lru_cache
 from hashlib import blake2b
 from typing import TYPE_CHECKING, NamedTuple, Protocol
@@ -42,10 +45,13 @@ __all__ = [
     "VERSION",
     "EventError",
     "FiredEvent",
+    "InRollout",
+    "Step",
     "checked_services",
     "decode_event",
     "encode_event",
     "fired_event",
+    "has_service",
     "id_of",
     "is_for_us",
     "read_event",
@@ -78,6 +84,27 @@ class EventError(GossipError, ValueError):
     """An event is invalid. The message matches Consul's."""
 
 
+class Step(IntEnum):
+    """What an event does in its rollout."""
+
+    START = 0
+    """It selects nobody. Its Lamport time is the rollout's age."""
+    TURN = 1
+    """It selects one member of a batch."""
+    ABSENT = 2
+    """It selects one member that was away or down before it was sent."""
+    FINISH = 3
+    """It selects nobody, and says that every turn so far has gone well."""
+
+
+class InRollout(NamedTuple):
+    """The rollout to which an event belongs."""
+
+    id: str
+    age: int
+    step: Step
+
+
 @dataclass(slots=True, frozen=True)
 class FiredEvent:
     """A user event as it was fired, and as Consul's HTTP API shows it.
@@ -93,6 +120,7 @@ class FiredEvent:
     tag_filter: str = ""
     version: int = VERSION
     ltime: int = 0
+    rollout: InRollout | None = field(default=None, compare=False, repr=False, kw_only=True)
     json: bytes = field(default=b"", init=False, compare=False, repr=False)
     """The event's JSON, cached by the agent's HTTP API when the event is first listed."""
 
@@ -204,7 +232,7 @@ def serf_event(name: str, payload: bytes, ltime: int) -> FiredEvent:
 
 def encode_event(event: FiredEvent) -> bytes:
     """Encode an event as a Serf payload. The Lamport time is not included."""
-    fields = {
+    fields: dict[str, object] = {
         "ID": event.id,
         "n": event.name,
         "nf": event.node_filter,
@@ -213,6 +241,8 @@ def encode_event(event: FiredEvent) -> bytes:
         "tf": event.tag_filter,
     }
     kept = {key: value for key, value in fields.items() if value or key in {"ID", "n"}}
+    if rollout := event.rollout:
+        kept["ro"] = [bytes.fromhex(rollout.id.replace("-", "")), rollout.age, int(rollout.step)]
     return codec.pack_current(kept | {"v": event.version})
 
 
@@ -234,12 +264,24 @@ def decode_event(payload: bytes, ltime: int) -> FiredEvent:
             tag_filter=codec.text(fields, b"tf"),
             version=codec.int64(fields, b"v"),
             ltime=ltime,
+            rollout=_rollout_from(fields.get(b"ro"), ltime),
         )
     except codec.FieldError as error:
         raise WireError(f"{_LAYER}: {error.key!r}: {error.reason}", layer=_LAYER) from None
     if not event.name:
         raise WireError(f"{_LAYER}: it has no name", layer=_LAYER)
     return event
+
+
+def _rollout_from(value: object, ltime: int) -> InRollout | None:
+    """Read the key ``ro``. A malformed one is ignored, as it is by Consul and earlier releases."""
+    match value:
+        case [bytes(ident), int(age), int(step), *_] if len(ident) == 16 and 0 <= step < len(Step):
+            groups = (ident[:4], ident[4:6], ident[6:8], ident[8:10], ident[10:])
+            # The start has no age yet. An age after the event would supersede all later events.
+            age = int(age) if 0 < age <= ltime else ltime
+            return InRollout("-".join(group.hex() for group in groups), age, Step(step))
+    return None
 
 
 def _canonical(text: str) -> str:
@@ -273,6 +315,15 @@ def is_for_us(event: FiredEvent, node: str, services: Iterable[Service] = ()) ->
         and (by_tag is None or any(searches(by_tag, tag) for tag in service.tags))
         for service in services
     )
+
+
+def has_service(service_filter: str, tag_filter: str, services: Iterable[Service]) -> bool:
+    """Whether these two filters of an event select a member. An invalid filter selects nobody."""
+    event = FiredEvent("", "", service_filter=service_filter, tag_filter=tag_filter)
+    try:
+        return is_for_us(event, "", services)
+    except EventError:
+        return False
 
 
 def _compile(pattern: str, budget: Budget) -> Pattern:

@@ -31,6 +31,7 @@ COMMANDS = {
     "notify": "Send a test message to the receivers of notifications",
     "query": "Send a Serf query to the members",
     "reachability": "Test whether every live member answers",
+    "receipts": "Show which event of a name each member ran last, and how that ended",
     "record": "Save the recent gossip, or replay it offline",
     "reload": "Make the agent read its configuration again",
     "rtt": "Estimate the round trip time between two nodes",

@@ -51,7 +51,7 @@ def run(context: Context) -> int:
         from agent.commands.rollout import roll_out  # noqa: PLC0415 - most events have no batches
 
         return roll_out(context, name, _payload(context, args), query)
-    if alone := [flag for flag in ("dry-run", "max-failures") if flag in flags.values]:
+    if alone := [flag for flag in ("dry-run", "healthy", "max-failures") if flag in flags.values]:
         raise UsageError(f"flag -{flag} needs -batch; nothing was fired" for flag in alone)
     with heading("Error firing event"):
         event = _fire(context, name, query, _payload(context, args))
@@ -62,10 +62,14 @@ def _report(context: Context, query: dict[str, object], event: dict[str, Any]) -
     """Print the agent's answer, and return the exit status."""
     if query.get("id", event["ID"]) != event["ID"]:
         context.note("This agent ignores -id, so a retry fires the event again.")
+    if event.get("Joining"):
+        context.note(
+            "The agent has not joined its pool, so an earlier event may supersede this one."
+        )
     has_receipts = "receipts" in query
     lines, is_good = [f"Event ID: {event['ID']}"], True
     if has_receipts or event.keys() & {"Datacenters", "AlreadyFired", "Selection"}:
-        from agent.commands.receipts import judge, repeat_notes, selection_warnings  # noqa: PLC0415 - most events have none
+        from agent.commands.support.receipts import judge, repeat_notes, selection_warnings  # noqa: PLC0415 - most events have none
 
         try:
             warnings = selection_warnings(event) if "dc" in query else []
@@ -104,7 +108,7 @@ def _fire(context: Context, name: str, query: dict[str, object], payload: bytes)
     shows_progress = "receipts" in query and not context.json and sys.stderr.isatty()
     try:
         if shows_progress and "dc" not in query:
-            from agent.commands.receipts import fire_with_progress  # noqa: PLC0415 - as above
+            from agent.commands.support.receipts import fire_with_progress  # noqa: PLC0415 - as above
 
             body = fire_with_progress(client, path, query, payload)
             response = Response(client.address, HTTPMessage(), body)
@@ -206,6 +210,12 @@ COMMAND = Command(
             value="count",
             integer=True,
         ),
+        Flag(
+            "healthy",
+            "With -batch, go on only when each member of the batch has been alive, without a "
+            "critical check, for this long. The default -wait is then 10s more than this.",
+            value="duration",
+        ),
         Flag("dry-run", "With -batch, print the batches and fire nothing."),
         Flag("serf", "Fire a plain Serf event; -serf=false fires a Consul event."),
         Flag(
@@ -227,7 +237,7 @@ COMMAND = Command(
         Flag(
             "id",
             "The event's ID. With it, a retry does not deliver the event again, and a rollout in "
-            "batches goes on where it stopped.",
+            "batches resumes where it stopped.",
             value="uuid",
         ),
         Flag("large", "Permit a payload of up to 1 MiB, which Serf and Consul agents do not get."),

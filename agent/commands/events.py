@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import sys
 from collections import deque
@@ -18,6 +17,7 @@ from agent.commands.support.base import (
 )
 from agent.commands.support.client import ApiError
 from agent.commands.support.moments import local_moment
+from agent.commands.support.payloads import payload_text
 from agent.commands.support.requests import WAIT, follow, heading, patiently
 from agent.flags import Flag, UsageError
 
@@ -208,19 +208,8 @@ def _row(event: JsonObject, *, origin: bool, fired: bool) -> list[str]:
         *([local_moment(event.get("FiredAt"))] if fired else []),
         *([str(event.get("Origin") or "-")] if origin else []),
         str(event.get("Name", "")),
-        _payload(event.get("Payload")),
+        payload_text(event.get("Payload")),
     ]
-
-
-def _payload(text: object) -> str:
-    """Return the payload as text if it is printable, otherwise as base64."""
-    if not isinstance(text, str):
-        return ""
-    try:
-        decoded = base64.b64decode(text, validate=True).decode()
-    except ValueError:
-        return f"base64:{text}"
-    return decoded if decoded.isprintable() else f"base64:{text}"
 
 
 COMMAND = Command(

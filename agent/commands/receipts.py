@@ -1,174 +1,132 @@
-"""Shows the receipts and the datacenters' results of ``gossip event``, and judges them."""
+"""``gossip receipts``: show which event of a name each member ran last, and how that ended."""
 
 from __future__ import annotations
 
-import json
-import os
-import sys
+from collections import Counter
 
-from agent.commands.support.base import printable
-from agent.commands.support.client import MAX_BODY, ApiError
-from agent.events.answers import UNKNOWN_MEMBER, reason_of, unknown_members
-from gossip.serf.event_log.verdict import NO_EVIDENCE, NO_MATCH
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, columns, printable
+from agent.commands.support.client import ApiError, segment
+from agent.commands.support.moments import spoken_moment
+from agent.commands.support.payloads import short_payload
+from agent.commands.support.receipts import ending_of, last_line
+from agent.commands.support.requests import heading
+from agent.commands.support.selection import SELECTOR_FLAGS, selector_query, warn_of_partial_matches
+from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from typing import Any
 
-    from agent.commands.support.client import Client
+    from agent.commands.support.base import Context
 
-__all__ = [
-    "ending_of",
-    "fire_with_progress",
-    "judge",
-    "repeat_notes",
-    "selection_warnings",
-    "show_progress",
-]
+__all__ = ["COMMAND"]
 
-MAX_AWAY_SHOWN = 50
-"""Names in one line of away members. ``-format=json`` has them all."""
-_GOOD = ("handled", "superseded", "received", "filtered", "unsupported")
-_BAD = ("failed", "missed", "down", "running", "pending", "silent")
-_PARTS = {
-    "Payload": "payload",
-    "NodeFilter": "node filter",
-    "ServiceFilter": "service filter",
-    "TagFilter": "tag filter",
-}
-_PROGRESS = '{"Progress":'
+INCOMPLETE = 2
+NAMES_WIDTH = 60
+"""Characters of names in one line. More continue on the next."""
 
 
-def fire_with_progress(
-    client: Client, path: str, query: Mapping[str, object], payload: bytes
-) -> bytes:
-    """Return the answer to a request for receipts, and meanwhile show their counts on stderr."""
-    answer = []
+def run(context: Context) -> int:
+    """Print one line for the members with the same event and outcome, the newest event first."""
+    if len(context.args) != 1 or not context.args[0]:
+        raise UsageError(["give the name of one event, as in: gossip receipts deploy"])
+    query = selector_query(context.flags)
+    if datacenter := context.flags.text("datacenter"):
+        query["dc"] = datacenter
+    warn_of_partial_matches(context, query)
+    with heading("Error reading the receipts"):
+        try:
+            path = f"/v1/event/receipts/{segment(context.args[0])}"
+            answer = context.client().get(path, query).json()
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            raise CommandError("only a gossip-agent from 0.5.0 on can list receipts") from None
     try:
-        for line in client.lines(
-            path, {**query, "progress": ""}, body=payload, timeout=75, max_line=MAX_BODY
-        ):
-            if line.startswith(_PROGRESS):
-                show_progress(f"Waiting: {_counts(json.loads(line)['Progress'])}")
-            else:
-                answer.append(line)
-    except (ValueError, AttributeError):
-        raise ApiError(f"the answer of {client.address} is not an event", sent=True) from None
-    finally:
-        show_progress("")
-    return "\n".join(answer).encode()
+        rows = list(_rows(answer["Members"]))
+        lines = [printable(line) for line in _conclusion(answer)]
+    except (KeyError, TypeError, AttributeError):
+        raise CommandError("Error reading the receipts: the answer is malformed") from None
+    if rows:
+        lines.insert(0, columns(rows))
+    context.print_result("\n".join(lines), answer)
+    return 0 if answer["Complete"] else INCOMPLETE
 
 
-def show_progress(text: str) -> None:
-    """Replace the terminal's last line."""
-    width = os.get_terminal_size(sys.stderr.fileno()).columns or 80
-    sys.stderr.write(f"\r\x1b[K{text[: width - 1]}")
-    sys.stderr.flush()
+def _rows(members: Mapping[str, Any]) -> Iterator[tuple[str, str, str, str]]:
+    def order(name: str) -> tuple[int, bool]:
+        return -members[name].get("LTime", -1), members[name]["State"] != "handled"
+
+    groups: dict[tuple[str, str, str], list[str]] = {}
+    for name in sorted(members, key=order):
+        last = members[name]
+        groups.setdefault((last.get("ID", ""), last["State"], _cause(last)), []).append(name)
+    labels = _labels(members)
+    for (ident, state, cause), names in groups.items():
+        at = spoken_moment(max(members[name]["At"] for name in names)) if ident else ""
+        first, *more = _wrapped(names)
+        yield labels.get(ident, "-"), state, first, f"{at}  {cause}".strip()
+        yield from (("", "", line, "") for line in more)
 
 
-def judge(answer: Mapping[str, Any], *, receipts: bool, handled: bool) -> tuple[list[str], bool]:
-    """Return the lines that describe an answer, and whether the event did what was asked."""
-    results = answer.get("Datacenters") or ({"": answer} if receipts else {})
-    lines = list(_selection(answer["Selection"])) if "Selection" in answer else []
-    for datacenter, result in results.items():
-        found, error = result.get("Receipts"), result.get("Error")
-        if error:
-            summary = f"error: {error}"
-        elif result["ID"] != answer["ID"]:
-            summary = (
-                f"fired as {result['ID']} by an older server: no receipts, and a retry repeats it"
-            )
-        elif not found:
-            summary = "already fired" if result.get("AlreadyFired") else "fired"
-            summary += ", but without receipts, as by an older agent" if receipts else ""
+def _labels(members: Mapping[str, Any]) -> dict[str, str]:
+    """Name each event by its payload. The start of its ID is added where that is not enough."""
+    payloads: dict[str, str] = {}
+    for last in members.values():
+        if "ID" in last and not payloads.get(last["ID"]):
+            payloads[last["ID"]] = short_payload(last["Payload"])
+    counts = Counter(payloads.values())
+    return {
+        ident: payload if payload and counts[payload] == 1 else f"{payload} ({ident[:13]})".strip()
+        for ident, payload in payloads.items()
+    }
+
+
+def _cause(last: Mapping[str, Any]) -> str:
+    parts = ending_of(last).removeprefix(", "), last_line(last), last.get("Remark")
+    return ": ".join(filter(None, parts))
+
+
+def _wrapped(names: list[str]) -> list[str]:
+    lines = [names[0]]
+    for name in names[1:]:
+        lines[-1] += ","
+        if len(lines[-1]) + len(name) < NAMES_WIDTH:
+            lines[-1] += f" {name}"
         else:
-            seen = [member["State"] for member in found["Members"].values()]
-            summary = _counts({state: seen.count(state) for state in _GOOD + _BAD})
-        lines.append(f"{datacenter}: {summary}" if datacenter else summary)
-        lines += _bad_members(found) if found else ()
-        if datacenter and "Selection" in result:
-            lines += (f"  {line}" for line in _selection(result["Selection"]))
-    chosen = _selections(answer)
-    unknown = unknown_members(answer)
-    lines += (f'There is no member "{name}".' for name in unknown)
-    if receipts:
-        reason = reason_of(answer, handled=handled)
-        if reason == NO_MATCH and any(one.get("Away") for one in chosen):
-            lines.append("No present member matches the filters.")
-        elif reason in NO_EVIDENCE:  # the lines above already show the other reasons
-            lines.append(f"{reason.capitalize()}.")
-        is_good = not reason
-    else:
-        is_good = not any(result.get("Error") for result in results.values())
-        if chosen:
-            is_good &= any(one["Members"] for one in chosen)
-            is_good &= not any(one["Unreachable"] for one in chosen)
-    return [printable(line) for line in lines], is_good and not unknown
+            lines.append(name)
+    return lines
 
 
-def selection_warnings(answer: Mapping[str, Any]) -> list[str]:
-    """Return the datacenters' warnings about partial matches, each once."""
-    warnings = (text for one in _selections(answer) for text in one.get("Warnings", ()))
-    return list(dict.fromkeys(map(printable, warnings)))
+def _conclusion(answer: Mapping[str, Any]) -> Iterator[str]:
+    yield from (f'There is no member "{name}".' for name in answer["Unknown"])
+    if answer["Complete"]:
+        return
+    if rollout := answer["Unfinished"]:
+        payload = short_payload(rollout["Payload"])
+        subject = f"The rollout of {payload}" if payload else "The last rollout"
+        yield f"{subject} did not finish. Its ID is {rollout['ID']}"
+    elif not answer["Unknown"]:
+        yield f"{answer['Reason'].capitalize()}."
 
 
-def _selections(answer: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    results = answer.get("Datacenters") or {"": answer}
-    return [one["Selection"] for one in results.values() if "Selection" in one]
-
-
-def repeat_notes(answer: Mapping[str, Any]) -> Iterator[str]:
-    """Say where the ID was known, and how the first event differs from the request."""
-    for datacenter, result in (answer.get("Datacenters") or {"": answer}).items():
-        if result.get("AlreadyFired"):
-            where = f" in {printable(datacenter)}" if datacenter else ""
-            note = f"Nothing was fired{where}: an event with this name and ID was fired before."
-            if parts := [part for key, part in _PARTS.items() if key in result["Differs"]]:
-                note += f" It has a different {' and '.join(parts)}. To fire yours, use a new ID."
-            yield note
-
-
-def _counts(counts: Mapping[str, int]) -> str:
-    parts = [f"{counts[state]} {state}" for state in _GOOD + _BAD if counts.get(state)]
-    return ", ".join(parts) or "no member that the token may read"
-
-
-def ending_of(receipt: Mapping[str, Any]) -> str:
-    """Return how a failed handler ended, as in ", exit 3". Empty if that is unknown."""
-    status = receipt.get("Exit")
-    return "" if not status else f", exit {status}" if status > 0 else f", signal {-status}"
-
-
-def _selection(selection: Mapping[str, Any]) -> Iterator[str]:
-    count = selection["Members"]
-    away = selection.get("Away")  # release 0.4.0 has no fields for away members
-    noun = "present member" if away else "member"
-    yield f"{count or 'No'} {noun}{'s are' if count > 1 else ' is'} selected."
-    for name, reason in selection["Unreachable"].items():
-        yield f"  {name} does not get the event: {reason}"
-    if away:
-        yield f"  Away, and will get the event on return: {_listed(away)}"
-    omitted = selection.get("AwayUnreachable", {})
-    for reason in dict.fromkeys(omitted.values()):
-        names = [name for name in omitted if omitted[name] == reason]
-        yield f"  Away, and will not get the event ({reason}): {_listed(names)}"
-
-
-def _listed(names: list[str]) -> str:
-    shown = ", ".join(names[:MAX_AWAY_SHOWN])
-    hidden = len(names) - MAX_AWAY_SHOWN
-    return f"{shown} and {hidden} more" if hidden > 0 else shown
-
-
-def _bad_members(receipts: Mapping[str, Any]) -> Iterator[str]:
-    members = receipts["Members"].items()
-    bad = [(name, one) for state in _BAD for name, one in members if one["State"] == state]
-    width = max((len(name) for name, _ in bad), default=0)
-    for name, one in bad:
-        yield f"  {name:{width}}  {one['State']}{ending_of(one)}"
-        if stderr := one.get("Stderr"):  # the bar keeps it from passing for a line of ours
-            yield from (f"    | {line.expandtabs()}" for line in stderr.split("\n"))
-    is_explained = bad or receipts.get("Reason") in {*NO_EVIDENCE, UNKNOWN_MEMBER}
-    if not receipts["Complete"] and not is_explained:
-        yield "  incomplete at members that the token may not read"
+COMMAND = Command(
+    "receipts",
+    "[options] name",
+    "Asks each member which event of this name it ran last, and how that ended. Members keep this "
+    "in their data directories, so it works at any agent, days later and after restarts.\n\n"
+    "Exits with 0 if at least one member has run such an event, all that have are `handled` on the "
+    "same event or rollout, and no member is down or silent. Otherwise it exits with 2, and with 1 "
+    "on an error.",
+    flags=(
+        *SELECTOR_FLAGS,
+        Flag("datacenter", "Ask the members of this datacenter.", value="name", aliases=("dc",)),
+        *HTTP_FLAGS,
+    ),
+    examples=(
+        ("gossip receipts deploy", "See which version each member has installed."),
+        ("gossip receipts -where=app=web -format=json deploy", "The web servers, for a script."),
+    ),
+    run=run,
+)

@@ -9,10 +9,11 @@ from gossip.serf.event_log.verdict import BAD_STATE, reason_for, reason_over
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["UNKNOWN_MEMBER", "reason_of", "repeat_fields", "unknown_members"]
+__all__ = ["NOT_JOINED", "UNKNOWN_MEMBER", "reason_of", "repeat_fields", "unknown_members"]
 
 NO_RECEIPTS = "an older agent fired the event, and gives no receipts"
 NO_DATACENTER = "a datacenter reported an error or did not answer"
+NOT_JOINED = "this agent has not joined its pool yet"
 UNKNOWN_MEMBER = "a named member is unknown"
 """Agents compare this text."""
 _FILTERS = ("NodeFilter", "ServiceFilter", "TagFilter")

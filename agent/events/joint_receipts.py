@@ -7,7 +7,7 @@ from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Self
 
 from gossip.serf.event_log.receipts import Receipts
-from gossip.serf.event_log.verdict import reason_for
+from gossip.serf.event_log.verdict import reason_at
 from gossip.wire.receipt import Receipt, ReceiptState
 
 if TYPE_CHECKING:
@@ -19,11 +19,15 @@ __all__ = ["JointCollection"]
 
 
 class JointCollection:
-    """Like a `Collection`, for one or more `parts`. The members in `unreachable` are `missed`."""
+    """Like a `Collection`, for one or more `parts`. The members in `unreachable` are `missed`.
+
+    `origin` is the member that fired the event.
+    """
 
     def __init__(
-        self, parts: Sequence[Collection], unreachable: Iterable[str], *, handled: bool
+        self, parts: Sequence[Collection], unreachable: Iterable[str], *, origin: str, handled: bool
     ) -> None:
+        self._origin = origin
         self._parts = parts
         self._missed = dict.fromkeys(unreachable, Receipt(ReceiptState.MISSED))
         self._handled = handled
@@ -52,5 +56,5 @@ class JointCollection:
         for part in self._parts[1:]:
             members |= part.not_excluded()
         members = dict(sorted((members | self._missed).items()))
-        reason = reason_for((one.state for one in members.values()), handled=self._handled)
+        reason = reason_at(members, self._origin, handled=self._handled)
         return Receipts(not reason, members, reason)

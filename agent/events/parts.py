@@ -25,6 +25,7 @@ __all__ = [
     "filter_for",
     "filter_room",
     "name_order",
+    "named_by",
     "node_filters",
     "part_id",
     "why_unnameable",
@@ -70,6 +71,11 @@ def filter_for(names: Sequence[str]) -> str:
     end = commonprefix([name[len(start) :][::-1] for name in names])[::-1]  # noqa: RUF071 - as above
     middles = "|".join(_quoted(name[len(start) : len(name) - len(end)]) for name in names)
     return f"^{_quoted(start)}(?:{middles}){_quoted(end)}$"
+
+
+def named_by(pattern: str) -> str:
+    """Return the name that `filter_for` was given alone."""
+    return re.sub(r"\\(.)", r"\1", pattern[1:-1])
 
 
 def node_filters(names: Sequence[str], room: int) -> Iterator[str]:

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from gossip.consul_events import FiredEvent
+    from gossip.wire.receipt import Receipt
 
-__all__ = ["id_index", "render_event"]
+__all__ = ["id_index", "render_event", "render_receipt"]
 
 
 def id_index(ident: str) -> int:
@@ -30,3 +31,13 @@ def render_event(event: FiredEvent) -> dict[str, Any]:
         "Version": event.version,
         "LTime": event.ltime,
     }
+
+
+def render_receipt(receipt: Receipt) -> dict[str, Any]:
+    """Return the JSON data of one member's receipt."""
+    fields: dict[str, Any] = {"State": receipt.state.value, "Exit": receipt.exit}
+    if receipt.stderr:
+        fields["Stderr"] = receipt.stderr
+    if receipt.newer:
+        fields["Newer"] = receipt.newer
+    return fields

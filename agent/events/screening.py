@@ -6,6 +6,7 @@ acts on a hidden event afterwards, in `Screening._read_hidden`.
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -13,7 +14,13 @@ from typing import TYPE_CHECKING
 from agent.logs.lines import Value
 from gossip.api.event_feed import EventFeed
 from gossip.api.handlers.ids import KnownIds
-from gossip.consul_events import EVENT_PREFIX, INTERNAL_PREFIX, EventError, select_event
+from gossip.consul_events import (
+    EVENT_PREFIX,
+    INTERNAL_PREFIX,
+    EventError,
+    fired_event,
+    select_event,
+)
 from gossip.errors import WireError
 from gossip.wire.receipt import Receipt, ReceiptState
 
@@ -21,6 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from agent.model.entries import ServiceEntry
+    from gossip.consul_events import FiredEvent
     from gossip.events import UserEvent
 
 __all__ = ["NEW_LEADER", "Screening"]
@@ -41,6 +49,7 @@ class Screening:
         outcome_of: returns the outcome of the handlers for a logged event.
         sends_stderr: whether receipts may include a failed handler's standard error.
         on_new_leader: called when a server announces that it leads.
+        on_rollout: gets each event of a rollout, hidden or not, after the core's input.
 
     Attributes:
         feed: applies these rules. Pass it to the cluster of the LAN pool.
@@ -55,7 +64,9 @@ class Screening:
         outcome_of: Callable[[UserEvent], Receipt],
         sends_stderr: Callable[[], bool],
         on_new_leader: Callable[[], None],
+        on_rollout: Callable[[FiredEvent], None],
     ) -> None:
+        self._on_rollout = on_rollout
         self._node_name = node_name
         self._services = services
         self._outcome_of = outcome_of
@@ -78,6 +89,8 @@ class Screening:
         if self.ids.is_repeat(event):
             return _REPEAT
         try:
+            if (fired := fired_event(event)).rollout:
+                asyncio.get_running_loop().call_soon(self._on_rollout, fired)
             return "" if self._is_for_us(event) else _FILTERED
         except (WireError, EventError) as error:
             return str(error)
@@ -106,7 +119,7 @@ class Screening:
             return Receipt(ReceiptState.RECEIVED)
         outcome = self._outcome_of(visible) if visible else Receipt(ReceiptState.FAILED)
         # Our own clients get no standard error either, since they may be on another machine.
-        return outcome if self._sends_stderr() else Receipt(outcome.state, outcome.exit)
+        return outcome if self._sends_stderr() else Receipt(*outcome, newer=outcome.newer)
 
     def _is_for_us(self, event: UserEvent) -> bool:
         return select_event(event, self._node_name, self._services()) is not None

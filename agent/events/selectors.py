@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from gossip.patterns import Budget, PatternError, compile_pattern, searches
 
@@ -75,6 +75,12 @@ class Selector:
         self._tag_words = [(key, word) for key, word in pairs if _PLAIN_WORD.fullmatch(word)]
         self._node_words = [word for word in _uncombined(node) if _PLAIN_WORD.fullmatch(word)]
 
+    @classmethod
+    def of_query(cls, query: Mapping[str, Any]) -> Selector:
+        """Return the selector for the query parameters that a command has built."""
+        where, members = query.get("where", ()), query.get("member", ())
+        return cls(query.get("member-tag", ()), query.get("node", ""), where=where, members=members)
+
     @property
     def has_plain_words(self) -> bool:
         """Whether a pattern looks like an exact value. Only those have `partial_matches`."""
@@ -83,11 +89,15 @@ class Selector:
     def selects(self, name: str, tags: Mapping[str, str]) -> bool:
         """Whether the member with this name and these tags is selected."""
         return (
-            (not self.members or name in self.members)
+            self.may_select(name)
             and all(tags.get(key) == value for key, value in self.where.items())
             and all(searches(pattern, tags.get(key, "")) for key, pattern in self._tags)
-            and (self._node is None or searches(self._node, name))
         )
+
+    def may_select(self, name: str) -> bool:
+        """Whether a member meets the conditions on its name."""
+        is_named = not self.members or name in self.members
+        return is_named and (self._node is None or searches(self._node, name))
 
     def partial_matches(self, members: Iterable[tuple[str, Mapping[str, str]]]) -> list[str]:
         """Return a warning for each plain word that selects members by only a part of a value."""

@@ -45,6 +45,7 @@ class Fired(NamedTuple):
 
     `repeat` is the event that was not fired, because `event` already had its name and ID.
     `parts` are the further events of a selection; see `agent.events.parts`.
+    `origin` is the sender of an event that was found in the log.
     """
 
     event: FiredEvent
@@ -52,6 +53,7 @@ class Fired(NamedTuple):
     seq: int | None
     repeat: FiredEvent | None = None
     parts: tuple[Fired, ...] = ()
+    origin: str | None = None
 
 
 class EventSender:
@@ -83,14 +85,25 @@ class EventSender:
         The result has no Lamport time. Raise `EventError` if the name or a filter is invalid.
         """
         event = new_event(name, payload, ident=ident, **filters)
+        return await self.fire_once(event, is_new=not ident, large=large, more_nodes=more_nodes)
+
+    async def fire_once(
+        self,
+        event: FiredEvent,
+        *,
+        is_new: bool = False,
+        large: bool,
+        more_nodes: Sequence[str] = (),
+    ) -> Fired:
+        """`fire` a valid event. `is_new` spares the search for an ID that was made just now."""
         name, body = EVENT_PREFIX + event.name, self.encode(event, large=large)
         key = name, event.id
         with self._counted():
             while earlier := self._named.get(key):
                 await earlier.wait()
-            if ident and (found := self._logged(name, event.id)):
+            if not is_new and (found := self.logged(event.name, event.id)):
                 await self._cluster.firing.stored()  # it may have arrived just now
-                logged = (self._logged(name, part_id(ident, str(n))) for n in count(1))
+                logged = (self.logged(event.name, part_id(event.id, str(n))) for n in count(1))
                 return found._replace(
                     repeat=event, parts=tuple(filter(None, takewhile(bool, logged)))
                 )
@@ -165,11 +178,13 @@ class EventSender:
         finally:
             self._firing -= 1
 
-    def _logged(self, name: str, ident: str) -> Fired | None:
+    def logged(self, name: str, ident: str) -> Fired | None:
         """Return the first copy that has a stamp, or else the first without one."""
-        copies = list(self._ids.copies(name, ident.encode()))[::-1]
+        copies = list(self._ids.copies(EVENT_PREFIX + name, ident.encode()))[::-1]
         if first := min(copies, key=lambda copy: copy.run is None, default=None):
-            return Fired(replace(fired_event(first), ltime=0), first.run, first.seq)
+            return Fired(
+                replace(fired_event(first), ltime=0), first.run, first.seq, origin=first.origin
+            )
         return None
 
     async def _send(self, name: str, payload: bytes, *, coalesce: bool, large: bool) -> Sent:

@@ -32,10 +32,13 @@ OURS = frozenset(
         "/v1/agent/record",
         "/v1/agent/stream",
         "/v1/event/feed",
+        "/v1/event/receipts/",
         "/v1/event/stream",
         "/v1/internal/acl",
         "/v1/internal/overview/catalog",
         "/v1/internal/overview/wan",
+        "/v1/internal/rollout/plan/",
+        "/v1/internal/rollout/step/",
         "/v1/internal/store",
     }
 )

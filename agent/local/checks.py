@@ -83,6 +83,8 @@ class Checks:
         self._by_id: dict[str, Check] = {}
         self._by_service: dict[str, dict[str, Check]] = {}
         self._clock = asyncio.get_running_loop().time
+        self.recovered: CheckEntry | None = None  # the last check to stop being critical
+        self._recovered_at = self._clock()
 
     def __len__(self) -> int:
         return len(self._by_id)
@@ -186,6 +188,12 @@ class Checks:
     def _repeats_ours(self, check: CheckDefinition) -> bool:
         return check.kind == ALIAS and folded(check.alias_node) in {"", folded(self._node)}
 
+    def healthy_for(self) -> float:
+        """Return the seconds for which no check has been critical."""
+        if any(check.critical_since is not None for check in self):
+            return 0.0
+        return self._clock() - self._recovered_at
+
     def overdue(self) -> set[str]:
         """Services that have been critical for longer than their checks tolerate."""
         now = self._clock()
@@ -207,12 +215,18 @@ class Checks:
     def _forget(self, check: Check) -> None:
         if check.runner is not None:
             check.runner.stop()
+        self._note_recovery(check)
         check_id, service_id = check.definition.id, check.definition.service_id
         del self._by_id[check_id]
         of_service = self._by_service[service_id]
         del of_service[check_id]
         if not of_service:
             del self._by_service[service_id]
+
+    def _note_recovery(self, check: Check) -> None:
+        if check.critical_since is not None:
+            self.recovered = check.entry
+            self._recovered_at = self._clock()
 
     def _expire(self, check: Check) -> None:
         last = f" (last output before timeout follows): {check.note}" if check.note else ""
@@ -243,6 +257,7 @@ class Checks:
             return
         check.entry = replace(old, status=status, output=output)
         if status is not Status.CRITICAL:
+            self._note_recovery(check)
             check.critical_since = None
         elif check.critical_since is None:
             check.critical_since = self._clock()

@@ -6,6 +6,7 @@ The library does the work; see `gossip.api.seeking`. Members from the snapshot a
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING
 
@@ -20,6 +21,9 @@ if TYPE_CHECKING:
     from gossip.aio import Cluster
 
 __all__ = ["SeedSettings", "Seeds"]
+
+POLL_INTERVAL = 0.05
+"""Seconds between looks whether the first join has succeeded."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,6 +64,7 @@ class Seeds:
         cluster.joiner.is_wanting = self._has_lost_its_servers
         self._had_server = False
         self._starting = not settings.start_join and bool(settings.retry_join)
+        self._is_first_join_open = bool(settings.addresses)
 
     @property
     def addresses(self) -> tuple[str, ...]:
@@ -76,6 +81,25 @@ class Seeds:
             or cluster.count(MemberStatus.FAILED) > 0
         )
 
+    @property
+    def is_joining(self) -> bool:
+        """Whether the agent looks for a pool that it has not reached since its start.
+
+        Its Lamport clock may then be behind, so that its events count as older than earlier ones.
+        """
+        cluster = self._cluster
+        return not cluster.has_joined and (
+            self._is_first_join_open or cluster.joiner.misses_seeds or cluster.rejoining
+        )
+
+    async def joined(self, seconds: float) -> bool:
+        """Wait until `is_joining` is false. Return False if `seconds` pass first."""
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + seconds
+        while self.is_joining and clock() < deadline:  # noqa: ASYNC110 - four parts can end it
+            await asyncio.sleep(POLL_INTERVAL)
+        return not self.is_joining
+
     def keep(self) -> None:
         """Stay joined to the current seeds, and to no others."""
         self._cluster.joiner.keep(self.addresses)
@@ -84,6 +108,7 @@ class Seeds:
         """Try until one of ``retry_join`` answers; False after ``retry_max`` attempts."""
         settings = self.settings
         if not settings.retry_join:
+            self._is_first_join_open = False
             return True
 
         def failed(attempt: int, reason: str, level: int) -> float:
@@ -102,6 +127,7 @@ class Seeds:
             )
         except _GaveUpError:
             return False
+        self._is_first_join_open = False
         return True
 
     def _has_lost_its_servers(self) -> bool:

@@ -32,9 +32,11 @@ from agent.watches.webhook import call_handler
 from gossip.api.handlers.cursors import UNKNOWN, ProgressFiles
 from gossip.api.handlers.event_reader import EventReader, warn_missed
 from gossip.api.handlers.holdup import BUSY, NOT_STARTED, REFUSED
+from gossip.api.handlers.journal import RunJournal
 from gossip.api.handlers.outcomes import FAILED, RECEIVED, RUNNING, worst
 from gossip.api.handlers.runner import OUTCOMES, NotStartedError
 from gossip.api.handlers.selection import count_unfinished
+from gossip.consul_events import fired_event
 from gossip.errors import GossipError
 from gossip.system.tasks import Tasks
 
@@ -52,6 +54,7 @@ if TYPE_CHECKING:
     from gossip.api.handlers.holdup import Holdup
     from gossip.events import UserEvent
     from gossip.wire.receipt import Receipt
+    from gossip.wire.report import Question, Report
 
 __all__ = ["Watches"]
 
@@ -100,6 +103,10 @@ class Watches:
         self._files = ProgressFiles(folder)
         self._cluster = cluster
         self._pool = PoolEvents(cluster) if cluster else None
+        self._journal: RunJournal | None = None
+        if cluster is not None:
+            self._journal = RunJournal(cluster, folder and folder / "outcomes")
+            cluster.reports.sources.insert(0, self._report)  # the agent's source edits the runs
         self._starting = True
         self._names = Names()
         self._dialer = Dialer(self._names)
@@ -113,6 +120,8 @@ class Watches:
     async def open(self) -> None:
         """Load the progress files of the previous start."""
         await self._files.open()
+        if self._journal is not None:
+            await self._journal.open()
 
     def follow(self, plans: Iterable[Plan]) -> None:
         """Run exactly these plans. Those already running continue undisturbed.
@@ -168,6 +177,8 @@ class Watches:
             if self._pool is not None:
                 await self._pool.close()
             await self._files.close()
+            if self._journal is not None:
+                await self._journal.close()
         finally:
             await self._tasks.cancel()
             self._names.close()
@@ -201,7 +212,18 @@ class Watches:
         if self._starting or self._closed:
             return RUNNING
         readers = (*(one.reader for one in (*self._running, *self._stopping)), *self._removed)
-        return worst(reader.outcome_of(logged) for reader in readers if reader)
+        outcome = worst(reader.outcome_of(logged) for reader in readers if reader)
+        if (
+            outcome == RECEIVED and self._journal is not None
+        ):  # a deployment may replace its handler
+            return self._journal.outcome_of(fired_event(logged)) or RECEIVED
+        return outcome
+
+    def _report(self, question: Question, report: Report) -> Report:
+        if self._starting or self._closed or self._journal is None:
+            return report._replace(is_ready=False)
+        handlers = [running.runner.options for running in self._running if running.reader]
+        return self._journal.report(question, report, handlers)
 
     # Starting and stopping
 
@@ -247,10 +269,10 @@ class Watches:
         after = [runner.task for runner in stopping if runner.plan.kind == plan.kind]
         runner, reader = PlanRunner(plan, self._counts, after, self._is_leaving), None
         if file is not None:
-            assert self._cluster is not None  # noqa: S101 - such plans require the pool
+            assert self._cluster and self._journal  # noqa: S101, PT018 - such plans require the pool
             feed = self._cluster.feed
             first = feed.position(feed.start if self._starting else feed.end) or 0
-            reader = EventReader(self._cluster, file, runner, first)
+            reader = EventReader(self._cluster, file, runner, first, journal=self._journal)
         one = _Running(runner, file, reader)
         runner.task = self._tasks.spawn(self._run(runner, reader))
         runner.task.add_done_callback(lambda _: self._end(one))

@@ -39,8 +39,14 @@ class Answering:
     """
 
     def __init__(
-        self, handlers: QueryHandlers, clock: Callable[[], float], stats: Counter[str]
+        self,
+        handlers: QueryHandlers,
+        clock: Callable[[], float],
+        stats: Counter[str],
+        *,
+        max_channels: int | None = None,
     ) -> None:
+        self._max_channels = max_channels or MAX_CHANNELS
         self.internal: dict[str, QueryHandler] = {}
         self._handlers = handlers
         self._clock = clock
@@ -161,7 +167,7 @@ class Answering:
         return AskAnswer(request.session, request.number, state, payload)
 
     def _make_room(self) -> bool:
-        if len(self._channels) < MAX_CHANNELS:
+        if len(self._channels) < self._max_channels:
             return True
         idle = next((channel for channel, count in self._channels.items() if not count), None)
         if idle is not None:

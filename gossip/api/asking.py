@@ -109,7 +109,10 @@ class Asking:
         connect: _Connect,
         answering: Answering,
         stats: Counter[str],
+        *,
+        max_channels: int | None = None,
     ) -> None:
+        self._max_channels = max_channels or MAX_CHANNELS
         self._config = config
         self._member = member
         self._connect = connect
@@ -187,7 +190,7 @@ class Asking:
 
     def _new_line(self, member: Member) -> _Line:
         idle = (line for line in self._lines.values() if not line.calls)
-        if len(self._lines) >= MAX_CHANNELS and (oldest := next(idle, None)):
+        if len(self._lines) >= self._max_channels and (oldest := next(idle, None)):
             self._retire(oldest)
         line = _Line(member.name, (member.addr, member.port))
         line.task = self._context.run(self._tasks.spawn, self._keep(line))
@@ -217,7 +220,7 @@ class Asking:
                     result = await self._send(line, line.channel, request, deadline)
         finally:
             line.calls -= 1
-            if self._lines.get(line.name) is not line or len(self._lines) > MAX_CHANNELS:
+            if self._lines.get(line.name) is not line or len(self._lines) > self._max_channels:
                 self._retire(line)
         if isinstance(result, GossipError):
             raise type(result)(*result.args)  # several calls share it

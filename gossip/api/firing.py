@@ -42,13 +42,15 @@ class Collection:
         seconds: float,
         clock: Callable[[], float],
         excluded: Sequence[str],
+        *,
+        asked: Sequence[str] | None,
     ) -> None:
         self._node = node
         self._clock = clock
         self._done = asyncio.Event()
         self._excluded = excluded
         self._tally = node.ask_receipts(
-            subject, seconds, clock(), on_done=self._end, excluded=excluded
+            subject, seconds, clock(), on_done=self._end, excluded=excluded, asked=asked
         )
 
     def __enter__(self) -> Collection:  # noqa: PYI034 - it has no subclasses
@@ -155,8 +157,15 @@ class Firing:
         finally:
             self._slots -= 1
 
-    def collect(self, subject: Subject, seconds: float, excluded: Sequence[str] = ()) -> Collection:
-        """Begin to collect the receipts of an event. The members in `excluded` are `filtered`."""
-        collection = Collection(self._usable(), subject, seconds, self._machine().clock, excluded)
+    def collect(
+        self,
+        subject: Subject,
+        seconds: float,
+        excluded: Sequence[str] = (),
+        asked: Sequence[str] | None = None,
+    ) -> Collection:
+        """Begin to collect the receipts of an event; see `ReceiptDesk.begin`."""
+        clock = self._machine().clock
+        collection = Collection(self._usable(), subject, seconds, clock, excluded, asked=asked)
         self._wake()
         return collection

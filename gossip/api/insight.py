@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from math import inf
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from gossip.api.view import PoolView
+from gossip.events import UserEvent
 from gossip.serf.tags import is_capable, is_our_kind
 from gossip.serf.views import Views
 from gossip.swim.suspicion import suspicion_bounds
@@ -35,6 +37,22 @@ class PoolInsight(PoolView):
         """Whether a member can say what became of an event."""
         member = self.node.members.get(name)
         return member is not None and is_capable(member.info.meta)
+
+    @property
+    def has_joined(self) -> bool:
+        """Whether it has exchanged its state with another member since its start."""
+        return bool(self.node.stats["states_merged"])
+
+    def age_of(self, series: bytes, seq: int) -> float:
+        """Return the seconds since an event was fired or arrived, whichever seems longer ago.
+
+        The sender's clock may be wrong, and the event may have come late. An expired one gives infinity.
+        """
+        for at, entry in reversed(self.node.event_log.entries.retained):
+            if isinstance(entry, UserEvent) and (entry.run, entry.seq) == (series, seq):
+                since_arrival = self._clock() - self.node.driver_time(at)
+                return max(since_arrival, self._machine.wall() - (entry.fired_at or 0.0))
+        return inf
 
     def count(self, status: MemberStatus) -> int:
         """Return how many members have this status."""

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from gossip.system.dialing import FilteredError, PortClosedError
 from gossip.system.sockets import ACCEPTS, BACKLOG, stop_listening
 from gossip.system.tasks import Tasks
+from gossip.wire.ask import FOR_REPORTS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -42,6 +43,7 @@ class Streams:
 
     Attributes:
         on_channel: runs and closes a connection whose ping asked for a channel, given its nonce.
+        on_report_channel: the same for a channel that carries only reports.
     """
 
     def __init__(
@@ -52,6 +54,7 @@ class Streams:
         zones: Zones,
     ) -> None:
         self.on_channel: _OnChannel | None = None
+        self.on_report_channel: _OnChannel | None = None
         self._clock = clock
         self._accept = accept
         self._wake = wake
@@ -182,8 +185,10 @@ class Streams:
         self, exchange: Exchange, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         """Send what the exchange has queued, or run the channel that takes the place of its ack."""
-        if exchange.channel and self.on_channel is not None:
-            await self.on_channel(exchange.channel, reader, writer)
+        is_for_reports = exchange.channel.startswith(FOR_REPORTS)
+        serve = self.on_report_channel if is_for_reports else self.on_channel
+        if exchange.channel and serve is not None:
+            await serve(exchange.channel, reader, writer)
         elif data := exchange.data_to_send():
             writer.write(data)
             async with asyncio.timeout(max(exchange.deadline - self._clock(), 0)):

@@ -89,7 +89,7 @@ class Cleaner:
         if kind in {"packet", "sent"}:
             content = [self._message(part) for part in content]
         elif kind == "receipt":
-            rest[1:] = map(self._stderr, rest[1:])
+            rest[1:2] = map(self._stderr, rest[1:2])
         elif kind == "stream":
             message = stream_message(content)
             if isinstance(message, PushPull):
@@ -163,7 +163,7 @@ class Cleaner:
     def _without_stderr(self, message: serf.SerfMessage) -> serf.SerfMessage:
         if isinstance(message, ReceiptAnswer):
             stderr = self._stderr(message.receipt.stderr.encode()).decode()
-            message.receipt = Receipt(*message.receipt, stderr)
+            message.receipt = Receipt(*message.receipt, stderr, message.receipt.newer)
         return message
 
     def _stderr(self, data: bytes) -> bytes:

@@ -9,7 +9,7 @@ other arguments, and its *effects* in order. An effect is something that the nod
     ("stream", message, sealed, skipped records)     a whole TCP message, likewise
     ("refused", layer)                               either of them could not be unwrapped
     ("admit", reason)                                the application's verdict on new members
-    ("receipt", state, exit status[, stderr])        this member's receipt for an event
+    ("receipt", state, exit[, stderr[, newer]])      this member's receipt for an event
     ("sent", messages, address)                      an outgoing datagram
     ("dial", kind, address, number)                  an outgoing connection
     ("accepted", number)                             an incoming connection

@@ -61,8 +61,9 @@ _OTHER_INPUTS: dict[str, _Arguments] = {
     "user_event": lambda name, payload, now, coalesce=True, at=0.0, large=False: (
         now, name, len(payload) if len(payload) > LARGE else payload, coalesce, at, large
     ),
-    "ask_receipts": lambda subject, timeout, now, excluded=(), **_: (
-        now, int.from_bytes(subject[0]), *subject[1:], timeout, *excluded
+    "ask_receipts": lambda subject, timeout, now, excluded=(), asked=None, **_: (
+        now, int.from_bytes(subject[0]), *subject[1:], timeout,
+        *(excluded if asked is None else (tuple(excluded), tuple(asked)))
     ),
     "close_receipts": lambda number, now: (now, number),
     "query": lambda q, now, **_: (
@@ -283,8 +284,10 @@ class Recorder:
 
     def _own_receipt(self, find: Callable[[Subject], Receipt], subject: Subject) -> Receipt:
         receipt = find(subject)
-        stderr = [receipt.stderr.encode()] if receipt.stderr else []
-        self._note("receipt", receipt.state.value, receipt.exit, *stderr)
+        texts = [receipt.stderr.encode(), receipt.newer.encode()]
+        while texts and not texts[-1]:
+            texts.pop()
+        self._note("receipt", receipt.state.value, receipt.exit, *texts)
         return receipt
 
     def _dial(self, dial: Callable[[Exchange], None], exchange: Exchange) -> None:

@@ -334,13 +334,16 @@ class Node:
         *,
         on_done: Callable[[float], None],
         excluded: Sequence[str] = (),
+        asked: Sequence[str] | None = None,
     ) -> Tally:
-        """Ask all members but `excluded` what became of an event, for at most `timeout` seconds.
+        """Ask the members what became of an event; see `ReceiptDesk.begin`.
 
         Raises:
             LimitError: too many events wait for receipts.
         """
-        return self.receipts.begin(subject, timeout, self.enter(now), on_done, excluded)
+        return self.receipts.begin(
+            subject, timeout, self.enter(now), on_done, excluded, asked=asked
+        )
 
     def close_receipts(self, number: int, now: float) -> None:
         """Stop collecting the receipts of a tally."""

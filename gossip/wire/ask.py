@@ -24,8 +24,10 @@ from gossip.wire.codec import FieldError, decode_text, pack_large, unpack
 from gossip.wire.limits import ASK_PAYLOAD_MAX, NAME_MAX, SESSION_MAX, U32_MAX, U64_MAX
 from gossip.wire.messages import field_error
 
-__all__ = ["AskAnswer", "AskRequest", "AskState", "decode_ask"]
+__all__ = ["FOR_REPORTS", "AskAnswer", "AskRequest", "AskState", "decode_ask"]
 
+FOR_REPORTS: Final = b"reports:"
+"""Begins the nonce of a channel for `gossip.api.reports`. Members that take no calls accept it too."""
 _TYPE: Final = b"\x42"
 _REQUEST, _ANSWER = 0, 1
 _LAYER: Final = "ask"

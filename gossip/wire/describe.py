@@ -227,6 +227,8 @@ def _pull(message: PullMessage) -> dict[str, Any]:
                 body |= {"State": message.receipt.state.value, "Exit": message.receipt.exit}
                 if message.receipt.stderr:
                     body["Stderr"] = message.receipt.stderr
+                if message.receipt.newer:
+                    body["Newer"] = message.receipt.newer
         case PullAnswer():
             name = "pullAnswer"
             body = {"Busy": message.busy, "Digest": message.digest}

@@ -23,6 +23,7 @@ __all__ = [
 
 MAX_STDERR = 512
 """Most bytes of a handler's standard error in a receipt."""
+_ID_SIZE = 36
 _COLOR = re.compile(r"\x1b\[[0-9;]*[mK]")
 
 
@@ -51,6 +52,8 @@ class ReceiptState(StrEnum):
     """It answers, but lacks the event so far, or is still writing it."""
     SILENT = "silent"
     """It has not answered."""
+    LEFT = "left"
+    """It left after the event was fired, without an outcome. It may return with one."""
 
     @property
     def is_good(self) -> bool:
@@ -64,8 +67,8 @@ class ReceiptState(StrEnum):
 
 
 _GOOD = frozenset({"received", "handled", "superseded", "filtered", "unsupported"})
-_OPEN = frozenset({"running", "pending", "silent"})
-_CONCLUDED = frozenset({"unsupported", "down", "silent"})
+_OPEN = frozenset({"running", "pending", "silent", "left"})
+_CONCLUDED = frozenset({"unsupported", "down", "silent", "left"})
 _ANSWERED = {state.value: state for state in ReceiptState if state not in _CONCLUDED}
 
 
@@ -77,25 +80,40 @@ class _Pair(NamedTuple):
 class Receipt(_Pair):
     """One member's state. `exit` is a handler's exit status, negative for a signal, if known.
 
-    It is the pair ``(state, exit)``. Unpacking, comparing, hashing and `_replace` ignore `stderr`.
+    It is the pair ``(state, exit)``. Unpacking, comparing, hashing and `_replace` ignore `stderr`
+    and `newer`.
     """
 
     _stderr = ""
+    _newer = ""
 
-    def __new__(cls, state: ReceiptState, exit: int | None = None, stderr: str = "") -> Self:  # noqa: A002 - the field's name
-        """Take any text as `stderr`, and keep what that attribute allows."""
+    def __new__(
+        cls,
+        state: ReceiptState,
+        exit: int | None = None,  # noqa: A002 - the field's name
+        stderr: str = "",
+        newer: str = "",
+    ) -> Self:
+        """Take any text as `stderr` and `newer`, and keep what those attributes allow."""
         self = super().__new__(cls, state, exit)
-        if stderr and state == ReceiptState.FAILED:
+        if stderr and state in {ReceiptState.FAILED, ReceiptState.RUNNING}:
             self._stderr = _printable_end(stderr)
+        if newer and state == ReceiptState.SUPERSEDED:
+            self._newer = _printable_end(newer[:_ID_SIZE])
         return self
 
     @property
     def stderr(self) -> str:
-        """The end of a failed handler's standard error, or an empty string.
+        """The end of a failed handler's standard error, or why a `running` one cannot start.
 
         It has at most `MAX_STDERR` bytes in UTF-8: printable characters, tabs and line feeds.
         """
         return self._stderr
+
+    @property
+    def newer(self) -> str:
+        """The ID of the event or rollout that superseded this event. Empty before release 0.5.0."""
+        return self._newer
 
     def __repr__(self) -> str:
         pair = super().__repr__()
@@ -141,6 +159,8 @@ class ReceiptAnswer:
             receipt |= {"State": ReceiptState.HANDLED.value, "Superseded": True}
         if self.receipt.stderr:
             receipt["Stderr"] = self.receipt.stderr
+        if self.receipt.newer:
+            receipt["Newer"] = self.receipt.newer
         return b"\x40\x04" + pack(_fields(self.sender, self.subject) | receipt)
 
 
@@ -161,7 +181,7 @@ def answer_from(f: Fields) -> ReceiptAnswer:
     if state is ReceiptState.HANDLED and boolean(f, b"Superseded"):
         state = ReceiptState.SUPERSEDED
     status = None if f.get(b"Exit") is None else int64(f, b"Exit")
-    receipt = Receipt(state, status, text(f, b"Stderr"))
+    receipt = Receipt(state, status, text(f, b"Stderr"), text(f, b"Newer"))
     return ReceiptAnswer(name(f, b"From"), _subject(f), receipt)
 
 

@@ -15,6 +15,7 @@ from gossip.wire.limits import MIB, NAME_MAX
 __all__ = [
     "CONSUL_PREFIX",
     "LARGE_MAX",
+    "MILLISECONDS_MAX",
     "RUN_SIZE",
     "SEQ_MAX",
     "Stamp",

@@ -102,6 +102,11 @@ class Player:
             case "user_event", [event, payload, coalesce, at, large]:
                 payload = bytes(min(payload, MAX_VALUE)) if isinstance(payload, int) else payload
                 node.user_event(event, payload, now, coalesce=coalesce, at=at, large=large)
+            case "ask_receipts", [run, seq, handled, timeout, [*excluded], [*asked]]:
+                subject = run.to_bytes(RUN_SIZE), seq, handled
+                node.ask_receipts(
+                    subject, timeout, now, on_done=ignore, excluded=excluded, asked=asked
+                )
             case "ask_receipts", [run, seq, handled, timeout, *excluded]:
                 subject = run.to_bytes(RUN_SIZE), seq, handled
                 node.ask_receipts(subject, timeout, now, on_done=ignore, excluded=excluded)
@@ -144,8 +149,8 @@ class Player:
     def _own_receipt(self, _subject: Subject) -> Receipt:
         if not self._receipts:
             return Receipt(ReceiptState.PENDING)
-        _, state, status, *stderr = self._receipts.popleft()
-        return Receipt(ReceiptState(state), status, b"".join(stderr).decode())
+        _, state, status, *texts = self._receipts.popleft()
+        return Receipt(ReceiptState(state), status, *(text.decode() for text in texts))
 
     def _send(self, parts: Sequence[bytes], address: Address, **_layers: bool) -> None:
         self.output.append(("sent", tuple(parts), address))

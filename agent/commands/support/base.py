@@ -96,7 +96,7 @@ HTTP_FLAGS = (
 
 _READS = frozenset({
     "catalog", "events", "explain", "health", "history", "kv export", "kv get", "members",
-    "record", "rtt", "services list", "session info", "session list", "top", "watch",
+    "receipts", "record", "rtt", "services list", "session info", "session list", "top", "watch",
 })  # fmt: skip
 """The commands that have selectors and change nothing."""
 _SELECT_NOTHING = ("acl", "tls")

@@ -6,7 +6,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["length_of", "local_moment"]
+__all__ = ["length_of", "local_moment", "spoken_moment"]
 
 
 def local_moment(stamp: object) -> str:
@@ -22,6 +22,16 @@ def local_moment(stamp: object) -> str:
         return "-"
     is_today = moment.date() == datetime.now().astimezone().date()
     return f"{moment:%H:%M:%S}" if is_today else f"{moment:%Y-%m-%dT%H:%M:%S}"
+
+
+def spoken_moment(stamp: object) -> str:
+    """Like `local_moment`, to the minute and for people: ``12:04`` or ``yesterday 17:30``."""
+    from datetime import datetime, timedelta  # noqa: PLC0415 - it slows the start of a command
+
+    day, _, time = local_moment(stamp).rpartition("T")
+    if day == f"{datetime.now().astimezone() - timedelta(days=1):%Y-%m-%d}":
+        day = "yesterday"
+    return f"{day} {time[:5]}".strip()
 
 
 def length_of(entry: Mapping[str, object]) -> str:

@@ -112,12 +112,7 @@ def warn_of_partial_matches(context: Context, query: Mapping[str, Any]) -> None:
     from agent.events.selectors import Selector, SelectorError  # noqa: PLC0415 - see above
 
     try:
-        selector = Selector(
-            query.get("member-tag", ()),
-            query.get("node", ""),
-            where=query.get("where", ()),
-            members=query.get("member", ()),
-        )
+        selector = Selector.of_query(query)
         if not selector.has_plain_words:
             return
         members = context.client().get("/v1/agent/members").objects()

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from agent.events.recent import Logged, UserEvent
     from gossip.serf.event_log.entries import Entry
 
-__all__ = ["render_entry", "routes"]
+__all__ = ["moment", "render_entry", "routes"]
 
 
 def routes() -> tuple[Route, ...]:
@@ -97,12 +97,13 @@ def render_entry(entry: Entry, event: UserEvent | None, rights: Rights | None) -
         numbers = {"First": entry.first, "Last": entry.last, "Count": entry.count}
         return {"Cursor": entry.cursor, "Kind": "missed", **sender, **numbers}
     fields = render_event(event or fired_event(entry))
-    stamp = {"Seq": entry.seq, "FiredAt": _moment(entry.fired_at)}
+    stamp = {"Seq": entry.seq, "FiredAt": moment(entry.fired_at)}
     return {"Cursor": entry.cursor, "Kind": "event", **fields, **sender, **stamp}
 
 
-def _moment(seconds: float | None) -> str | None:
+def moment(seconds: float | None) -> str | None:
+    """Return a Unix time in the form of RFC 3339."""
     if seconds is None:
         return None
-    moment = datetime.fromtimestamp(seconds, UTC)
-    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    at = datetime.fromtimestamp(seconds, UTC)
+    return at.isoformat(timespec="milliseconds").replace("+00:00", "Z")

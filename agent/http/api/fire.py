@@ -6,20 +6,28 @@ import asyncio
 import json
 from collections import Counter
 from contextlib import ExitStack, contextmanager
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
-from agent.events.answers import UNKNOWN_MEMBER, reason_of, repeat_fields, unknown_members
+from agent.events.absence import in_pool_since
+from agent.events.answers import (
+    NOT_JOINED,
+    UNKNOWN_MEMBER,
+    reason_of,
+    repeat_fields,
+    unknown_members,
+)
 from agent.events.joint_receipts import JointCollection
 from agent.events.recent import SIZE_LIMIT, new_event
-from agent.events.rendering import render_event
+from agent.events.rendering import render_event, render_receipt
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.forward.forwarder import NO_SERVERS
 from agent.forward.messages import TOKEN_HEADER
 from agent.http.access import in_path, writes
 from agent.http.answers import to_json
 from agent.http.api.fire_options import fire_options, prepare_fire
-from agent.http.api.fire_selection import Selection, select
+from agent.http.api.fire_selection import Selection, may_read, select
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.query import token_of
@@ -35,13 +43,16 @@ if TYPE_CHECKING:
     from agent.events.sending import Fired
     from agent.forward.messages import Answer
     from agent.http.api.fire_options import FireOptions
-    from gossip.wire.receipt import Receipt
 
 __all__ = ["routes"]
 
 USE_LARGE = "; add ?large for a payload of up to 1 MiB"
 REMOTE_SHARE = 0.9
 """The share of ``?wait=`` that each datacenter has for its receipts. The rest is for the way."""
+JOIN_GRACE = 3.0
+"""Seconds from the agent's start in which an event without receipts waits for the first join."""
+JOIN_SHARE = 0.5
+"""The share of ``?wait=`` for which an event with receipts waits for that join."""
 PROGRESS_INTERVAL = 0.2
 MAX_ERROR = 500
 """Bytes of a datacenter's error that are shown."""
@@ -82,6 +93,8 @@ async def fire(call: Call) -> Reply:
     options = fire_options(call)
     if options.everywhere:
         return await _fire_everywhere(call, options)
+    options = await _await_join(call, options)
+    is_joining = call.agent.seeds.is_joining
     with ExitStack() as slots:
         if options.large:
             slots.enter_context(call.agent.user_events.sender.large_slot())
@@ -91,12 +104,17 @@ async def fire(call: Call) -> Reply:
         if options.receipts:
             _reserve_receipts(call, slots, selection.awaited if selection else 1)
         fired = await _fire_here(call, options, payload, selection)
-        if selection and fired.repeat:
-            selection = selection.without(await _excluded(call, fired))
+        owing = _owing(call, fired) if fired.repeat and (selection or options.receipts) else None
+        if selection and owing is not None:
+            selection = selection.without(await _excluded(call, fired), owing)
+        elif selection and call.agent.config.node_name not in selection.names:
+            call.agent.events.on_event(call.rest)  # the operator reads this agent's history
         body = _render(fired) | ({"Selection": selection.render(fired)} if selection else {})
+        if is_joining:
+            body["Joining"] = True
         if not options.receipts:
             return Reply(body)
-        collection = await _collect(call, options, fired, selection)
+        collection = await _collect(call, options, fired, selection, owing)
     if collection is None:
         return Reply(body | {"Receipts": None})
     if options.progress:
@@ -105,6 +123,20 @@ async def fire(call: Call) -> Reply:
     with collection:
         await collection.wait()
     return Reply(_with_receipts(call, body, collection))
+
+
+async def _await_join(call: Call, options: FireOptions) -> FireOptions:
+    """Wait a while for the first join, and return the options with the time that is left."""
+    if not call.agent.seeds.is_joining:
+        return options
+    if not options.receipts:
+        uptime = (datetime.now(UTC) - call.agent.started).total_seconds()
+        await call.agent.seeds.joined(JOIN_GRACE - abs(uptime))
+        return options
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + options.wait
+    await call.agent.seeds.joined(options.wait * JOIN_SHARE)
+    return options._replace(wait=max(deadline - clock(), options.wait * (1 - JOIN_SHARE)))
 
 
 async def _payload(call: Call) -> bytes:
@@ -173,8 +205,18 @@ async def _excluded(call: Call, fired: Fired) -> list[list[str]]:
     return [await sender.excluded(part.event) for part in (fired, *fired.parts)]
 
 
+def _owing(call: Call, fired: Fired) -> list[str]:
+    """Return the members that owe a receipt for an earlier event, even if they have left since."""
+    cluster = call.agent.cluster
+    return in_pool_since(cluster, cluster.age_of(fired.series or b"", fired.seq or 0))
+
+
 async def _collect(
-    call: Call, options: FireOptions, fired: Fired, selection: Selection | None
+    call: Call,
+    options: FireOptions,
+    fired: Fired,
+    selection: Selection | None,
+    owing: list[str] | None,
 ) -> JointCollection | None:
     """Begin to collect receipts. Return None if an agent without receipts fired the event first."""
     if fired.series is None:
@@ -185,18 +227,24 @@ async def _collect(
         excluded = selection.not_asked(excluded)
     parts = zip((fired, *fired.parts), excluded, strict=False)
     return JointCollection(
-        [collect((one.series or b"", one.seq or 0, handled), wait, names) for one, names in parts],
+        [
+            collect((one.series or b"", one.seq or 0, handled), wait, names, owing)
+            for one, names in parts
+        ],
         selection.unreachable if selection else (),
+        origin=fired.origin or call.agent.config.node_name,
         handled=handled,
     )
 
 
 def _with_receipts(call: Call, body: dict[str, Any], collection: JointCollection) -> dict[str, Any]:
     receipts = collection.receipts()
-    members = {name: _member(one) for name, one in receipts.members.items() if _may_see(call, name)}
+    members = {
+        name: render_receipt(one) for name, one in receipts.members.items() if may_read(call, name)
+    }
     for name in body.get("Selection", {}).get("Away", ()):
         members.pop(name, None)  # it was not asked, but it is not `filtered` either
-    reason = receipts.reason or _reason_of_names(body)
+    reason = NOT_JOINED if "Joining" in body else receipts.reason or _reason_of_names(body)
     return body | {"Receipts": _verdict(reason) | {"Members": members}}
 
 
@@ -208,15 +256,6 @@ def _verdict(reason: str) -> dict[str, Any]:
     return {"Complete": not reason, "Reason": reason}
 
 
-def _member(receipt: Receipt) -> dict[str, Any]:
-    fields = {"State": receipt.state.value, "Exit": receipt.exit}
-    return fields | {"Stderr": receipt.stderr} if receipt.stderr else fields
-
-
-def _may_see(call: Call, member: str) -> bool:
-    return call.rights is None or call.rights.reads("node", member)
-
-
 async def _progress(
     call: Call, body: dict[str, Any], collection: JointCollection
 ) -> AsyncGenerator[str]:
@@ -224,7 +263,7 @@ async def _progress(
     with collection:
         while not await collection.wait(PROGRESS_INTERVAL):
             members = collection.receipts().members.items()
-            counts = Counter(one.state.value for name, one in members if _may_see(call, name))
+            counts = Counter(one.state.value for name, one in members if may_read(call, name))
             yield json.dumps({"Progress": counts})
     yield to_json(_with_receipts(call, body, collection), pretty=False).decode().rstrip()
 

@@ -21,11 +21,13 @@ from agent.events.selectors import (
 from agent.http.endpoint import EVERY_DATACENTER
 from agent.http.error_responses import HttpError, refuse_controls
 from agent.http.query import MAX_WAIT, parse_truth, unquote
+from gossip.consul_events import EventError
+from gossip.wire.report import Question
 
 if TYPE_CHECKING:
     from agent.http.endpoint import Call
 
-__all__ = ["FireOptions", "fire_options", "prepare_fire", "selector_of"]
+__all__ = ["FireOptions", "fire_options", "prepare_fire", "read_selection", "selector_of"]
 
 WAIT = 10.0
 """Seconds for receipts and for other datacenters, unless ``?wait=`` is given."""
@@ -87,6 +89,24 @@ def selector_of(call: Call) -> Selector | None:
         where=call.all("where"),
         members=call.all("member"),
     )
+
+
+def read_selection(call: Call) -> tuple[Selector, Question]:
+    """Read the name and the selectors of a route that asks for reports. Raise `HttpError`.
+
+    The question has the service filters, which only the members themselves can apply.
+    """
+    refuse_controls(call.rest)
+    try:
+        if empty := [key for key in FILTERS if "" in call.all(key)]:
+            raise HttpError(400, f"Invalid {empty[0]}: it is empty")
+        _combine_filters(call)
+        node, service, tag = map(call.get, FILTERS)
+        check_event(UserEvent("", call.rest, b"", node, service, tag))
+        selector = selector_of(call) or Selector(node=node)
+    except (SelectorError, EventError) as error:
+        raise HttpError(400, str(error)) from None
+    return selector, Question(call.rest, service=service, tag=tag)
 
 
 def _selects_members(call: Call) -> bool:

@@ -11,25 +11,25 @@ import asyncio
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from agent.events.absence import AWAY
 from agent.events.parts import filter_for, filter_room, name_order, node_filters, why_unnameable
 from agent.events.recent import new_event
 from agent.events.sending import NAMES_PER_TURN
 from agent.http.api.fire_options import selector_of
 from agent.http.error_responses import HttpError
 from gossip.errors import LimitError
-from gossip.events import MemberStatus
 from gossip.patterns import compile_pattern, searches
 from gossip.serf.event_log.receipts import MAX_TALLIES
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable
 
     from agent.events.selectors import Selector
     from agent.events.sending import Fired
     from agent.http.endpoint import Call
     from gossip.events import Member
 
-__all__ = ["Selection", "select"]
+__all__ = ["Selection", "matching", "may_read", "require_node_read", "select"]
 
 MAX_PARTS = MAX_TALLIES
 """The receipts of all parts are collected at once."""
@@ -38,7 +38,6 @@ MAX_AWAY_PARTS = 16
 TOO_MANY_AWAY = "too many selected members have left"
 IS_SERF = "it is a Serf agent, which knows no filters"
 NOT_IN_FIRST = "it was not selected when this ID was first fired"
-_AWAY = (MemberStatus.LEAVING, MemberStatus.LEFT)
 
 
 class Selection(NamedTuple):
@@ -62,14 +61,21 @@ class Selection(NamedTuple):
     unknown: list[str]
     warnings: list[str]
 
-    def without(self, excluded: list[list[str]]) -> Selection:
-        """Return the selection of a retry, given the members that each earlier part excluded."""
+    def without(self, excluded: list[list[str]], owing: Collection[str]) -> Selection:
+        """Return the selection of a retry, given the members that each earlier part excluded.
+
+        A member that is `owing` a receipt for the first event is not excused by having left.
+        """
         late = {*self.names, *self.away}.intersection(*excluded)
         present = sorted(late.difference(self.away))
         away = dict.fromkeys(self.away, "")
         for name in late.intersection(away):
             away[name] = self.away[name] or NOT_IN_FIRST
+        unconfirmed = sorted(set(away).intersection(owing) - late)
+        for name in unconfirmed:
+            del away[name]
         return self._replace(
+            names=self.names + unconfirmed,
             awaited=len(excluded),  # a member of any part may have returned
             unreachable={name: self.unreachable.get(name, NOT_IN_FIRST) for name in present},
             away=away,
@@ -107,9 +113,9 @@ async def select(call: Call, payload: bytes, *, large: bool) -> Selection | None
     event = new_event(call.rest, b"" if large else payload, **filters)
     room = filter_room(event, cluster.config.user_event_size_limit)
     unknown = sorted(name for name in selector.members if not cluster.member(name))
-    members = await _matching(call, selector)
-    present = _obstacles(call, (one for one in members if one.status not in _AWAY), room)
-    away = _obstacles(call, (one for one in members if one.status in _AWAY), room)
+    members = await matching(call, selector)
+    present = _obstacles(call, (one for one in members if one.status not in AWAY), room)
+    away = _obstacles(call, (one for one in members if one.status in AWAY), room)
     if all(why_unnameable(name, room) for name in present or [""]):
         raise LimitError("user event leaves no room for the name of a selected member")
     patterns = await _present_filters(present, room)
@@ -127,25 +133,30 @@ async def select(call: Call, payload: bytes, *, large: bool) -> Selection | None
     return Selection(list(present), patterns, awaited, unreachable, away, unknown, warnings)
 
 
-async def _matching(call: Call, selector: Selector) -> list[Member]:
+async def matching(call: Call, selector: Selector) -> list[Member]:
     """Return the selected members. The answer shows their names, so the token must read them."""
-
-    def may_read(name: str) -> bool:
-        return call.rights is None or call.rights.reads("node", name)
-
-    denied = HttpError(403, "Permission denied: selecting members needs node read on them")
-    if not all(map(may_read, selector.members)):  # also unknown ones, to hide which exist
-        raise denied
+    require_node_read(call, selector.members)  # also unknown ones, to hide which exist
     members = []
     for count, member in enumerate(call.agent.cluster.members(), 1):
         if selector.selects(member.name, member.tags):
-            if may_read(member.name):
+            if may_read(call, member.name):
                 members.append(member)
-            elif member.status not in _AWAY:
-                raise denied
+            elif member.status not in AWAY:
+                require_node_read(call, [member.name])
         if count % NAMES_PER_TURN == 0:
             await asyncio.sleep(0)
     return members
+
+
+def may_read(call: Call, member: str) -> bool:
+    """Whether the request's token may see a member."""
+    return call.rights is None or call.rights.reads("node", member)
+
+
+def require_node_read(call: Call, members: Iterable[str]) -> None:
+    """Raise `HttpError` unless the request's token may see all of these members."""
+    if not all(may_read(call, member) for member in members):
+        raise HttpError(403, "Permission denied: selecting members needs node read on them")
 
 
 def _obstacles(call: Call, members: Iterable[Member], room: int) -> dict[str, str]:

@@ -34,6 +34,8 @@ MODULES: dict[str, tuple[str, ...]] = {
     "notify": ("/v1/agent/notify",),
     "record": ("/v1/agent/record",),
     "event_feed": ("/v1/event/feed",),
+    "last_runs": ("/v1/event/receipts",),
+    "rollout": ("/v1/internal/rollout",),
     "stream": ("/v1/agent/stream", "/v1/agent/members/stream", "/v1/event/stream"),
     "overview": ("/v1/agent/overview", "/v1/agent/agreement", "/v1/internal/overview"),
     "catalog": ("/v1/catalog",),

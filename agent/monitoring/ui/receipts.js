@@ -12,6 +12,7 @@ const STATES = { // the worst first: [tone, explanation]
   failed: ["failed", "A handler failed or was interrupted."],
   missed: ["failed", "Never got the event, and can no longer fetch it."],
   down: ["failed", "Listed as failed, so it could not be asked."],
+  left: ["failed", "Left before it confirmed the event."],
   silent: ["suspect", "Has not answered. It may have the event."],
   pending: ["suspect", "Answered, but does not have the event yet."],
   running: ["suspect", "A handler is still running or queued."],

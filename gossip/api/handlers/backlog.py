@@ -108,9 +108,9 @@ class Backlog:
             return False
         return self._selection.was_wanted(position, name)
 
-    def is_superseded(self, event: FiredEvent) -> bool:
-        """Whether the handler wants only the latest event of this name, and a newer one was seen."""
-        return self._ahead.latest.supersedes(event)
+    def newer_than(self, event: FiredEvent) -> str:
+        """Return the ID that supersedes an event, if the handler wants only the latest of its name."""
+        return self._ahead.latest.newer_than(event)
 
     def coalesces(self, logged: UserEvent) -> bool:
         """Whether an event is delayed before the handler gets it."""

@@ -17,7 +17,6 @@ import json
 import logging
 import os
 import re
-import zlib
 from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -27,6 +26,7 @@ from gossip.serf.event_log.entries import check_cursor
 from gossip.system.files import make_private_folder
 from gossip.system.log_values import Value
 from gossip.system.machine import machine_of
+from gossip.system.records import checked_line, read_line
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -73,6 +73,7 @@ class ReaderState(NamedTuple):
         is_ahead: nothing was waiting when the reader ended, but writes of the log had failed. If
             the log now ends too early, the handler has lost nothing by that.
         latest: the latest events of the names for which the handler wants no older one.
+        key: names the handler in the journal of runs. An edit does not change it.
     """
 
     after: str
@@ -87,6 +88,7 @@ class ReaderState(NamedTuple):
     high_water_marks: tuple[tuple[str, int], ...] = ()
     is_ahead: bool = False
     latest: StoredLatest = ()
+    key: str = ""
 
 
 _FIRST_LINE = ReaderState._fields[: ReaderState._fields.index("fingerprints")]
@@ -278,16 +280,14 @@ def _encode(state: ReaderState) -> bytes:
         state = state._replace(names=())
     fields = {_STORED_KEYS.get(name, name): value for name, value in state._asdict().items()}
     first = {"version": VERSION} | {name: fields.pop(name) for name in _FIRST_LINE}
-    lines = (json.dumps(one).encode() for one in (first, fields))
-    content = b"".join(b"%08x %b\n" % (zlib.crc32(data), data) for data in lines)
+    content = checked_line(first) + checked_line(fields)
     if len(content) > BLOCK and state.high_water_marks:
         return _encode(state._replace(high_water_marks=state.high_water_marks[8:]))
     return content
 
 
 def _fields(line: bytes) -> dict[str, Any]:
-    checksum, _, data = line.partition(b" ")
-    if checksum != b"%08x" % zlib.crc32(data) or not isinstance(fields := json.loads(data), dict):
+    if not isinstance(fields := read_line(line), dict):
         raise ValueError("it is damaged")
     return fields
 
@@ -312,6 +312,7 @@ def _decode(content: bytes) -> ReaderState:
             high_water_marks=tuple((str(key), int(number)) for key, number in more["marks"]),
             is_ahead=more["is_ahead"] is True,
             latest=tuple((str(key), int(at), str(one)) for key, at, one in more.get("latest", ())),
+            key=str(more.get("key", "")),
         )
     except (ValueError, TypeError, KeyError):
         return ReaderState(*values)

@@ -11,7 +11,7 @@ Invariants:
 * Each event for the handler runs, is superseded or coalesced, or is counted as missed.
 * It runs at most once, because the handler may have restarted the machine itself. So a run is saved
   before the handler gets its input. Only an idempotent watch gets an interrupted run again.
-* Nothing is saved while STARTING, because the position has passed events that may be put back.
+* The position is not saved while STARTING, because it has passed events that may be put back.
 
 Example: the log has events 1 and 2. The handler's URL refuses the connection, so 1 is put back.
 After a backoff it connects, "after 1, 1 running" is saved, and the handler reboots the machine.
@@ -39,6 +39,7 @@ if TYPE_CHECKING:
 
     from gossip.api.handlers.cursors import ProgressFile, ReaderState
     from gossip.api.handlers.high_water import HighWaterMarks
+    from gossip.api.handlers.journal import RunJournal
     from gossip.api.handlers.runner import Runner
     from gossip.api.handlers.selection import Accepts, Taken
     from gossip.api.view import PoolView
@@ -87,6 +88,8 @@ class EventReader:
         file: ProgressFile,
         runner: Runner,
         first: int,
+        *,
+        journal: RunJournal,
         accepts: Accepts | None = None,
     ) -> None:
         saved = file.state
@@ -95,7 +98,8 @@ class EventReader:
         self._file = file
         self._runner = runner
         self._backlog = Backlog(cluster, runner, saved, first, accepts=accepts, on_loss=self._lose)
-        self._reporter = Reporter(self._backlog)
+        key = saved.key if saved and saved.key else journal.new_key()
+        self._reporter = Reporter(self._backlog, runner, journal, key)
         self._high_water_marks: HighWaterMarks = saved.high_water_marks if saved else ()
         self._run_state = RunState.IDLE
         self._to_repeat: list[Taken] = []
@@ -253,6 +257,7 @@ class EventReader:
         expired = sum(seconds <= 0 for seconds in left)
         self._lose(expired, "they expired while the handler could not be started or reached")
         self._high_water_marks = self._marks_with(events[:expired])
+        self._reporter.note_not_started(events[expired:], error.reason)
         self._put_back(events[expired:])
         self._reporter.note_outcome(events[:expired], failure(f"never started: {error.reason}"))
         if expired < len(events):
@@ -265,6 +270,7 @@ class EventReader:
     async def _begin(self, events: Sequence[Taken], missed: int) -> None:
         """Save that the handler gets these events and this number of losses."""
         self._run_state = RunState.RUNNING
+        self._reporter.note_begin(events)
         after = events[0].position - 1 if events else self._backlog.position
         state = self._idle_state()._replace(
             running_after=self._feed.cursor(after), running=len(events), repeats=self._repeats
@@ -304,9 +310,21 @@ class EventReader:
     def _follow_edit(self) -> None:
         if self._run_state is RunState.REPEAT_DUE:
             self._put_back(self._to_repeat)
-        self._exclude(self._backlog.follow_edit(self.end))
-        if self._run_state is RunState.IDLE:  # else the end of the attempt saves the edit
+        excluded = self._backlog.follow_edit(self.end)
+        self._exclude(excluded)
+        if self._run_state is RunState.IDLE:
             self._save(0.0)
+        elif saved := self._file.state:
+            # The saved run stays. With the old filter, a kill would lose newly selected events.
+            edited = saved._replace(
+                missed=saved.missed + len(excluded),
+                names=self._runner.options.names,
+                fingerprints=self._runner.options.fingerprints,
+            )
+            if self._run_state is RunState.RUNNING:
+                idle = self._idle_state()
+                edited = edited._replace(delayed_after=idle.delayed_after, delayed=idle.delayed)
+            self._file.save(edited, 0.0)
         self.wake.set()
 
     def _exclude(self, events: Sequence[Taken]) -> None:
@@ -324,6 +342,7 @@ class EventReader:
             missed=self.missed,
             fingerprints=self._runner.options.fingerprints,
             high_water_marks=self._high_water_marks,
+            key=self._reporter.key,
         )
 
     def _marks_with(self, events: Sequence[Taken]) -> HighWaterMarks:

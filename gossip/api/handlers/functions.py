@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from gossip.api.handlers.cursors import ProgressFiles
 from gossip.api.handlers.event_reader import EventReader
 from gossip.api.handlers.ids import KnownIds
+from gossip.api.handlers.journal import RunJournal
 from gossip.api.handlers.outcomes import FAILED, HANDLED, RECEIVED, RUNNING, failure
 from gossip.api.handlers.runner import HandlerOptions, Runner
 from gossip.arguments import checked_text
@@ -27,6 +28,7 @@ from gossip.consul_events import (
     EVENT_PREFIX,
     EventError,
     checked_services,
+    has_service,
     select_event,
 )
 from gossip.errors import WireError
@@ -44,6 +46,7 @@ if TYPE_CHECKING:
     from gossip.api.view import PoolView
     from gossip.consul_events import FiredEvent, Service
     from gossip.events import UserEvent
+    from gossip.wire.report import Question, Report
 
 __all__ = ["EventHandlers", "Registration"]
 
@@ -77,6 +80,7 @@ class EventHandlers:
         self._cluster = cluster
         self._is_leaving = is_leaving
         self._files = ProgressFiles(folder.parent, folder.name) if folder else ProgressFiles(None)
+        self._journal = RunJournal(cluster, folder and folder / "outcomes")
         self._ids = KnownIds(cluster.feed)
         self._handlers: dict[str, _Handler] = {}
         self._tasks = Tasks(log)
@@ -100,6 +104,7 @@ class EventHandlers:
     async def open(self) -> None:
         """Load the progress files of the previous start."""
         await self._files.open()
+        await self._journal.open()
 
     def start(self, context: Context) -> None:
         """Start the new handlers in the cluster's context, so that simulated faults reach them."""
@@ -112,7 +117,9 @@ class EventHandlers:
         file = self._files.find(identity, ()) or self._files.create(identity)
         runner = handler.runner = Runner(handler.given.options, Counter(), (), self._is_leaving)
         first = feed.position(feed.start) or 0
-        handler.reader = EventReader(self._cluster, file, runner, first, handler.accepts)
+        handler.reader = EventReader(
+            self._cluster, file, runner, first, journal=self._journal, accepts=handler.accepts
+        )
         runner.task = self._tasks.spawn(handler.follow(runner, handler.reader))
 
     def stop(self) -> None:
@@ -137,7 +144,7 @@ class EventHandlers:
         finally:
             while self._handlers:
                 self._handlers.popitem()[1].close()
-            await self._files.close()
+            await asyncio.gather(self._files.close(), self._journal.close())
 
     def receipt(self, logged: UserEvent, *, handled: bool) -> Receipt:
         """Return this member's receipt for an event. A repeat has the receipt of the first copy."""
@@ -151,6 +158,15 @@ class EventHandlers:
             return RECEIVED
         first = self._ids.first_copy(logged) if logged.cursor else self._ids.visible_copy(logged)
         return handler.reader.outcome_of(first) if first and handler.selects(first) else FAILED
+
+    def report(self, question: Question, report: Report) -> Report:
+        """Add this member's runs to its report. Its services are those of the event's handler."""
+        handler = self._handlers.get(question.name)
+        if handler is None:
+            return self._journal.report(question, report, ())
+        offers = has_service(question.service, question.tag, handler.services)
+        report = report._replace(has_service=offers)
+        return self._journal.report(question, report, [handler.given.options])
 
     def _is_expected(self, name: str) -> bool:
         """Whether an earlier start had a handler for a name, which may yet be registered."""
@@ -172,7 +188,7 @@ class _Handler:
     def __init__(
         self, given: Registration, services: list[Service], node: str, ids: KnownIds
     ) -> None:
-        self.given, self._services = given, services
+        self.given, self.services = given, services
         self.runner: Runner | None = None
         self.reader: EventReader | None = None
         self.call: asyncio.Task[None] | None = None
@@ -182,7 +198,7 @@ class _Handler:
         self._damaged: UserEvent | None = None
 
     def replace(self, given: Registration, services: list[Service]) -> None:
-        self.given, self._services = given, services
+        self.given, self.services = given, services
         if self.runner is not None and self.runner.options != given.options:
             self.runner.change(given.options)
 
@@ -197,7 +213,7 @@ class _Handler:
         if logged.name.removeprefix(EVENT_PREFIX) != self.given.name:
             return False
         try:
-            event = select_event(logged, self._node, self._services)
+            event = select_event(logged, self._node, self.services)
         except (WireError, EventError) as error:
             if logged is not self._damaged:
                 self._damaged = logged

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from gossip.consul_events import id_of
@@ -41,7 +42,8 @@ class KnownIds:
         self._update_index()
         if (key := hash(ident)) not in self._newer and key not in self._older:
             return ()
-        return (e for e in self._feed.events() if e.name == name and id_of(e) == ident)
+        found = (e for e in self._feed.events() if e.name == name and id_of(e) == ident)
+        return found if self._newer.get(key) or self._older.get(key) else islice(found, 1)
 
     def first_copy(self, logged: UserEvent) -> UserEvent:
         """Return the oldest visible event with the name and ID of a logged one."""

@@ -11,7 +11,17 @@ from gossip.wire.receipt import Receipt, ReceiptState
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-__all__ = ["FAILED", "HANDLED", "RECEIVED", "RUNNING", "SUPERSEDED", "Outcomes", "failure", "worst"]
+__all__ = [
+    "FAILED",
+    "FORGOTTEN",
+    "HANDLED",
+    "RECEIVED",
+    "RUNNING",
+    "SUPERSEDED",
+    "Outcomes",
+    "failure",
+    "worst",
+]
 
 MAX_RUNS = 4096
 """Runs whose outcomes are kept. A failed one has up to 512 bytes of standard error."""
@@ -19,7 +29,7 @@ MAX_RUNS = 4096
 RECEIVED, HANDLED = Receipt(ReceiptState.RECEIVED), Receipt(ReceiptState.HANDLED)
 RUNNING, FAILED = Receipt(ReceiptState.RUNNING), Receipt(ReceiptState.FAILED)
 SUPERSEDED = Receipt(ReceiptState.SUPERSEDED)
-_FORGOTTEN = Receipt(ReceiptState.FAILED, stderr="the outcome is unknown, as after a restart")
+FORGOTTEN = Receipt(ReceiptState.FAILED, stderr="the outcome is unknown")
 _WORSE = [one.state for one in (RECEIVED, HANDLED, SUPERSEDED, RUNNING, FAILED)]
 
 
@@ -102,4 +112,4 @@ class Outcomes:
             and name in run.names
             and (is_coalescable or not run.is_coalesced)
         ]
-        return _FORGOTTEN if not covering and position <= self.forgotten else worst(covering)
+        return FORGOTTEN if not covering and position <= self.forgotten else worst(covering)

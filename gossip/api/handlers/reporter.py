@@ -5,24 +5,34 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from gossip.api.handlers.backlog import Skip
-from gossip.api.handlers.outcomes import FAILED, RECEIVED, RUNNING, SUPERSEDED, Outcomes
+from gossip.api.handlers.outcomes import FAILED, FORGOTTEN, RECEIVED, RUNNING, Outcomes, failure
 from gossip.consul_events import fired_event
+from gossip.wire.receipt import Receipt, ReceiptState
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from gossip.api.handlers.backlog import Backlog
+    from gossip.api.handlers.journal import RunJournal
+    from gossip.api.handlers.runner import Runner
     from gossip.api.handlers.selection import Taken
+    from gossip.consul_events import FiredEvent
     from gossip.events import UserEvent
-    from gossip.wire.receipt import Receipt
 
 __all__ = ["Reporter"]
 
 
 class Reporter:
-    """Knows the outcome of each event of a backlog, which it only reads."""
+    """Knows the outcome of each event of a backlog, which it only reads.
 
-    def __init__(self, backlog: Backlog) -> None:
+    It stores them in the member's `journal`, where `key` names the runner's handler.
+    """
+
+    def __init__(self, backlog: Backlog, runner: Runner, journal: RunJournal, key: str) -> None:
+        self.key = key
+        self._runner = runner
+        self._journal = journal
+        self._obstacle = ""  # why the handler did not start at its last attempt
         self._backlog = backlog
         self._outcomes = Outcomes(backlog.position)
         self._is_closed = False
@@ -34,9 +44,23 @@ class Reporter:
         if not backlog.was_wanted(position, event.name):
             return RECEIVED
         found = self._outcomes.of(position, event.name, is_coalescable=backlog.coalesces(logged))
-        if found == RECEIVED and backlog.is_superseded(event):
-            return SUPERSEDED
-        return FAILED if found == RUNNING and self._is_closed else found
+        if found is FORGOTTEN:
+            return self._journal.outcome_of(event, self.key) or FORGOTTEN
+        if found == RECEIVED and backlog.newer_than(event):
+            return self._superseded(event)
+        if found == RUNNING:
+            return FAILED if self._is_closed else Receipt(found.state, stderr=self._obstacle)
+        return found
+
+    def note_begin(self, events: Sequence[Taken]) -> None:
+        """Note that the handler is about to get these events."""
+        self._obstacle = ""
+        self._store(events, RUNNING)
+
+    def note_not_started(self, events: Sequence[Taken], reason: str) -> None:
+        """Note why these events, and all behind them, wait for another attempt."""
+        self._obstacle = f"the handler cannot start: {reason}"
+        self._store(events, Receipt(ReceiptState.RUNNING, stderr=self._obstacle))
 
     def note_resume(self, to_repeat: Sequence[Taken] | None) -> None:
         """Note that the previous start took the events up to the backlog's position."""
@@ -55,17 +79,21 @@ class Reporter:
         self._outcomes.delay(taken.event.name, taken.position)
 
     def note_skip(self, taken: Taken, reason: Skip) -> None:
-        """Note that an event gets no run. `outcome_of` recognizes `Skip.SUPERSEDED` by itself."""
+        """Note that an event gets no run."""
         if reason is Skip.DUPLICATE:
             self._outcomes.forget(taken.position)
         elif reason is Skip.EXCLUDED:
             self._outcomes.forget(taken.position, taken.event.name)
+            self._store([taken], failure("the handler's edited filter excludes it"))
         elif reason is Skip.SUPERSEDED_WHILE_DELAYED:
-            self.note_outcome([taken], SUPERSEDED)
+            self.note_outcome([taken], self._superseded(taken.event))
+        else:
+            self._store([taken], self._superseded(taken.event))
 
     def note_outcome(self, events: Sequence[Taken], outcome: Receipt) -> None:
         """Note the final outcome of a run's events, or of events that were given up."""
         self.note_progress()
+        self._store(events, outcome)
         names = [taken.event.name for taken in events]
         if events and self._backlog.coalesces(events[0].logged):
             is_last = all(taken.event.name != names[0] for taken in self._backlog.delayed)
@@ -76,3 +104,10 @@ class Reporter:
     def close(self) -> None:
         """Note that no further run starts, so that the waiting events have failed."""
         self._is_closed = True
+        self._journal.abandon(self.key)
+
+    def _superseded(self, event: FiredEvent) -> Receipt:
+        return Receipt(ReceiptState.SUPERSEDED, newer=self._backlog.newer_than(event))
+
+    def _store(self, events: Sequence[Taken], outcome: Receipt) -> None:
+        self._journal.note(self.key, self._runner.options, events, outcome)

@@ -2,6 +2,9 @@
 
 The higher Lamport time wins, and among equal times the higher ID. Neither depends on the stamp or on
 the order of arrival: the ID of a plain Serf event derives from its time, name and payload.
+
+All events of a rollout count with the time and the ID of its start. Its later batches would
+otherwise overtake a rollback.
 """
 
 from __future__ import annotations
@@ -14,7 +17,7 @@ if TYPE_CHECKING:
 
     from gossip.consul_events import FiredEvent
 
-__all__ = ["Latest", "StoredLatest"]
+__all__ = ["Latest", "StoredLatest", "rank_of"]
 
 StoredLatest: TypeAlias = tuple[tuple[str, int, str], ...]
 """For each name: its hash, and the Lamport time and ID of its latest event. This is a stored format."""
@@ -29,12 +32,16 @@ class Latest:
     def note(self, event: FiredEvent) -> None:
         """Note an event that waits for the handler. Noting it again changes nothing."""
         if not self.supersedes(event):
-            self._ranks[_key(event.name)] = _rank(event)
+            self._ranks[_key(event.name)] = rank_of(event)
 
     def supersedes(self, event: FiredEvent) -> bool:
         """Whether a newer event of this name was noted, so that the handler must skip this one."""
+        return bool(self.newer_than(event))
+
+    def newer_than(self, event: FiredEvent) -> str:
+        """Return the ID of the event or rollout that supersedes an event, or an empty string."""
         latest = self._ranks.get(_key(event.name))
-        return latest is not None and latest > _rank(event)
+        return latest[1] if latest is not None and latest > rank_of(event) else ""
 
     def forget_from(self, ltime: int) -> bool:
         """Forget the events from a Lamport time on. Return whether there were any."""
@@ -47,7 +54,10 @@ class Latest:
         return tuple((key, *self._ranks[key]) for key in map(_key, names) if key in self._ranks)
 
 
-def _rank(event: FiredEvent) -> tuple[int, str]:
+def rank_of(event: FiredEvent) -> tuple[int, str]:
+    """Return the Lamport time and the ID by which an event is ordered among those of its name."""
+    if event.rollout is not None:
+        return event.rollout.age, event.rollout.id
     return event.ltime, event.id
 
 

@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING
 from gossip.errors import GossipError, LimitError
 from gossip.events import MemberStatus
 from gossip.serf.event_log.tcp_receipts import TcpReceipts
-from gossip.serf.event_log.verdict import reason_for
+from gossip.serf.event_log.verdict import reason_at
 from gossip.serf.tags import is_capable
 from gossip.swim.members import Status
 from gossip.wire.messages import UserMessage
 from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptQuestion, ReceiptState
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Collection, Iterable
 
     from gossip.serf.node import Node
     from gossip.swim.timers import Timer
@@ -41,6 +41,7 @@ MAX_LATE = 256
 
 _SILENT, _DOWN = Receipt(ReceiptState.SILENT), Receipt(ReceiptState.DOWN)
 _UNSUPPORTED, _FILTERED = Receipt(ReceiptState.UNSUPPORTED), Receipt(ReceiptState.FILTERED)
+_LEFT = Receipt(ReceiptState.LEFT)
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +50,7 @@ class Receipts:
 
     Attributes:
         complete: every state is good, and at least one member confirmed what was asked.
-        members: the receipt of each member that was known at the firing and has not left, by name.
+        members: the receipt of each member that was in the pool at the firing, by name.
         reason: why they are not complete, or an empty string.
     """
 
@@ -64,7 +65,13 @@ class Tally:
     Attributes:
         number: identifies it in `ReceiptDesk.close`.
         done: all states are final, or the time is up.
+        asker: the member that collects them.
+        away: the members that had left, or begun to, before the event. They owe no receipt.
     """
+
+    # Flight records of releases before 0.5.0 lack these two.
+    asker = ""
+    away: Collection[str] = ()
 
     def __init__(self, number: int, subject: Subject, on_done: Callable[[float], None]) -> None:
         self.number = number
@@ -81,7 +88,7 @@ class Tally:
     def receipts(self) -> Receipts:
         """Return the states so far."""
         members = dict(sorted(self.members.items()))
-        reason = reason_for((one.state for one in members.values()), handled=self.subject[2])
+        reason = reason_at(members, self.asker, handled=self.subject[2])
         return Receipts(not reason, members, reason)
 
 
@@ -155,20 +162,29 @@ class ReceiptDesk:
         now: float,
         on_done: Callable[[float], None],
         excluded: Iterable[str] = (),
+        *,
+        asked: Iterable[str] | None = None,
     ) -> Tally:
         """Collect the receipts of the present members for at most `timeout` seconds.
 
         The members named in `excluded` are `filtered` without a question, even if they are down.
+        With `asked`, the receipts are those of exactly these members, even if they have left.
         """
         self.check()
         self._last_number += 1
         tally = self.tallies[self._last_number] = Tally(self._last_number, subject, on_done)
-        tally.open = dict.fromkeys(member.info.name for member in self._node.members)
+        tally.asker = self._node.config.name
+        members = self._node.members
+        if asked is None:
+            asked = (member.info.name for member in members)
+            tally.away = {*members.names(MemberStatus.LEFT), *members.names(MemberStatus.LEAVING)}
+        tally.open = dict.fromkeys(asked)
         tally.members = dict.fromkeys(tally.open, _SILENT)
         for name in excluded:
-            member = self._node.members.get(name)
-            if member and member.status is not MemberStatus.LEFT and name in tally.open:
+            if name in tally.open and name not in tally.away:
                 self._note(tally, name, _FILTERED)
+            elif name in tally.open:
+                del tally.open[name], tally.members[name]
         tally.deadline = self._timers.call_at(now + timeout, partial(self.close, tally.number))
         self._begin_round(tally, now)
         return tally
@@ -207,17 +223,22 @@ class ReceiptDesk:
             if name == node.config.name:
                 self._note(tally, name, self.own_receipt(tally.subject))
             elif member is None or member.status is MemberStatus.LEFT:
-                del tally.open[name], tally.members[name]
+                if name in tally.away:
+                    del tally.open[name], tally.members[name]
+                else:  # the event itself may have stopped it
+                    self._note(tally, name, _LEFT)
             elif member.status is MemberStatus.FAILED:
                 self._note(tally, name, _DOWN)
             elif not is_capable(member.info.meta):
                 self._note(tally, name, _UNSUPPORTED)
+            elif tally.members[name] == _LEFT:  # it is back
+                self._note(tally, name, _SILENT)
 
     def _begin_round(self, tally: Tally, now: float) -> None:
         self._judge(tally)
         self._close_if_final(tally, now)
         if not tally.done:
-            tally.to_ask = list(tally.open)
+            tally.to_ask = [name for name in tally.open if tally.members[name] != _LEFT]
             self._asking.append(tally)
             if self._timer is None:
                 self._ask(now)

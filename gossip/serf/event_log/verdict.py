@@ -11,11 +11,14 @@ from typing import TYPE_CHECKING
 from gossip.wire.receipt import ReceiptState
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Collection, Iterable, Mapping
 
-__all__ = ["BAD_STATE", "NO_EVIDENCE", "reason_for", "reason_over"]
+    from gossip.wire.receipt import Receipt
+
+__all__ = ["BAD_STATE", "NO_EVIDENCE", "SUPERSEDED", "reason_at", "reason_for", "reason_over"]
 
 BAD_STATE = "the event failed or is unconfirmed at some members"
+SUPERSEDED = "the event was superseded"
 NO_HANDLER = "no member has a handler for this event"
 NO_CONFIRMATION = "no matching member can confirm the event"
 NO_MATCH = "no member matches the filters"
@@ -33,11 +36,27 @@ def reason_for(states: Iterable[str], *, handled: bool) -> str:
     seen = set(states)
     if not seen <= _GOOD:
         return BAD_STATE
-    if ReceiptState.HANDLED in seen or ReceiptState.SUPERSEDED in seen:
+    if ReceiptState.HANDLED in seen:
         return ""
+    if ReceiptState.SUPERSEDED in seen:
+        return SUPERSEDED
     if ReceiptState.RECEIVED in seen:
         return NO_HANDLER if handled else ""
     return NO_CONFIRMATION if ReceiptState.UNSUPPORTED in seen else NO_MATCH
+
+
+def reason_at(members: Mapping[str, Receipt], origin: str, *, handled: bool) -> str:
+    """Like `reason_for`, for an event that `origin` fired. It names the event that superseded it.
+
+    If the other members skipped the event, the origin's own run confirms nothing: a member whose
+    clock is behind runs its event before it hears of the one that wins.
+    """
+    states = {name: receipt.state for name, receipt in members.items()}
+    if states.get(origin) is ReceiptState.HANDLED and ReceiptState.SUPERSEDED in states.values():
+        del states[origin]
+    reason = reason_for(states.values(), handled=handled)
+    winner = next((receipt.newer for receipt in members.values() if receipt.newer), "")
+    return f"{reason} by {winner}" if reason == SUPERSEDED and winner else reason
 
 
 def reason_over(reasons: Collection[str]) -> str:

@@ -45,16 +45,16 @@ class TrueReceipts(Checker):
         self._fired: dict[tuple[bytes | None, int | None], UserEvent] = {}
         self._got: dict[tuple[str, int, bytes], list[Host]] = defaultdict(list)
         self._excused: dict[Host, dict[Tally, dict[str, bool]]] = defaultdict(dict)
-        """For each member that a tally began with, whether it has left or been forgotten since."""
+        """For each member that a tally began with, whether it had left or was leaving then."""
         self._claims: list[tuple[Tally, str, Receipt]] = []
 
     def started(self, host: Host) -> None:
         node = host.node
 
         def judging(tally: Tally) -> None:
-            present = {m.info.name for m in node.members if m.status is not MemberStatus.LEFT}
-            excused = self._excused[host].setdefault(tally, dict.fromkeys(sorted(present), False))
-            excused.update({name: True for name in excused if name not in present})
+            if tally not in self._excused[host]:
+                away = MemberStatus.LEAVING, MemberStatus.LEFT
+                self._excused[host][tally] = {m.info.name: m.status in away for m in node.members}
 
         def noting(tally: Tally, name: str, receipt: Receipt) -> None:
             member = node.members.get(name)

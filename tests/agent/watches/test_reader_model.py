@@ -16,7 +16,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from unittest.mock import patch
 
-import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -70,7 +69,6 @@ class ReaderMachine(RuleBasedStateMachine):
         self.reported_again = 0  # the part of them that a repeated run may be told of too
         self.mode_changed = asyncio.Event()
         self.edits = 0
-        self.edited_in_run = []
 
     # The handler
 
@@ -171,14 +169,6 @@ class ReaderMachine(RuleBasedStateMachine):
                 if newer.name == event.name and (is_overtaken or is_coalesced):
                     event.may_be_skipped = True
 
-    def excuse_unsaved_edits(self):
-        """Allow for a known fault, which the last test of this file shows."""
-        unsaved = [at for at in self.edited_in_run if self.loop.time() - at <= GRACE]
-        for event in self.unhandled():
-            if unsaved and event.name != "a" and event.fired_at >= unsaved[0]:
-                event.is_wanted = False
-                event.hazards += 1
-
     # What can happen
 
     @initialize(kind=KINDS, selected=FILTERS, mode=MODES, burst=BURSTS)
@@ -220,8 +210,6 @@ class ReaderMachine(RuleBasedStateMachine):
         self.edits += 1
         self.note_superseded()
         if self.is_up():
-            if self.watches.stats()["handling"]:
-                self.edited_in_run.append(self.loop.time())
             self.step(self.reload())
 
     @rule(seconds=st.sampled_from([1.5, GRACE + 1, RETENTION + 1]))
@@ -232,7 +220,6 @@ class ReaderMachine(RuleBasedStateMachine):
     @precondition(is_up)
     @rule()
     def stop(self):
-        self.excuse_unsaved_edits()
         self.step(self.close())
 
     @precondition(is_up)
@@ -301,7 +288,6 @@ TestReader.settings = settings(
 )
 
 
-@pytest.mark.xfail(strict=True, reason="an edit during a run is saved only when that run ends")
 def test_a_filter_that_is_widened_during_a_run_outlasts_a_kill():
     machine = ReaderMachine()
     machine.first_start("event handler", "user:a", "hangs", [("a", False)])

@@ -261,7 +261,7 @@ async def test_make_run_rolls_out_a_version_and_stops_at_a_broken_one(tmp_path) 
         return command.returncode, versions, "exit 3: this version does not start" in output
 
     try:
-        hint = shlex.split((await printed("gossip event")).replace("-where=", "-tag="))
+        hint = shlex.split(await printed("gossip event"))
         assert await deploy("v2") == (0, ["v2\n"] * 3, False)
         assert "event deploy v2 (time" in await printed("event deploy")
         assert await deploy("broken") == (2, ["broken\n", "broken\n", "v2\n"], True)

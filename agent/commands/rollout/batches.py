@@ -1,0 +1,201 @@
+"""Takes a rollout through its batches.
+
+    earlier turns --> batch, batch, ... --> members that have returned --> away members --> finish
+
+It stops before the next of these if a newer event has overtaken it, or if a new failure makes more
+than ``-max-failures``. So at most one batch and the allowed failures are at work or down.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING
+
+from agent.commands.rollout.plan import in_groups
+from agent.commands.rollout.remote import SHORT_WAIT, AgentLostError
+from agent.commands.rollout.turn import AWAY, BAD, NOT_STARTED, Turn
+from gossip.events import MemberStatus
+from gossip.wire.receipt import ReceiptState
+
+if TYPE_CHECKING:
+    from agent.commands.rollout.options import Options
+    from agent.commands.rollout.plan import Plan
+    from agent.commands.rollout.remote import Remote, Sighting
+    from agent.commands.rollout.report import Report
+
+__all__ = ["Batches"]
+
+LONG_WAIT = 2.0
+"""Seconds that one look waits for handlers at most."""
+LOOK_INTERVAL = 0.5
+"""Seconds between looks that return at once, as while a member has to stay healthy."""
+
+
+class _StopError(Exception):
+    """The rollout must not go on. The report has the reason."""
+
+
+class Batches:
+    """One command's pass through a plan. It keeps `report` up to date."""
+
+    def __init__(self, remote: Remote, plan: Plan, options: Options, report: Report) -> None:
+        self._remote = remote
+        self._plan = plan
+        self._options = options
+        self._report = report
+        self._turns: dict[str, Turn] = {}
+        self._away = list(plan.away)
+        self._failures: set[str] = set()
+
+    def run(self) -> None:
+        """Go as far as the rollout may. Raise `ApiError` if the agent refuses a step."""
+        if not self._plan.members:
+            return
+        try:
+            self._remote.start(selects_agent=self._plan.agent in self._plan.members)
+            self._await_earlier_turns()
+            for number, batch in enumerate(self._plan.batches, 1):
+                self._run_batch(f"batch {number} of {len(self._plan.batches)}", batch)
+            self._address_away()
+            if not self._report.reason():
+                self._remote.finish()
+        except _StopError:
+            return
+        except AgentLostError as error:
+            if self._plan.agent not in self._turns:
+                raise
+            # The event has probably stopped it, which is a failed rollout and not a failed request.
+            self._report.receipts[self._plan.agent] = {"State": ReceiptState.SILENT}
+            self._report.error = f"{self._plan.agent} has not come back after its event: {error}"
+
+    def _await_earlier_turns(self) -> None:
+        """Wait for what an earlier command began, since this one may cut its batches otherwise."""
+        names = [name for name, member in self._plan.members.items() if member.is_unconfirmed]
+        if not names:
+            return
+        self._begin_wait()
+        before = self._look(names)
+        for name, sighting in self._look(names, SHORT_WAIT).items():
+            # A member that answers and knows nothing of its event gets it again, in its batch.
+            if sighting.receipt or not _answers(sighting):
+                self._begin_turn(name, before[name], was_absent=False)
+                self._see(name, sighting)
+        names = [name for name in names if name in self._turns]
+        self._settle("earlier batches", names)
+        if failures := self._new_failures(names):
+            self._report.print_states("earlier batches", failures)
+            self._stop_if_too_many()
+
+    def _run_batch(self, title: str, batch: list[str]) -> None:
+        self._begin_wait()
+        names = self._send([name for name in batch if name not in self._turns])
+        try:
+            self._settle(title, names)
+        finally:
+            self._report.print_states(title, batch)
+        if self._new_failures(names):
+            self._stop_if_too_many()
+
+    def _send(self, batch: list[str]) -> list[str]:
+        """Begin the turns of a batch, and return its members without those that are away now."""
+        present, absent = [], []
+        for name, sighting in self._look(batch).items():
+            if self._plan.members[name].is_away(sighting.status):
+                self._away.append(name)
+                self._report.receipts[name] = {"State": AWAY}
+                continue
+            self._begin_turn(name, sighting, was_absent=not _answers(sighting))
+            if not _answers(sighting):
+                absent.append(name)
+            elif sighting.receipt is None:
+                present.append(name)
+        repeats = self._remote.send(present, absent=False) + self._remote.send(absent, absent=True)
+        for name in repeats:
+            self._turns[name].is_earlier = True
+        return [name for name in batch if name in self._turns]
+
+    def _begin_turn(self, name: str, sighting: Sighting, *, was_absent: bool) -> None:
+        is_earlier = self._plan.members[name].was_sent or sighting.receipt is not None
+        turn = self._turns[name] = Turn(self._options, was_absent=was_absent, is_earlier=is_earlier)
+        self._report.receipts[name] = turn.receipt
+        if sighting.receipt:
+            self._see(name, sighting)
+
+    def _settle(self, title: str, names: list[str]) -> None:
+        """Wait until no turn is open, or until the batch's time is up."""
+        waiting = [name for name in names if self._turns[name].is_open]
+        # A short first look shows whether the handler of an earlier command still runs.
+        longest = SHORT_WAIT if any(self._turns[name].is_earlier for name in waiting) else LONG_WAIT
+        while waiting:
+            began = time.monotonic()
+            wait = min(max(self._remote.deadline - began, SHORT_WAIT), longest)
+            for name, sighting in self._look(waiting, wait).items():
+                self._see(name, sighting)
+            self._stop_if_overtaken()
+            if len(waiting) < len(names) and not any(self._turns[one].is_open for one in waiting):
+                # The first to end may have gone down or turned critical while the others ran.
+                for name, sighting in self._look(names).items():
+                    self._see(name, sighting)
+            self._report.progress(title, names)
+            waiting = [name for name in names if self._turns[name].is_open]
+            longest = LONG_WAIT
+            if waiting and time.monotonic() >= self._remote.deadline:
+                self._report.timed_out = self._options.wait
+                return
+            if waiting:
+                time.sleep(max(began + LOOK_INTERVAL - time.monotonic(), 0))
+
+    def _see(self, name: str, sighting: Sighting) -> None:
+        turn = self._turns[name]
+        turn.see(sighting, time.monotonic())
+        self._report.receipts[name] = turn.receipt
+        if turn.receipt["State"] == ReceiptState.SUPERSEDED and not self._remote.newer:
+            self._remote.newer = {"ID": turn.receipt.get("Newer", ""), "Payload": None}
+
+    def _address_away(self) -> None:
+        """Give the members that have returned their turns, and leave the event for the others."""
+        while True:
+            self._begin_wait()
+            sightings = self._look(self._away)
+            back = [name for name in self._away if sightings[name].status == MemberStatus.ALIVE]
+            if not back:
+                break
+            self._away = [name for name in self._away if name not in back]
+            self._report.receipts |= {name: {"State": NOT_STARTED} for name in back}
+            for batch in in_groups(back, self._plan.size):
+                self._run_batch("returned", batch)
+        # A rollout that an older agent began has no record, so such a member may have had its turn.
+        for name in self._remote.send(self._away, absent=True):
+            self._report.receipts[name] = {"State": ReceiptState.LEFT}
+        self._report.has_addressed_away = True
+
+    def _begin_wait(self) -> None:
+        self._remote.deadline = time.monotonic() + self._options.wait
+
+    def _look(self, names: list[str], wait: float = 0.0) -> dict[str, Sighting]:
+        """Look at members. Without `wait`, this precedes a step, which a newer event forbids."""
+        sightings = self._remote.look(names, wait)
+        if not wait:
+            self._stop_if_overtaken()
+        return sightings
+
+    def _new_failures(self, names: list[str]) -> list[str]:
+        """Count the failures among some turns, and return those that no earlier command knew."""
+        bad = [name for name in names if self._turns[name].receipt["State"] in BAD]
+        self._failures.update(bad)
+        return [
+            name for name in bad if self._turns[name].is_open or not self._turns[name].is_earlier
+        ]
+
+    def _stop_if_too_many(self) -> None:
+        if len(self._failures) > self._options.max_failures:
+            raise _StopError
+
+    def _stop_if_overtaken(self) -> None:
+        if self._remote.newer:
+            self._report.newer = self._remote.newer
+            raise _StopError
+
+
+def _answers(sighting: Sighting) -> bool:
+    return sighting.status == MemberStatus.ALIVE and not sighting.is_silent

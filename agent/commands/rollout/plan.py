@@ -1,0 +1,96 @@
+"""Divides the members that the agent has listed into batches."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from agent.commands.support.base import CommandError
+from agent.commands.support.client import ApiError
+from agent.events.parts import filter_room, name_order, why_unnameable
+from agent.events.recent import SIZE_LIMIT
+from gossip.events import MemberStatus
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from agent.commands.rollout.options import Options
+    from gossip.consul_events import FiredEvent
+
+__all__ = ["Member", "Plan", "in_groups", "make_plan"]
+
+
+class Member(NamedTuple):
+    """A selected member, as the agent saw it before the first batch.
+
+    Attributes:
+        confirms: it gives receipts.
+        may_lack_service: it could not say whether it passes ``-service``.
+        was_sent: an earlier command has sent it this rollout's event.
+        is_unconfirmed: that was its turn in a batch, and the rollout has not finished since.
+    """
+
+    status: int
+    confirms: bool
+    may_lack_service: bool
+    was_sent: bool
+    is_unconfirmed: bool
+
+    def is_away(self, status: int) -> bool:
+        """Whether it is addressed last, and does not count, if it has this status before its turn."""
+        if self.is_unconfirmed:  # the rollout itself may have stopped it
+            return False
+        if status == MemberStatus.FAILED:  # a dead database must not stop -service=web
+            return self.may_lack_service
+        return status in {MemberStatus.LEAVING, MemberStatus.LEFT}
+
+
+class Plan(NamedTuple):
+    """The members of a rollout, in order.
+
+    Attributes:
+        size: the most members in a batch.
+        unknown: the names in ``-member`` that the agent does not list.
+        agent: the name of the agent that takes the steps, if it has said so.
+    """
+
+    members: dict[str, Member]
+    batches: list[list[str]]
+    away: list[str]
+    size: int
+    unknown: list[str]
+    agent: str
+
+
+def make_plan(answer: Mapping[str, Any], event: FiredEvent, options: Options) -> Plan:
+    """Return the plan for the agent's answer, or raise `CommandError` if a member is out of reach."""
+    keys = "Status", "Confirms", "MayLackService", "Sent", "Unconfirmed"
+    try:
+        listed = answer["Members"]
+        members = {
+            name: Member(*(listed[name][key] for key in keys))
+            for name in sorted(listed, key=name_order)
+        }
+        unknown, agent = answer["Unknown"], answer["Agent"]
+    except (KeyError, TypeError):
+        raise ApiError("the answer is not a list of members") from None
+    room = filter_room(event, SIZE_LIMIT)
+    certain, doubtful, away = [], [], []
+    for name, member in members.items():
+        # JSON has a replacement character for each byte that is not UTF-8.
+        obstacle = why_unnameable(name.replace("\ufffd", "\udcff"), room)
+        if member.is_away(member.status):
+            away.append(name)
+        elif obstacle:
+            raise CommandError(f"Nothing was fired. {name} cannot be reached: {obstacle}.")
+        elif member.may_lack_service:
+            doubtful.append(name)
+        else:
+            certain.append(name)
+    # A share of the doubtful members could be all instances of the service.
+    size = max(len(certain) * options.size // 100, 1) if options.is_share else options.size
+    return Plan(members, in_groups(certain + doubtful, size), away, size, unknown, agent)
+
+
+def in_groups(names: list[str], size: int) -> list[list[str]]:
+    """Cut a list into parts of at most `size` names."""
+    return [names[first : first + size] for first in range(0, len(names), size)]

@@ -1,0 +1,175 @@
+"""Keeps the states of a rollout's members, and prints its batches and its result."""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+from itertools import groupby
+from typing import TYPE_CHECKING, Any
+
+from agent.commands.rollout.turn import AWAY, BAD, LASTING, NO_HANDLER, NOT_STARTED, UNHEALTHY
+from agent.commands.support.base import printable, write_error
+from agent.commands.support.payloads import short_payload
+from agent.commands.support.receipts import ending_of, last_line, listed, show_progress
+from agent.durations import format_duration
+from agent.events.answers import UNKNOWN_MEMBER
+from gossip.events import MemberStatus
+from gossip.serf.event_log.verdict import NO_EVIDENCE, reason_for
+from gossip.wire.receipt import ReceiptState
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Mapping
+
+    from agent.commands.rollout.plan import Plan
+    from agent.commands.support.base import Context
+
+__all__ = ["Report"]
+
+_ORDER = dict.fromkeys(("handled", *ReceiptState, NO_HANDLER, UNHEALTHY, NOT_STARTED, AWAY))
+_NOBODY = "No member is selected."
+_DOUBTS = {
+    "Down": "Down, which counts as a failure",
+    "CannotConfirm": "Cannot confirm a handler's run, so no batch waits for it",
+    "MayLackService": "Cannot say whether it has the service",
+    "Away": "Away, so addressed last",
+    "Unknown": "No such member",
+}
+
+
+class Report:
+    """What became of the event at each selected member.
+
+    Attributes:
+        receipts: by member, as in the HTTP API.
+        error: what ended the rollout, other than bad states and a newer event.
+        newer: the event that has overtaken it.
+        timed_out: the seconds of ``-wait``, if they ran out in a batch.
+    """
+
+    def __init__(self, context: Context, plan: Plan) -> None:
+        present = {name: plan.members[name] for batch in plan.batches for name in batch}
+        self.receipts: dict[str, dict[str, Any]] = {
+            name: {"State": NOT_STARTED if name in present else AWAY} for name in plan.members
+        }
+        self.error = ""
+        self.newer: dict[str, Any] | None = None
+        self.timed_out = 0.0
+        self.has_addressed_away = False
+        self._context = context
+        self._plan: dict[str, list[Any]] = {
+            "Batches": plan.batches,
+            "Down": [name for name, one in present.items() if one.status == MemberStatus.FAILED],
+            "CannotConfirm": [name for name, one in present.items() if not one.confirms],
+            "MayLackService": [name for name, one in plan.members.items() if one.may_lack_service],
+            "Away": plan.away,
+            "Unknown": plan.unknown,
+        }
+        self._shows_progress = not context.json and sys.stderr.isatty()
+
+    def reason(self) -> str:
+        """Return why the rollout is not complete, or an empty string."""
+        if self.error:
+            return self.error
+        if self.newer:
+            payload = short_payload(self.newer["Payload"])
+            named = ", ".join(
+                filter(None, [payload, self.newer["ID"] and f"ID {self.newer['ID']}"])
+            )
+            return f"a newer event has superseded this rollout{named and f': {named}'}"
+        states = {receipt["State"] for receipt in self.receipts.values()} - {AWAY}
+        return reason_for(states, handled=True) or (UNKNOWN_MEMBER if self._plan["Unknown"] else "")
+
+    def lasting_failures(self) -> int:
+        """Count the failures that will still be there when the rollout is resumed."""
+        return len(self._having(*LASTING))
+
+    def print_plan(self) -> None:
+        """Print the batches of a dry run."""
+        self._name_doubtful()
+        if self._context.json:
+            self._context.print_json(self._plan)
+        batches = self._plan["Batches"]
+        for number, batch in enumerate(batches, 1):
+            self._print(f"batch {number} of {len(batches)}  {', '.join(batch)}")
+        self._print("Nothing was fired." if self.receipts else _NOBODY)
+
+    def begin(self, ident: str) -> None:
+        """Print what is known before the first batch."""
+        self._context.note(f"Rollout ID: {ident}")
+        self._name_doubtful()
+
+    def progress(self, title: str, names: list[str]) -> None:
+        """Show the states of a batch on a terminal."""
+        if self._shows_progress:
+            show_progress(f"{title}  {self._counts(names)}")
+
+    def print_states(self, title: str, names: list[str]) -> None:
+        """Print the line of a batch."""
+        groups = groupby(names, lambda name: _outcome(self.receipts[name]))
+        outcomes = "; ".join(f"{', '.join(group)} {outcome}" for outcome, group in groups)
+        self._print(f"{title}  {outcomes}")
+
+    def end(self, ident: str, resuming: str) -> bool:
+        """Print the result, and the command that resumes. Return whether the rollout is complete."""
+        reason = self.reason()
+        has_spared = self._having(AWAY) and not self.has_addressed_away
+        is_stopped = bool(self.error or self.newer or has_spared or self._having(NOT_STARTED))
+        can_resume = not self.newer and (is_stopped or bool(self._having(*BAD - LASTING)))
+        if self._context.json:
+            result = {
+                "ID": ident,
+                "Complete": not reason,
+                "Reason": reason,
+                "Members": self.receipts,
+            }
+            ending = {"Newer": self.newer, "Resume": resuming if can_resume else None}
+            self._context.print_json(result | self._plan | ending)
+        for line in self._remarks(is_stopped=is_stopped):
+            self._print(line)
+        verb = "Stopped" if is_stopped else "Incomplete" if reason else "Done"
+        self._print(f"{verb}: {self._counts(self.receipts)}." if self.receipts else _NOBODY)
+        if self.error:
+            write_error(self.error, as_json=self._context.json)
+        elif self.receipts and self._having(AWAY) == list(self.receipts):
+            self._print("Every selected member is away.")
+        elif self.newer or (self.receipts and reason in {*NO_EVIDENCE, UNKNOWN_MEMBER}):
+            self._print(f"{reason[0].upper()}{reason[1:]}.")
+        if can_resume:
+            self._print(f"{'To go on' if is_stopped else 'To ask again'}: {resuming}")
+        return not reason
+
+    def _remarks(self, *, is_stopped: bool) -> Iterator[str]:
+        if names := self._having(ReceiptState.RECEIVED):
+            yield f"No handler, so nothing ran: {listed(names)}"
+        if names := self._having(AWAY):
+            fate = "will get the event on return" if self.has_addressed_away else "not addressed"
+            yield f"Away, and {fate}: {listed(names)}"
+        if self.timed_out and not self.newer:
+            advice = "Give a batch more time with a longer -wait"
+            if is_stopped:
+                advice += ", or go on without a member with a higher -max-failures"
+            yield f"The time ran out after {format_duration(self.timed_out)}. {advice}."
+
+    def _having(self, *states: str) -> list[str]:
+        return [name for name, receipt in self.receipts.items() if receipt["State"] in states]
+
+    def _name_doubtful(self) -> None:
+        for key, text in _DOUBTS.items():
+            if names := self._plan[key]:
+                self._context.note(printable(f"{text}: {listed(names)}"))
+
+    def _counts(self, names: Iterable[str]) -> str:
+        counts = Counter(self.receipts[name]["State"] for name in names)
+        return ", ".join(f"{counts[state]} {state}" for state in _ORDER if counts[state])
+
+    def _print(self, line: str) -> None:
+        if self._shows_progress:
+            show_progress("")
+        if not self._context.json:
+            self._context.print(printable(line))
+            sys.stdout.flush()
+
+
+def _outcome(receipt: Mapping[str, Any]) -> str:
+    cause = receipt.get("Problem") or last_line(receipt)
+    return f"{receipt['State']}{ending_of(receipt)}{cause and f': {cause}'}"

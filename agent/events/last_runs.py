@@ -1,0 +1,163 @@
+"""Asks the members which event of a name they ran last, and judges whether they agree.
+
+A member that has left cannot answer. It counts against the result only if the newest event may have
+stopped it, because machines also leave for good, and stay in the member list for a day or more.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple
+
+from agent.events.absence import AWAY, left_within
+from agent.events.rollouts.records import MAX_REPORTED, merged
+from gossip.api.reports import NoReport
+from gossip.consul_events import EventError, FiredEvent, is_for_us
+from gossip.events import MemberStatus
+from gossip.wire.receipt import ReceiptState
+from gossip.wire.report import Question, Report
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from agent.events.rollouts.records import RolloutRecords
+    from agent.events.selectors import Selector
+    from gossip.aio import Cluster
+    from gossip.events import Member
+    from gossip.wire.report import Rollout, Run
+
+__all__ = ["LastRun", "LastRuns", "survey"]
+
+NEVER_RAN, NO_HANDLER, IS_AWAY = "none", "no handler", "away"
+"""The states besides those of a receipt."""
+_HARMLESS = {ReceiptState.HANDLED, ReceiptState.UNSUPPORTED, NEVER_RAN, NO_HANDLER, IS_AWAY}
+SPREAD = 1.0
+"""Seconds by which a member may have begun an event before those that answer."""
+
+
+class LastRun(NamedTuple):
+    """One member's state, with its run if it has had one, and otherwise perhaps a remark."""
+
+    state: str
+    run: Run | None = None
+    remark: str = ""
+
+
+class LastRuns(NamedTuple):
+    """The state of each member, and the rollout that stopped among them, if one did."""
+
+    members: dict[str, LastRun]
+    unfinished: Rollout | None
+
+    @property
+    def reason(self) -> str:
+        """Why the members cannot be said to have handled one event, or an empty string."""
+        states = {last.state for last in self.members.values()}
+        events = {last.run.rank[1] for last in self.members.values() if last.run}
+        if not states <= _HARMLESS:
+            return "some members have failed, or cannot confirm what they ran"
+        if not events:
+            return "no member has run this event" if states else "no member is selected"
+        if len(events) > 1:
+            return "the members last ran different events"
+        if self.unfinished and (NEVER_RAN in states or self.unfinished.id not in events):
+            return "the last rollout has not reached every member"
+        return ""
+
+
+async def survey(
+    cluster: Cluster, records: RolloutRecords, selector: Selector, question: Question
+) -> LastRuns:
+    """Ask the selected members about the events called `Question.name`."""
+    selected = [one for one in cluster.members() if selector.selects(one.name, one.tags)]
+    asked = (member.name for member in selected if cluster.gives_receipts(member.name))
+    answers = await cluster.reports.ask_all([cluster.config.name, *asked], question)
+    reports = {name: answer for name, answer in answers.items() if isinstance(answer, Report)}
+    if question.service:
+        selected = [
+            one for one in selected if one.name not in reports or reports[one.name].has_service
+        ]
+    members = {member.name: _last_run(member, answers.get(member.name)) for member in selected}
+    newest = max((last.run.rank for last in members.values() if last.run), default=(0, ""))
+    witnesses = [
+        report for report in reports.values() if report.last and report.last.rank >= newest
+    ]
+    away = [name for name, last in members.items() if last.state == IS_AWAY]
+    for name in _left_after(cluster, away, witnesses):
+        members[name] = LastRun(ReceiptState.LEFT, remark="it left after the last event was fired")
+    for rollout in await _unfinished(cluster, records, reports, newest):
+        if _add_turns(cluster, records, selector, rollout, members):
+            return LastRuns(members, rollout)
+    return LastRuns(members, None)
+
+
+def _last_run(member: Member, report: Report | NoReport | None) -> LastRun:
+    if isinstance(report, Report):
+        state = NEVER_RAN if report.has_handler else NO_HANDLER
+        return LastRun(report.last.state if report.last else state, report.last)
+    if member.status in AWAY:
+        return LastRun(IS_AWAY)
+    if member.status is MemberStatus.FAILED:
+        return LastRun(ReceiptState.DOWN)
+    if report is None:
+        return LastRun(ReceiptState.UNSUPPORTED)
+    if report is NoReport.UNSUPPORTED:
+        return LastRun(ReceiptState.SILENT, remark="a release before 0.5.0 keeps no outcomes")
+    return LastRun(ReceiptState.SILENT)
+
+
+def _left_after(cluster: Cluster, away: list[str], witnesses: Iterable[Report]) -> set[str]:
+    """Return the members that the witnesses' last event selected, and that left after it.
+
+    The members of a rollout are in its record instead.
+    """
+    ages: dict[str, float] = {}  # by node filter
+    for report in witnesses:
+        if (run := report.last) and not run.rollout:
+            ages[run.node_filter] = max(ages.get(run.node_filter, 0.0), report.now - run.at)
+    names = set()
+    for node_filter, age in ages.items():
+        event = FiredEvent("", "", node_filter=node_filter)
+        later = (name for name in away if left_within(cluster, name, age + SPREAD))
+        with suppress(EventError):
+            names |= {name for name in later if is_for_us(event, name)}
+    return names
+
+
+async def _unfinished(
+    cluster: Cluster, records: RolloutRecords, reports: Mapping[str, Report], rank: tuple[int, str]
+) -> list[Rollout]:
+    """Return the unfinished rollouts from a rank on, newest first, and complete their records."""
+    rollouts: dict[str, Rollout] = {}
+    best_informed: dict[str, str] = {}
+    for name, report in reports.items():
+        for news in report.rollouts:
+            rollouts[news.id] = merged(rollouts.get(news.id, news), news)
+            if news.last_turn == rollouts[news.id].last_turn:
+                best_informed[news.id] = name
+    found = [one for one in rollouts.values() if one.rank >= rank and not one.is_finished]
+    found = sorted(found, key=lambda rollout: rollout.rank, reverse=True)[:MAX_REPORTED]
+    for rollout in found:
+        question = Question(rollout.name, rollout=rollout.id)
+        whole = await cluster.reports.ask(best_informed[rollout.id], question)
+        if isinstance(whole, Report) and whole.rollouts:
+            records.merge(whole.rollouts[0])
+    return found
+
+
+def _add_turns(
+    cluster: Cluster,
+    records: RolloutRecords,
+    selector: Selector,
+    rollout: Rollout,
+    members: dict[str, LastRun],
+) -> bool:
+    """Mark the members that a rollout lost. Return whether it concerns any of the selected ones."""
+    turns = records.turns(rollout.name, rollout.id)
+    unconfirmed = [name for name in turns if records.is_unconfirmed(rollout.name, rollout.id, name)]
+    # This agent may never have listed such a member, and then knows only its name.
+    lost = [name for name in unconfirmed if not cluster.member(name) and selector.may_select(name)]
+    lost += [name for name in unconfirmed if members.get(name) == LastRun(IS_AWAY)]
+    for name in lost:
+        members[name] = LastRun(ReceiptState.LEFT, remark="it left after its turn in the rollout")
+    return not members.keys().isdisjoint(turns)

@@ -1,0 +1,202 @@
+"""The steps of a rollout at the agent: start it, look at members, send their events, finish it.
+
+Each step can be repeated, at any agent, and costs in proportion to the members that it names.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from base64 import b64encode
+from dataclasses import replace
+from typing import TYPE_CHECKING, NamedTuple
+from uuid import uuid4
+
+from agent.events.parts import filter_for, part_id
+from agent.events.rollouts.rivals import Winner, find_winner, rivals_of
+from gossip.api.reports import MAX_ASKED, NoReport
+from gossip.consul_events import InRollout, Step
+from gossip.errors import GossipError
+from gossip.events import MemberStatus
+from gossip.serf.event_log.latest import rank_of
+from gossip.wire.receipt import Receipt, ReceiptState
+from gossip.wire.report import Question, Report, Rollout
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from agent.events.rollouts.records import RolloutRecords
+    from agent.events.sending import EventSender, Fired
+    from gossip.aio import Cluster
+    from gossip.consul_events import FiredEvent
+
+__all__ = ["OtherPayloadError", "Sighting", "Steps", "recall"]
+
+
+class OtherPayloadError(GossipError):
+    """The rollout's ID was used with another payload."""
+
+    def __init__(self, receiver: str) -> None:
+        super().__init__(
+            f"{receiver} got another payload under this ID. To fire yours, use a new ID"
+        )
+
+
+class Sighting(NamedTuple):
+    """What a look at one member showed.
+
+    Attributes:
+        receipt: None if nothing shows that the member was sent its event.
+        report: None if it was not asked, because it is gone or its handler is still running.
+    """
+
+    status: MemberStatus
+    receipt: Receipt | None
+    report: Report | NoReport | None
+
+
+async def recall(cluster: Cluster, records: RolloutRecords, name: str, ident: str) -> None:
+    """Complete the record of a rollout from other members. This agent may have missed its events."""
+    alive = [member.name for member in cluster.members() if member.status is MemberStatus.ALIVE]
+
+    async def ask(member: str) -> bool:
+        question = Question(name, part_id(ident, member), rollout=ident)
+        report = await cluster.reports.ask(member, question)
+        if isinstance(report, NoReport):
+            return False
+        if report.asked:  # a library member keeps no records, but its run has the age
+            records.merge(Rollout(name, ident, report.asked.age))
+        for rollout in report.rollouts[:1]:
+            records.merge(rollout)
+        return bool(report.rollouts) and member != cluster.config.name
+
+    for first in range(0, len(alive), MAX_ASKED):
+        if any(await asyncio.gather(*map(ask, alive[first : first + MAX_ASKED]))):
+            return
+
+
+class Steps:
+    """One rollout. `event` has its ID, name, payload and service filters; `age` is 0 before `start`."""
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        sender: EventSender,
+        records: RolloutRecords,
+        event: FiredEvent,
+        age: int,
+    ) -> None:
+        self._cluster = cluster
+        self._sender = sender
+        self._records = records
+        self._age = age
+        self._event = replace(event, rollout=InRollout(event.id, age, Step.TURN))
+        self._payload = b64encode(event.payload).decode()
+
+    async def start(self) -> int:
+        """Fire the start, unless the rollout is known, and return its age."""
+        event = self._event
+        if known := self._records.get(event.name, event.id):
+            if known.payload not in {None, self._payload}:
+                raise OtherPayloadError("the pool")
+            return known.age
+        ident = part_id(event.id, "")  # no member has this name
+        await self._fire(ident, [], Step.START)
+        logged = self._sender.logged(event.name, ident)
+        if logged is None or logged.event.rollout is None:
+            raise GossipError("the event log has no room for the start of the rollout")
+        return logged.event.rollout.age
+
+    async def finish(self) -> None:
+        """Announce that all turns have gone well."""
+        known = self._records.get(self._event.name, self._event.id)
+        if known is None or not known.is_finished:
+            await self._fire(str(uuid4()), [], Step.FINISH)
+
+    async def send(self, members: Sequence[str], step: Step) -> list[str]:
+        """Fire the events of some members. Return those whose event only the log knew of."""
+        turns = self._records.turns(self._event.name, self._event.id)
+        known = {name for name in members if name in turns}
+        repeats = []
+        for name in members:
+            # An absent member cannot say whether it ran the first event, whose ID may have expired.
+            if step is Step.TURN or name not in known:
+                fired = await self._fire(part_id(self._event.id, name), [name], step)
+                if fired.repeat and name not in known:
+                    repeats.append(name)
+        return repeats
+
+    async def _fire(self, ident: str, members: list[str], step: Step) -> Fired:
+        rollout = InRollout(self._event.id, self._age, step)
+        event = replace(self._event, id=ident, node_filter=filter_for(members), rollout=rollout)
+        cluster = self._cluster
+        if any(cluster.member(name) and not cluster.gives_receipts(name) for name in members):
+            event = replace(event, rollout=None)  # it could not fetch a large event
+        # The rollout's key can make an event too large for gossip, although its payload is allowed.
+        fired = await self._sender.fire_once(event, large=True)
+        if fired.event.payload != event.payload:
+            raise OtherPayloadError(members[0] if members else "the pool")
+        return fired
+
+    # Looking
+
+    async def look(self, members: Sequence[str], wait: float) -> dict[str, Sighting]:
+        """Look at some members. With `wait`, give their handlers that many seconds to end."""
+        sightings = await asyncio.gather(*(self._look_at(name, wait) for name in members))
+        return dict(zip(members, sightings, strict=True))
+
+    async def _look_at(self, name: str, wait: float) -> Sighting:
+        ident = part_id(self._event.id, name)
+        receipt = await self._receipt(name, ident, wait) if wait else None
+        is_busy = receipt is not None and receipt.state is ReceiptState.RUNNING
+        if is_busy or self._status(name) is not MemberStatus.ALIVE:
+            return Sighting(self._status(name), receipt, None)
+        report = await self._cluster.reports.ask(name, Question(self._event.name, ident))
+        if isinstance(report, NoReport):
+            return Sighting(self._status(name), receipt, report)
+        status = MemberStatus.LEAVING if report.is_leaving else self._status(name)
+        return Sighting(status, self._outcome(report, receipt), report)
+
+    def _status(self, name: str) -> MemberStatus:
+        member = self._cluster.member(name)
+        return member.status if member else MemberStatus.NONE
+
+    async def _receipt(self, name: str, ident: str, wait: float) -> Receipt | None:
+        logged = self._sender.logged(self._event.name, ident)
+        if logged is None or logged.series is None:
+            return None
+        subject = logged.series, logged.seq or 0, True
+        with self._cluster.firing.collect(subject, wait, asked=[name]) as collection:
+            await collection.wait()
+            return collection.receipts().members[name]
+
+    def _outcome(self, report: Report, receipt: Receipt | None) -> Receipt | None:
+        """Prefer the stored outcome, which outlasts the log. A later run of our payload replaces it."""
+        if report.asked is None:
+            return receipt
+        last = report.last
+        is_repeated = last and last.rank > rank_of(self._event) and last.payload == self._payload
+        if last and is_repeated and report.asked.state is not ReceiptState.HANDLED:
+            return last.receipt
+        return report.asked.receipt
+
+    async def winner(self, sightings: Mapping[str, Sighting], after: int) -> Winner | None:
+        """Return the event that ends the rollout. Earlier looks have read the log up to `after`."""
+        for sighting in sightings.values():
+            report = sighting.report
+            last = report.last if isinstance(report, Report) and report.wants_latest else None
+            if last and last.rank > rank_of(self._event) and last.payload != self._payload:
+                return Winner(last.rank[1], last.payload)
+        rivals = rivals_of(self._event, self._cluster, after)
+        addressed = self._records.turns(self._event.name, self._event.id)
+        for members in (sightings, addressed):
+            if winner := await find_winner(self._cluster, rivals, members):
+                return winner
+        # Members of earlier releases report no runs, so any rival in the log may be theirs.
+        older = {
+            name
+            for name, sighting in sightings.items()
+            if sighting.report is NoReport.UNSUPPORTED and sighting.receipt is None
+        }
+        if not older:
+            return None
+        return await find_winner(self._cluster, rivals_of(self._event, self._cluster, 0), older)

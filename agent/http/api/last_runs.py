@@ -1,0 +1,84 @@
+"""``/v1/event/receipts``: the last event of a name that each member ran."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from agent.events.answers import NOT_JOINED, UNKNOWN_MEMBER
+from agent.events.last_runs import survey
+from agent.events.parts import name_order
+from agent.events.rendering import render_receipt
+from agent.events.selectors import FILTERS, MEMBER_SELECTORS
+from agent.http.access import in_path, reads
+from agent.http.api.event import moment
+from agent.http.api.fire_options import read_selection
+from agent.http.api.fire_selection import may_read, require_node_read
+from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
+from gossip.wire.user_event import MILLISECONDS_MAX
+
+if TYPE_CHECKING:
+    from agent.events.last_runs import LastRun
+
+__all__ = ["routes"]
+
+JOIN_WAIT = 3.0
+"""Seconds that a request waits for the agent's first join."""
+
+
+def routes() -> tuple[Route, ...]:
+    """Return the route."""
+    return (
+        Route(
+            "/v1/event/receipts/",
+            Methods.READ,
+            last_runs,
+            reads("event", in_path),
+            forwards=Forwards.DATACENTER,
+            combines=(*FILTERS, *MEMBER_SELECTORS),
+        ),
+    )
+
+
+async def last_runs(call: Call) -> Reply:
+    """Ask each member which event of this name it ran last, and how that ended.
+
+    It takes the selectors of ``fire``. Members that the token may not read are omitted, but count
+    for ``Complete``.
+    """
+    agent = call.agent
+    selector, question = read_selection(call)
+    require_node_read(call, selector.members)
+    has_joined = await agent.seeds.joined(JOIN_WAIT)
+    with agent.asking():
+        found = await survey(agent.cluster, agent.rollouts, selector, question)
+    unlisted = selector.members - found.members.keys()
+    unknown = sorted(name for name in unlisted if not agent.cluster.member(name))
+    reason = UNKNOWN_MEMBER if unknown else found.reason
+    if not has_joined:
+        reason = NOT_JOINED
+    names = sorted((name for name in found.members if may_read(call, name)), key=name_order)
+    unfinished = found.unfinished
+    return Reply(
+        {
+            "Name": call.rest,
+            "Complete": not reason,
+            "Reason": reason,
+            "Members": {name: _render(found.members[name]) for name in names},
+            "Unknown": unknown,
+            "Unfinished": unfinished and {"ID": unfinished.id, "Payload": unfinished.payload},
+        }
+    )
+
+
+def _render(last: LastRun) -> dict[str, Any]:
+    run = last.run
+    if run is None:
+        return {"State": str(last.state), "Remark": last.remark}
+    return render_receipt(run.receipt) | {
+        "ID": run.rollout or run.id,
+        "Rollout": bool(run.rollout),
+        "LTime": run.age,
+        "Payload": run.payload,
+        "Size": run.size,
+        "At": moment(min(max(run.at, 0.0), MILLISECONDS_MAX / 1000)),
+    }

@@ -1,0 +1,188 @@
+"""A file to which records are appended, and which is rewritten when most of them are obsolete.
+
+It consists of the checked lines of `gossip.system.records`. The first is ``{"version": 1}``.
+Appends are not synced: they survive a kill and a clean reboot, but a power cut can lose the last.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+from functools import partial
+from typing import TYPE_CHECKING, Generic, TypeVar
+
+from gossip.system.files import make_private_folder, remove_unfinished, write_private
+from gossip.system.log_values import Value
+from gossip.system.machine import machine_of
+from gossip.system.records import checked_line, from_data, read_line, to_data
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+    from pathlib import Path
+
+    from gossip.system.worker import Worker
+
+__all__ = ["RecordFile"]
+
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+VERSION = 1
+SLACK = 1024
+"""The file is rewritten when it has doubled since the last rewrite, and grown by this many lines."""
+RETRY_INTERVAL = 5.0
+"""Seconds from a failed write to the next attempt."""
+CLOSE_TIMEOUT = 3.0
+"""Seconds that closing waits for the disk."""
+_HEADER = checked_line({"version": VERSION})
+
+
+class RecordFile(Generic[T]):
+    """The records of one `kind`, a named tuple. Without a `path`, nothing is stored.
+
+    `current` returns the records that a rewritten file must have, oldest first.
+    """
+
+    def __init__(self, path: Path | None, kind: type[T], current: Callable[[], list[T]]) -> None:
+        self._path = path
+        self._kind = kind
+        self._current = current
+        self._worker: Worker | None = None
+        self._pending: list[T] = []
+        self._room = SLACK  # the lines that may still be appended; below 0, a rewrite is due
+        self._idle = asyncio.Event()
+        self._idle.set()
+        self._retry: asyncio.TimerHandle | None = None
+        self._is_failing = False
+
+    async def load(self, take: Callable[[T], object]) -> None:
+        """Pass each intact record to `take`. A file that cannot be used is left as it is."""
+        if self._path is None or not os.path.lexists(self._path):  # noqa: ASYNC240 - it spares most starts a thread
+            return
+        file = Value(self._path)
+        try:
+            records, damaged = await asyncio.to_thread(_read, self._path, self._kind)
+        except OSError as error:
+            log.warning("keeping new records in memory only file=%s error=%s", file, Value(error))
+            self._path = None
+            return
+        for record in records:
+            take(record)
+        self._room = SLACK + 2 * len(self._current()) - len(records)
+        if damaged:
+            log.warning("damaged records are lost file=%s lines=%d", file, damaged)
+            self.rewrite()
+
+    def add(self, records: Sequence[T]) -> None:
+        """Begin to append records. `current` must reflect them already."""
+        if self._path is not None and records:
+            self._room -= len(records)
+            if self._room >= 0:
+                self._pending += records
+            self._write()
+
+    def rewrite(self) -> None:
+        """Begin to replace the file with the current records."""
+        self._room = -1
+        self._write()
+
+    async def close(self) -> None:
+        """Write what is left, and then no more. Idempotent."""
+        if self._retry is not None:
+            self._try_again()
+        try:
+            async with asyncio.timeout(CLOSE_TIMEOUT):
+                await self._idle.wait()
+        except TimeoutError:
+            log.warning("timed out writing the last records file=%s", Value(self._path))
+        finally:
+            self._path = None
+            self._idle.set()
+            if self._worker is not None:
+                self._worker.end(lambda: None)
+                self._worker = None
+
+    def _write(self) -> None:
+        """Start a write. If one is in flight, its end starts the next."""
+        if self._idle.is_set() and self._retry is None:
+            self._submit()
+
+    def _submit(self) -> None:
+        if self._path is None or (self._room >= 0 and not self._pending):
+            self._idle.set()
+            return
+        if self._room < 0:
+            records = self._current()
+            self._room = SLACK + len(records)
+            work = partial(_replace, self._path, records)
+        else:
+            work = partial(_append, self._path, self._pending)
+        self._pending = []
+        self._idle.clear()
+        if self._worker is None:
+            self._worker = machine_of().worker(self._path.name)
+        self._worker.submit(work, self._written)
+
+    def _written(self, error: OSError | None) -> None:
+        if error is None:
+            self._is_failing = False
+            self._submit()
+            return
+        if not self._is_failing:
+            file = Value(self._path)
+            log.warning("cannot store records, trying again file=%s error=%s", file, Value(error))
+        self._is_failing = True
+        self._room = -1  # the file may end in a partial line
+        self._idle.set()
+        self._retry = asyncio.get_running_loop().call_later(RETRY_INTERVAL, self._try_again)
+
+    def _try_again(self) -> None:
+        if self._retry is not None:
+            self._retry.cancel()
+            self._retry = None
+        self._write()
+
+
+# These functions block
+
+
+def _read(path: Path, kind: type[T]) -> tuple[list[T], int]:
+    """Return the intact records and the number of damaged lines."""
+    remove_unfinished(path.parent, path.name)
+    *lines, unfinished = path.read_bytes().split(b"\n")
+    records = []
+    damaged = 1 if unfinished else 0
+    for line in lines:
+        try:
+            match read_line(line):
+                case {"version": version}:
+                    if version != VERSION:
+                        raise OSError("a later release wrote it")
+                case data:
+                    records.append(from_data(kind, data))
+        except ValueError:
+            damaged += 1
+    return records, damaged
+
+
+def _lines(records: Sequence[object]) -> bytes:
+    return b"".join(checked_line(to_data(record)) for record in records)
+
+
+def _replace(path: Path, records: Sequence[object]) -> None:
+    write_private(path, _HEADER + _lines(records))
+
+
+def _append(path: Path, records: Sequence[object]) -> None:
+    flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK
+    try:
+        descriptor = os.open(path, flags, 0o600)
+    except FileNotFoundError:
+        make_private_folder(path.parent)
+        descriptor = os.open(path, flags, 0o600)
+    with os.fdopen(descriptor, "ab") as file:
+        if not file.tell():
+            file.write(_HEADER)
+        file.write(_lines(records))

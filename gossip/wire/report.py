@@ -1,0 +1,145 @@
+"""What a member reports about the events of one name; see `gossip.api.reports`.
+
+These records travel as JSON objects, and `Run` and `Rollout` are also stored in that form. Do not
+rename a field or change its default, which is what a missing field stands for.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from gossip.wire.receipt import Receipt, ReceiptState
+
+__all__ = ["CriticalCheck", "Question", "Report", "Rollout", "Run", "Turn"]
+
+
+class Question(NamedTuple):
+    """Asks about the events called `name`.
+
+    Attributes:
+        event: the ID of an event whose outcome is wanted.
+        service: a service filter for the member to apply, with the tag filter `tag`.
+        rollout: the ID of a rollout that is wanted with its turns.
+    """
+
+    name: str
+    event: str = ""
+    service: str = ""
+    tag: str = ""
+    rollout: str = ""
+
+
+class Run(NamedTuple):
+    """What one handler made of the event with this `name` and `id`.
+
+    Attributes:
+        age: the event's Lamport time, or that of the start of its `rollout`.
+        at: the Unix time at which the run began.
+        state: with `exit`, `stderr` and `newer`, as in a `Receipt`.
+        payload: the start of the payload in base64, if it is kept. `size` is that of the whole.
+        handler: tells the member's handlers apart.
+        is_named: the handler's filter has this name, and does not just take all.
+        cursor: the cursor before the event in the member's log.
+    """
+
+    name: str
+    id: str
+    age: int
+    at: float
+    state: ReceiptState
+    exit: int | None = None
+    stderr: str = ""
+    newer: str = ""
+    rollout: str = ""
+    payload: str | None = None
+    size: int = 0
+    node_filter: str = ""
+    handler: str = ""
+    is_named: bool = False
+    cursor: str = ""
+
+    @property
+    def receipt(self) -> Receipt:
+        """The outcome."""
+        return Receipt(self.state, self.exit, self.stderr, self.newer)
+
+    @property
+    def rank(self) -> tuple[int, str]:
+        """As `gossip.serf.event_log.latest.rank_of`."""
+        return self.age, self.rollout or self.id
+
+
+class Turn(NamedTuple):
+    """A rollout sent `member` its event at this Lamport time. It is 0 if the member was absent."""
+
+    member: str
+    ltime: int = 0
+
+
+class Rollout(NamedTuple):
+    """Some or all of what is known about a rollout. Two records of one rollout can be merged.
+
+    Attributes:
+        payload: in base64, if it is kept.
+        last_turn: the Lamport time of its last turn.
+        finish: the Lamport time of its last finish. A rollout can be resumed for more members.
+    """
+
+    name: str
+    id: str
+    age: int
+    payload: str | None = None
+    last_turn: int = 0
+    finish: int = 0
+    turns: tuple[Turn, ...] = ()
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether it reached its end without a failure."""
+        return self.finish > self.last_turn
+
+    @property
+    def rank(self) -> tuple[int, str]:
+        """The rank of its events."""
+        return self.age, self.id
+
+
+class CriticalCheck(NamedTuple):
+    """The ID of a check, and the name of its service, if it has one."""
+
+    id: str
+    service: str = ""
+
+
+class Report(NamedTuple):
+    """A member's answer to a `Question`.
+
+    Attributes:
+        now: the Unix time on its clock, against which `Run.at` must be read.
+        healthy_for: the seconds since it started or last had a critical check.
+        is_ready: False while it starts or stops. The other fields then prove nothing.
+        wants_latest: one of its handlers takes only the latest event of this name.
+        has_service: it passes the question's service filter.
+        last: the last event of this name that it ran, with the worst outcome among its handlers.
+        asked: the same for the event that the question names.
+        recovered: the check that was the last to stop being critical.
+        rollouts: the one that the question names, or else the newest ones without their turns.
+    """
+
+    now: float
+    healthy_for: float
+    is_ready: bool = True
+    is_leaving: bool = False
+    has_handler: bool = False
+    wants_latest: bool = False
+    has_service: bool = False
+    last: Run | None = None
+    asked: Run | None = None
+    critical: tuple[CriticalCheck, ...] = ()
+    recovered: CriticalCheck | None = None
+    rollouts: tuple[Rollout, ...] = ()
+
+    def without_stderr(self) -> Report:
+        """Return the report without what its handlers printed."""
+        last, asked = (run and run._replace(stderr="") for run in (self.last, self.asked))
+        return self._replace(last=last, asked=asked)

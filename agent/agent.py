@@ -146,8 +146,7 @@ class Agent:
         self.had_server = config.server
         self.finished: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self.shared: SharedServer | None = None
-        self.leading: Leader | SharedServer | None = None
-        self._prepare_to_lead()
+        self.leading = self._new_leading()
         self.store: Store | None = self.leading.store if self.leading else None
         self.rollouts = RolloutRecords(
             config.events_dir and config.events_dir / "rollouts",
@@ -222,18 +221,18 @@ class Agent:
         self._leaving: asyncio.Task[None] | None = None
         self._tasks = Tasks(log)
 
-    def _prepare_to_lead(self) -> None:
+    def _new_leading(self) -> Leader | SharedServer | None:
         config = self.config
         if config.store:
             from agent.leadership.shared import SharedServer  # noqa: PLC0415 - only with etcd
 
-            self.leading = self.shared = SharedServer(
-                config, self.node_id, changed=self._follow_leader
-            )
-        elif config.leads:
+            self.shared = SharedServer(config, self.node_id, changed=self._follow_leader)
+            return self.shared
+        if config.leads:
             from agent.leadership.leader import Leader  # noqa: PLC0415 - clients need no SQLite
 
-            self.leading = Leader(config, self.node_id, changed=self._follow_leader)
+            return Leader(config, self.node_id, changed=self._follow_leader)
+        return None
 
     # Lifecycle
 

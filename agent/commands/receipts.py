@@ -50,7 +50,10 @@ def run(context: Context) -> int:
         raise CommandError("Error reading the receipts: the answer is malformed") from None
     if rows:
         lines.insert(0, columns(rows))
-    context.print_result("\n".join(lines), answer)
+    if context.json:
+        context.print_json(answer)
+    else:
+        context.print("\n".join(lines))
     return 0 if answer["Complete"] else INCOMPLETE
 
 

@@ -46,7 +46,7 @@ class Answering:
         *,
         max_channels: int | None = None,
     ) -> None:
-        self._max_channels = max_channels or MAX_CHANNELS
+        self._own_limit = max_channels
         self.internal: dict[str, QueryHandler] = {}
         self._handlers = handlers
         self._clock = clock
@@ -92,6 +92,10 @@ class Answering:
         task.add_done_callback(self._ended)
         await asyncio.wait([task])
         return AskAnswer(b"", 0, AskState.FAILED) if task.cancelled() else task.result()
+
+    @property
+    def _max_channels(self) -> int:
+        return self._own_limit or MAX_CHANNELS
 
     async def close(self) -> None:
         """Cancel the handlers."""

@@ -112,7 +112,7 @@ class Asking:
         *,
         max_channels: int | None = None,
     ) -> None:
-        self._max_channels = max_channels or MAX_CHANNELS
+        self._own_limit = max_channels
         self._config = config
         self._member = member
         self._connect = connect
@@ -160,6 +160,10 @@ class Asking:
         if line := self._lines.pop(name, None):
             kind = AnswerLostError if line.settled.is_set() else MemberUnavailableError
             line.end(kind(f"member {name!r} failed during the call"))
+
+    @property
+    def _max_channels(self) -> int:
+        return self._own_limit or MAX_CHANNELS
 
     async def close(self) -> None:
         """End all calls and channels."""

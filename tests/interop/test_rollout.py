@@ -4,75 +4,18 @@ import asyncio
 import contextlib
 import json
 import os
-import re
-import shlex
 import signal
-import subprocess
-import sys
 from uuid import uuid4
 
 import pytest
 
 from gossip import Cluster, Config
-from gossip.wire.address import join_host_port
 from simulations.cluster.cluster import all_see
-from simulations.local.agent import DEFAULT_COMMAND, our_agent
 from simulations.local.wait import eventually
 from tests.support.pages import blocks, section
+from tests.support.rollouts import UUID, WITHIN, Pool, going_on, result
 
 pytestmark = pytest.mark.interop
-
-WITHIN = 45
-UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f-]{27}")
-# It notes each version. It fails if NAME.broken exists, and does not end while NAME.slow does.
-HANDLER = (
-    "cd {folder}; cat >>$SERF_SELF_NAME.ran; while [ -e $SERF_SELF_NAME.slow ]; do sleep .05; done; "
-    "[ ! -e $SERF_SELF_NAME.broken ] || {{ echo no space left on device >&2; exit 3; }}"
-)
-
-
-class Pool:
-    def __init__(self, folder, ports, stack):
-        self.folder, self.ports, self.stack, self.agents = folder, ports, stack, {}
-
-    async def add(self, name, app="web", command=DEFAULT_COMMAND):
-        kind = "latest" if command == DEFAULT_COMMAND else "user"
-        handler = f"-event-handler={kind}:deploy={HANDLER.format(folder=self.folder)}"
-        (self.folder / f"{name}.ran").touch()
-        agent = self.agents[name] = our_agent(
-            name, ports=self.ports, folder=self.folder / name, server=False, command=command,
-            arguments=[f"-tag=app={app}", handler],
-        )  # fmt: skip
-        self.stack.push_async_callback(agent.process.close)
-        await agent.restart(WITHIN)
-
-    async def join(self):
-        first, *others = agents = list(self.agents.values())
-        for agent in others:
-            await agent.join([first.gossip])
-        await all_see(agents, set(self.agents), within=WITHIN)
-
-    def ran(self):
-        return {name: (self.folder / f"{name}.ran").read_text().split() for name in self.agents}
-
-    async def start(self, command, at, output=None):
-        return await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "agent", *shlex.split(command)[1:],
-            env=os.environ | {"CONSUL_HTTP_ADDR": join_host_port(*self.agents[at].http)},
-            stdout=output or subprocess.PIPE, stderr=subprocess.PIPE if output else subprocess.STDOUT,
-        )  # fmt: skip
-
-    async def run(self, command, at="web-1"):
-        return await result(await self.start(command, at))
-
-
-async def result(process):
-    output, _ = await process.communicate()
-    return process.returncode, output.decode()
-
-
-def going_on(output):
-    return output.partition("To go on: ")[2].strip()
 
 
 @pytest.fixture
@@ -108,16 +51,15 @@ async def test_a_rollout_covers_a_library_member(tmp_path, ports):
 
 
 async def test_a_rollout_stops_at_a_failure_and_goes_on_at_any_agent(pool):
-    (shown,) = blocks("text", section("receipts", "Roll out in batches"))
+    shown, _ = blocks("text", section("receipts", "Roll out in batches"))
     command, expected = shown.removeprefix("$ ").split("\n", 1)
     (pool.folder / "web-4.broken").touch()
 
     status, output = await pool.run(command.replace("-batch=2", "-batch=45% -dry-run"))
     assert (status, output.splitlines()[2:]) == (0, ["batch 3 of 3  web-10", "Nothing was fired."])
 
-    # A busy machine needs more than the default wait.
-    status, output = await pool.run(command.replace(" deploy", " -wait=45s deploy"))
-    assert (status, UUID.sub("ID", output.replace(" -wait=45s", ""))) == (
+    status, output = await pool.run(command)
+    assert (status, UUID.sub("ID", output)) == (
         2,
         UUID.sub("ID", expected),
     )
@@ -206,3 +148,25 @@ async def test_only_selected_members_run_an_event_and_an_older_agent_fires_nothi
     assert await eventually(at_consul, within=WITHIN) == [b"v3"]
     status, output = await pool.run("gossip event -tag=app=none deploy v4")
     assert (status, output.splitlines()[-1]) == (2, "No member is selected.")
+
+
+async def test_a_member_of_0_4_0_takes_part_and_keeps_the_rollback(tmp_path, ports, release_0_4_0):
+    async with contextlib.AsyncExitStack() as stack:
+        pool = Pool(tmp_path, ports, stack)
+        await asyncio.gather(pool.add("web-1"), pool.add("web-2", command=release_0_4_0))
+        await pool.join()
+        command = f"gossip event -where=app=web -batch=1 -wait={WITHIN}s deploy"
+        status, output = await pool.run(f"{command} v1", at="web-2")
+        assert (status, "older than 0.5.0" in output) == (0, True), output
+        assert (await pool.run(f"{command} v2"))[0] == 0
+
+        (tmp_path / "web-1.slow").touch()
+        rollout = await pool.start(f"{command} bad", "web-1")
+        await eventually(lambda: "bad" in pool.ran()["web-1"], within=WITHIN)
+        await pool.run(f"gossip event -member=web-2 -handled -wait={WITHIN}s deploy good")
+        (tmp_path / "web-1.slow").unlink()
+
+        assert (await result(rollout))[0] == 2
+        assert pool.ran()["web-2"] == ["v1", "v2", "good"]
+        status, output = await pool.run("gossip receipts -member=web-2 deploy")
+        assert (status, "keeps no outcomes" in output) == (2, True), output

@@ -62,6 +62,8 @@ WITH_AN_AGENT = [
     "query -timeout=30s load",
     "keyring -list",
     "event deploy v2",
+    "event -member=one -batch=1 -wait=30s deploy v3",
+    "receipts deploy",
     "events",
     "info",
     "top",
@@ -149,6 +151,7 @@ async def test_the_commands_that_need_an_agent(project):
         "encrypt": b64encode(KEY).decode(),
         "acl_datacenter": "dc1",
         "acl_default_policy": "allow",
+        "event_handlers": ["latest:deploy=true"],
     }
     config = Config.lan(
         "peer", bind="127.0.0.1", port=0, keys=(KEY,), tags={"role": "node", "dc": "dc1"}

@@ -57,7 +57,8 @@ class Turn:
 
     def see(self, sighting: Sighting, now: float) -> None:
         """Update the state."""
-        if sighting.receipt and sighting.receipt["State"] in _OUTCOMES:
+        # The first outcome counts, because a member of an earlier release forgets it at a restart.
+        if not self._outcome and sighting.receipt and sighting.receipt["State"] in _OUTCOMES:
             self._outcome = sighting.receipt
         if sighting.status != MemberStatus.ALIVE or sighting.unhealthy or not self._outcome:
             self._well_since = None

@@ -358,7 +358,7 @@ PLANTED: tuple[Planted, ...] = (
     ),
     Planted(
         "equal Lamport times have no fixed order", "E8",
-        replacing(latest_module, _rank=lambda event: (event.ltime, "")), RIVALS,
+        replacing(latest_module, rank_of=lambda event: (event.ltime, "any")), RIVALS,
     ),
 )  # fmt: skip
 """Every planted bug."""

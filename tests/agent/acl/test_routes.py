@@ -100,6 +100,9 @@ CASES = [
     ),
     Case("PUT agent/query/load", "event:write"),
     Case("PUT event/fire/deploy", "event:write"),
+    Case("GET event/receipts/deploy", "event:read"),
+    Case("GET internal/rollout/plan/deploy", "node:read"),
+    Case("PUT internal/rollout/step/deploy", "event:write", body={"Step": "start", "ID": "1" * 32}),
     *(Case(f"GET event/{path}", "event:read", "deploy") for path in ("list", "feed")),
     Case("PUT catalog/register", "node:write", body=NODE | {"Check": {"Name": "c"}}),
     Case("PUT catalog/register", "service:write", body=NODE | {"Service": {"Service": "db"}}),
@@ -186,7 +189,8 @@ def expectations(case):
     yield "unknown", None, case.needs == "open"
     for resource, level in needed.items():
         yield "almost", everything | {resource: "read" if level == "write" else "deny"}, False
-    is_local = " agent/" in case.request and case.needs in {
+    is_of_agent = " agent/" in case.request or "rollout/plan" in case.request
+    is_local = is_of_agent and case.needs in {
         "agent:read",
         "agent:write",
         "node:read",

@@ -31,6 +31,9 @@ def test_an_empty_or_contradictory_selector_sends_nothing(fake, gossip, command)
 def test_a_plain_word_that_matches_a_part_gets_a_warning(fake, gossip, command, named):
     fake.members = [member("web-1", env="prod"), member("web-10", env="preprod"), member("db")]
     fake.answer("/v1/agent/query/x", Answer.of({"Replies": []}))
+    listed = {"Status": 1, "Confirms": True, "MayLackService": False, "Sent": False}
+    plan = {"Members": {"web-1": listed | {"Unconfirmed": False}}, "Unknown": [], "Agent": "db"}
+    fake.answer("/v1/internal/rollout/plan/x", Answer.of(plan))
 
     code, _, err = gossip(*command.split(), "x")
 

@@ -100,7 +100,7 @@ async def test_filters_and_repeated_ids_apply_to_the_handler_but_not_to_subscrip
     assert caplog.text.count("event dropped") == 1
 
     await web.run()
-    assert await web.over_http(b"after a restart", ident) == "failed"  # the outcome is forgotten
+    assert await web.over_http(b"after a restart", ident) == "handled"
     assert web.seen == [b"a", b"c"]
 
 
@@ -140,7 +140,7 @@ async def test_after_a_kill_it_resumes_and_claims_nothing_until_it_is_registered
 
     assert (await web.deliver(b"early")).state == "running"
     assert (await web.deliver(name="other")).state == "received"
-    assert caplog.text.count(str(next((web.folder / "log.cursors").iterdir()))) == 1
+    assert caplog.text.count(str(next((web.folder / "log.cursors").glob("*-1")))) == 1
     web.cluster.on_event("deploy", web.handle, on_missed=web.seen.append)
     assert (await web.deliver(b"z")).state == "handled"
     assert web.seen == [b"a", b"99", 1, b"waiting", b"while down", b"early", b"z"]
@@ -222,3 +222,21 @@ async def test_wrong_calls_are_refused_and_leave_nothing(web):
     assert not (web.folder / "log.cursors").exists()
     with pytest.raises(GossipError, match="closed"):
         cluster.on_event("deploy", print)
+
+
+@pytest.mark.parametrize("returns", [False, True])
+async def test_a_member_that_leaves_during_its_run_stays_in_the_receipts(web, returns):
+    web.pool["node1"].on_event("deploy", lambda _: None)
+    await web.run()
+    delivery = asyncio.create_task(web.pool["node1"].deliver("deploy", b"4", 60, handled=True))
+    await asyncio.sleep(0.5)
+    await web.cluster.leave()
+    await web.cluster.close()
+    await asyncio.sleep(20)
+    if returns:
+        await web.run()
+
+    receipts = await delivery
+
+    assert receipts.members["web"].state == ("handled" if returns else "left")
+    assert receipts.complete is returns

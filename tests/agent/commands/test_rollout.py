@@ -1,0 +1,181 @@
+"""Rollouts and ``gossip receipts`` on real agents, through reboots, rollbacks and lost commands."""
+
+import asyncio
+import contextlib
+import json
+import re
+from uuid import uuid4
+
+import pytest
+
+from gossip.wire.address import join_host_port
+from simulations.cluster.cluster import all_see
+from simulations.local.wait import eventually
+from tests.support.rollouts import UUID, WITHIN, Pool, result
+
+pytestmark = pytest.mark.slow
+
+WEB = ("web-1", "web-2", "web-3")
+ROLL = f"gossip event -where=app=web -batch=1 -wait={WITHIN}s"
+
+
+@pytest.fixture
+async def pool(tmp_path, ports):
+    """Three web servers, and the agent "ops" without a handler, which is their seed."""
+    async with contextlib.AsyncExitStack() as stack:
+        pool = Pool(tmp_path, ports, stack, at="ops")
+        await pool.add("ops", app="ops", handles="other")
+        pool.seed = f"-retry-join={join_host_port(*pool.agents['ops'].gossip)}"
+        await asyncio.gather(*(pool.add(name, flags=[pool.seed]) for name in WEB))
+        await pool.join()
+        yield pool
+
+
+def ran(pool):
+    return [" ".join(pool.ran()[name]) for name in WEB]
+
+
+async def busy(pool, name, command, at="ops"):
+    """Start a command, and return it while its event's handler runs at one member."""
+    before = pool.ran()[name]
+    (pool.folder / f"{name}.slow").touch()
+    process = await pool.start(command, at)
+    await eventually(lambda: pool.ran()[name] != before, within=WITHIN)
+    return process
+
+
+async def shut_down(pool, name):
+    """Stop an agent cleanly. A running handler ends only after the pool has seen it leave."""
+    stopping = asyncio.create_task(pool.agents[name].process.stop(WITHIN))
+
+    async def has_left():
+        members = (await pool.agents["ops"].call("GET", "/v1/agent/members")).json()
+        return any((one["Name"], one["Status"]) == (name, 3) for one in members)
+
+    await eventually(has_left, within=WITHIN)
+    (pool.folder / f"{name}.slow").unlink(missing_ok=True)
+    await stopping
+
+
+async def boot(pool, name):
+    await pool.agents[name].restart(WITHIN)
+    await pool.join()
+
+
+async def receipts(pool, flags="", at="ops"):
+    status, output = await pool.run(f"gossip receipts {flags} deploy", at)
+    output = re.sub(r"(yesterday )?\d\d:\d\d", "", UUID.sub("ID", output))
+    return status, [" ".join(line.split()) for line in output.splitlines()]
+
+
+async def test_a_member_that_goes_down_in_its_turn_holds_the_rollout_until_it_returns(pool):
+    command = f"{ROLL} -id={uuid4()} deploy v2"
+    lost = await busy(pool, "web-2", command)
+    await shut_down(pool, "web-2")
+    lost.kill()
+    await result(lost)
+
+    # A colleague's new agent has never listed web-2, and has none of the events.
+    await pool.add("new", app="ops", handles="other", flags=[pool.seed])
+    await all_see([pool.agents["new"]], set(pool.agents) - {"web-2"}, within=WITHIN)
+    status, output = await pool.run(command.replace(f"{WITHIN}s", "1s"), "new")
+    assert (status, "Stopped: 1 handled, 1 left, 1 not started." in output) == (2, True), output
+    assert "longer -wait" in output
+    assert await receipts(pool, "-where=app=web", "new") == (2, [
+        "v2 handled web-1",
+        "- left web-2 it left after its turn in the rollout",
+        "- none web-3",
+        "The rollout of v2 did not finish. Its ID is ID",
+    ])  # fmt: skip
+    assert ran(pool) == ["v2", "v2", ""]
+
+    resumed = await pool.start(command, "new")
+    await boot(pool, "web-2")
+    status, output = await result(resumed)
+    assert (status, ran(pool)) == (0, ["v2"] * 3), output
+    assert await receipts(pool) == (0, ["v2 handled web-1, web-2, web-3", "- no handler new, ops"])
+    assert "deploy" in (await pool.agents["ops"].call("GET", "/v1/agent/history")).body.decode()
+
+
+async def test_asking_again_does_not_excuse_a_member_that_left_during_its_run(pool):
+    command = f"gossip event -where=app=web -id={uuid4()}"
+    await result(await busy(pool, "web-2", f"{command} deploy v2"))
+    await shut_down(pool, "web-2")
+
+    status, output = await pool.run(f"{command} -handled -wait=1s deploy v2")
+
+    assert (status, "web-2  left" in output) == (2, True), output
+    status, lines = await receipts(pool)
+    assert (status, "- left web-2 it left after the last event was fired" in lines) == (2, True)
+
+
+async def test_a_rollback_wins_also_when_the_rollout_is_resumed_after_its_events_are_gone(pool):
+    command = f"{ROLL} -id={uuid4()} deploy bad"
+    rollout = await busy(pool, "web-1", command)
+    rollback = await pool.start(f"gossip event -handled -wait={WITHIN}s deploy good", "web-3")
+    status, output = await result(rollout)
+    assert (status, "superseded this rollout: good, ID" in output) == (2, True), output
+    (pool.folder / "web-1.slow").unlink()
+    assert (await result(rollback))[0] == 0
+
+    await asyncio.gather(*(agent.process.stop(WITHIN) for agent in pool.agents.values()))
+    logs = list(pool.folder.glob("**/events/log"))
+    assert len(logs) == 4
+    for log in logs:
+        log.unlink()
+    await asyncio.gather(*(agent.restart(WITHIN) for agent in pool.agents.values()))
+    await pool.join()
+    status, output = await pool.run(command, "web-2")
+
+    assert (status, "superseded this rollout: good, ID" in output) == (2, True), output
+    assert ran(pool) == ["bad good", "good", "good"]
+    assert await receipts(pool, "-where=app=web") == (0, ["good handled web-1, web-2, web-3"])
+
+
+async def test_a_rebooting_member_is_spared_a_bad_version_and_gets_a_good_one(pool):
+    await shut_down(pool, "web-1")
+    (pool.folder / "web-3.broken").touch()
+    status, output = await pool.run(f"{ROLL} deploy bad")
+    assert (status, "Away, and not addressed: web-1" in output) == (2, True), output
+    assert "bad failed web-3 exit 3: no space left on device" in (await receipts(pool))[1]
+
+    (pool.folder / "web-3.broken").unlink()
+    status, output = await pool.run(f"{ROLL} deploy good")
+    assert (status, "will get the event on return: web-1" in output) == (0, True), output
+    await boot(pool, "web-1")
+
+    await eventually(lambda: ran(pool) == ["good", "bad good", "bad good"], within=WITHIN)
+    assert len((await pool.agents["web-1"].feed())[0]) == 1
+
+
+async def test_batches_follow_services_handlers_and_checks(pool):
+    for name in ("web-2", "web-3"):
+        service = json.dumps({"Name": "shop", "Check": {"TTL": "1h"}}).encode()
+        await pool.agents[name].call("PUT", "/v1/agent/service/register", service)
+    _, plan = await pool.run("gossip event -service=shop -batch=50% -dry-run -format=json deploy")
+    assert json.loads(plan)["Batches"] == [["web-2"], ["web-3"]]
+
+    status, output = await pool.run(f"gossip event -tag=app=. -batch=1 -wait={WITHIN}s deploy v1")
+    assert (status, "Stopped: 1 no handler, 3 not started." in output) == (2, True), output
+    longest = "x" * 375  # it fitted before a rollout's events had their additional key
+    status, output = await pool.run(f"gossip event -batch=4 -wait={WITHIN}s deploy {longest}")
+    assert (status, "No handler, so nothing ran: ops" in output) == (0, True), output
+
+    command = f"gossip event -service=shop -batch=1 -id={uuid4()} -healthy=1s"
+    status, output = await pool.run(f"{command} -wait=8s deploy v2")
+    assert (status, 'web-2 unhealthy: check "service:shop" is critical' in output) == (2, True)
+    for name in ("web-2", "web-3"):
+        await pool.agents[name].call("PUT", "/v1/agent/check/pass/service:shop")
+    status, output = await pool.run(f"{command} -wait={WITHIN}s deploy v2")
+    assert (status, ran(pool)) == (0, [longest, f"{longest} v2", f"{longest} v2"]), output
+
+
+async def test_a_rolling_reboot_includes_the_agent_that_the_command_uses(pool):
+    rollout = await busy(pool, "web-1", f"{ROLL} -healthy=500ms deploy v2", at="web-1")
+    await shut_down(pool, "web-1")
+    assert ran(pool) == ["v2", "", ""]
+    await boot(pool, "web-1")
+
+    status, output = await result(rollout)
+
+    assert (status, ran(pool)) == (0, ["v2"] * 3), output

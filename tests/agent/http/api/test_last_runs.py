@@ -1,0 +1,176 @@
+"""Stored outcomes, the age of a rollout's events, and events of an agent that has not joined."""
+
+import asyncio
+import json
+import shutil
+from base64 import b64encode
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from gossip.api.handlers import journal
+from gossip.consul_events import decode_event
+from gossip.system import record_file
+from gossip.system.records import checked_line, from_data
+from gossip.wire.codec import pack_current
+from gossip.wire.report import Report, Rollout, Run
+from tests.agent.http.api.test_fire import ID, fire, state
+from tests.agent.watches.test_event_handlers import handling
+from tests.support.agents import eventually, running
+from tests.support.pages import ROOT
+
+
+async def last_runs(agent, name="deploy"):
+    return (await agent.get(f"/v1/event/receipts/{name}")).json
+
+
+async def step(agent, name, payload=b"bad", **fields):
+    body = {"Step": name, "ID": ID, "Payload": b64encode(payload).decode(), **fields}
+    return (await agent.put("/v1/internal/rollout/step/deploy", json.dumps(body).encode())).json
+
+
+async def test_a_member_skips_a_rollout_that_began_before_the_rollback(one):
+    async with handling(one, "latest:deploy=true"):
+        started = await step(one, "start")
+        rollback = await fire(one, "deploy?receipts=handled", b"good")
+        await step(one, "send", Members=["one"], **started)
+        seen = await step(one, "look", Members=["one"], Wait=5, **started)
+
+    receipt = seen["Members"]["one"]["Receipt"]
+    assert (receipt["State"], receipt["Newer"]) == ("superseded", rollback["ID"])
+
+
+@pytest.mark.parametrize(
+    ("kind", "query", "payload", "wins"),
+    [
+        ("latest", "node=one", b"good", True),
+        ("latest", "node=db", b"good", False),
+        ("latest", "service=db", b"good", False),
+        ("latest", "node=one", b"bad", False),
+        ("user", "node=one", b"good", False),
+    ],
+)
+async def test_only_a_rival_at_one_of_its_members_ends_a_rollout(one, kind, query, payload, wins):
+    async with handling(one, f"{kind}:deploy=true"):
+        started = await step(one, "start")
+        await step(one, "send", Members=["one"], **started)
+        await fire(one, f"deploy?{query}", payload)
+
+        assert bool((await step(one, "look", **started))["Newer"]) is wins
+
+
+async def test_an_event_from_before_the_join_runs_or_names_the_winner():
+    async with running("a") as a, handling(a, "latest:deploy=true"):
+        await fire(a, "deploy?receipts=handled", b"v1")
+        winner = await fire(a, "deploy?receipts=handled", b"v2")
+        async with running("ci", retry_join=(a.gossip,)) as ci, handling(ci, "latest:deploy=true"):
+            alone = await fire(ci, f"deploy?id={ID}&receipts=handled&wait=200ms", b"v3")
+            patient = asyncio.create_task(fire(ci, "other?receipts&wait=1m"))
+            await ci.agent.join_configured()
+            again = await fire(ci, f"deploy?id={ID}&receipts=handled&wait=1m", b"v3")
+            assert list((await patient)["Receipts"]["Members"]) == ["a", "ci"]
+
+    assert alone["Receipts"]["Reason"] == "this agent has not joined its pool yet"
+    assert again["Receipts"]["Reason"] == f"the event was superseded by {winner['ID']}"
+
+
+async def test_a_handler_that_cannot_start_says_why(one):
+    async def cause():
+        answer = await fire(one, f"deploy?id={ID}&receipts=handled&wait=50ms")
+        return answer["Receipts"]["Members"]["one"].get("Stderr")
+
+    async with handling(one, "user=/no/such/script"):
+        assert "cannot start" in await eventually(cause)
+
+
+async def test_the_last_run_outlasts_other_events_a_rewrite_and_a_torn_line(tmp_path, monkeypatch):
+    monkeypatch.setattr(journal, "MAX_EVENTS", 2)
+    monkeypatch.setattr(journal, "MAX_NAMES", 2)
+    monkeypatch.setattr(record_file, "SLACK", 4)
+    handlers, file = ("user=true", "user:deploy=exit $(cat)"), tmp_path / "events/outcomes"
+    async with running(data_dir=str(tmp_path)) as one, handling(one, *handlers):
+        await state(one, "deploy?receipts=handled", b"0")
+        await state(one, "deploy?receipts=handled", b"3")
+        for number in range(10):
+            await state(one, f"other-{number}?receipts=handled")
+        before = await last_runs(one)
+    assert len(file.read_bytes().splitlines()) <= 13
+    file.write_bytes(file.read_bytes() + b"0123")
+
+    async with running(data_dir=str(tmp_path)) as one, handling(one, *handlers):
+        assert await last_runs(one) == before
+    assert (before["Complete"], before["Members"]["one"]["Exit"]) == (False, 3)
+
+
+async def test_a_retention_of_0_keeps_payloads_off_the_disk(tmp_path):
+    for settings in ({}, {"event_retention": 0}):
+        async with (
+            running(data_dir=str(tmp_path), **settings) as one,
+            handling(one, "user=cat >&2; exit 1"),
+        ):
+            await step(one, "start", b"hush-hush")
+            await state(one, "deploy?receipts=handled", b"hush-hush")
+
+    stored = b"".join(
+        (tmp_path / "events" / name).read_bytes() for name in ("outcomes", "rollouts")
+    )
+    assert b"failed" in stored
+    assert b"hush-hush" not in stored
+    assert b64encode(b"hush-hush") not in stored
+
+
+async def test_standard_error_stays_at_a_member_that_does_not_send_it():
+    async with (
+        running(event_handler_send_stderr=False) as one,
+        handling(one, "user=echo secret >&2; exit 1"),
+    ):
+        await state(one, "deploy?receipts=handled")
+        last = (await last_runs(one))["Members"]["one"]
+
+    assert (last["Exit"], last.get("Stderr")) == (1, None)
+
+
+async def test_the_files_of_release_0_5_0_open(tmp_path):
+    shutil.copytree(ROOT / "tests/data/rollout-0.5.0", tmp_path / "events")
+    async with running(data_dir=str(tmp_path)) as one, handling(one, "latest:deploy=true"):
+        answer = await last_runs(one)
+
+    last = answer["Members"]["one"]
+    assert (last["State"], last["Exit"], last["Stderr"]) == ("failed", 3, "no space")
+    assert answer["Unfinished"] == {"ID": last["ID"], "Payload": "djI="}
+
+
+async def test_a_file_of_a_later_release_is_left_alone(tmp_path, caplog):
+    (tmp_path / "events").mkdir(0o700)
+    (file := tmp_path / "events/outcomes").write_bytes(checked_line({"version": 2}))
+    async with running(data_dir=str(tmp_path)) as one, handling(one, "user=true"):
+        await state(one, "deploy?receipts=handled")
+        assert (await last_runs(one))["Complete"]
+
+    assert file.read_bytes() == checked_line({"version": 2})
+    assert "a later release wrote it" in caplog.text
+
+
+KEYS = st.sampled_from(Report._fields + Run._fields + Rollout._fields)
+SCALARS = st.none() | st.booleans() | st.integers(-9, 99) | st.floats() | st.text(max_size=3)
+VALUES = st.recursive(
+    SCALARS, lambda part: st.lists(part) | st.dictionaries(KEYS, part), max_leaves=6
+)
+
+
+@given(st.dictionaries(KEYS, VALUES, max_size=3))
+def test_any_data_gives_a_report_or_a_value_error(fields):
+    try:
+        report = from_data(Report, {"now": 1.0, "healthy_for": 1.0} | fields)
+    except ValueError:
+        return
+    assert isinstance(report.now, float)
+    assert isinstance(report.last, Run | None)
+
+
+@given(VALUES | st.tuples(st.just(bytes(16)), SCALARS, st.integers(-1, 5)))
+def test_no_rollout_is_younger_than_its_event(value):
+    event = decode_event(pack_current({"ID": ID, "n": "deploy", "ro": value}), 7)
+
+    assert event.rollout is None or 0 < event.rollout.age <= 7

@@ -3,7 +3,8 @@
 The exit status is 1 if an event recorded in the snapshot is redelivered, a Lamport time is reused,
 the snapshot is corrupt, or rejoining takes over 35 s. With ``-agent`` a whole agent is killed, and it
 is 1 if a feed lacks an accepted event, repeats one or breaks a sender's order. With ``-handlers``
-it is 1 if the events fired, the runs of the handlers and the receipts disagree under faults.
+it is 1 if the events fired, the runs of the handlers and the receipts disagree under faults. With
+``-rollouts`` it is 1 if a rollout is unsafe, or reports something other than what its handlers did.
 """
 
 from __future__ import annotations
@@ -18,10 +19,14 @@ from collections import Counter
 from functools import partial
 from pathlib import Path
 
+from simulations.peers.find import PeerMissingError
 from simulations.restarts.cycles import run_cycles
 from simulations.restarts.feed import kill_agent
 from simulations.restarts.handlers import disturb_handlers
 from simulations.restarts.history import FAULTS, met
+from simulations.restarts.rollouts import rules
+from simulations.restarts.rollouts.record import Kind
+from simulations.restarts.rollouts.rounds import disturb_rollouts
 
 
 def main() -> int:
@@ -32,11 +37,24 @@ def main() -> int:
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("-agent", action="store_true", help="kill an agent, and check the feeds")
     mode.add_argument("-handlers", action="store_true", help="check handlers and receipts")
+    mode.add_argument("-rollouts", action="store_true", help="check rollouts and their receipts")
+    rollouts = parser.add_argument_group("with -rollouts")
+    rollouts.add_argument(
+        "-kind", action="append", type=Kind, choices=list(Kind), help="only such rounds; repeatable"
+    )
+    rollouts.add_argument("-release", help="test this commit, or the gossip at this path")
     options = parser.parse_args()
+    if (options.kind or options.release) and not options.rollouts:
+        parser.error("-kind and -release need -rollouts")
     logging.disable(logging.WARNING)  # warnings about the killed member are expected
     with tempfile.TemporaryDirectory(prefix="gossip-restarts-") as folder:
         run = _handlers if options.handlers else _kill_agent if options.agent else _kill_node
-        wrong = run(options.cycles, Path(folder), options.seed)
+        if options.rollouts:
+            run = partial(_rollouts, kinds=options.kind or list(Kind), release=options.release)
+        try:
+            wrong = run(options.cycles, Path(folder), options.seed)
+        except PeerMissingError as error:
+            parser.error(str(error))
     for line in wrong:
         print(f"WRONG  {line}")
     return 1 if wrong else 0
@@ -56,6 +74,24 @@ def _handlers(cycles: int, folder: Path, seed: int | None) -> list[str]:
     members = (answer.receipts["Members"] for answer in history.answers)
     states = Counter(one["State"] for receipts in members for one in receipts.values())
     print(f"receipts                   {', '.join(f'{n} {s}' for s, n in states.most_common())}")
+    return wrong
+
+
+def _rollouts(
+    cycles: int, folder: Path, seed: int | None, *, kinds: list[Kind], release: str | None
+) -> list[str]:
+    seed = random.randrange(1 << 32) if seed is None else seed
+    progress = partial(print, file=sys.stderr)
+    progress(f"seed {seed}")
+    record, wrong = asyncio.run(
+        disturb_rollouts(cycles, folder, seed=seed, kinds=kinds, release=release, progress=progress)
+    )
+    for kind in kinds:
+        rounds = [rules.met(record, one) for one in record.rounds if one.kind is kind]
+        print(f"{kind:27}{len(rounds)}, of which {sum(rounds)} met a rollout")
+    print(f"commands                   {len(record.commands)}")
+    print(f"clean stops                {len(record.stops)}")
+    print(f"runs of handlers           {len(record.runs)}")
     return wrong
 
 

@@ -5,6 +5,7 @@ exists, and fails if one of its events has a name that ends in ``-fails-HANDLER`
 
     start RUN MEMBER HANDLER MISSED EVENT...
     held MEMBER HANDLER
+    reboot MEMBER              the handler of a rollout is about to stop its agent
     end RUN STATUS STDERR
 """
 
@@ -21,7 +22,7 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 from simulations.local.agent import HOST
-from simulations.restarts.history import History, Run
+from simulations.restarts.history import Fault, History, Run
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -74,6 +75,8 @@ class Journal:
                     self.history.runs.append(self._open[key])
                 case ["held", member, handler]:
                     self.held.add((member, handler))
+                case ["reboot", member]:
+                    self.history.faults.append(Fault("reboot", member, next(self._ticks)))
                 case ["end", key, status, *said]:
                     run = self._open.pop(key)
                     run.end, run.status, run.stderr = next(self._ticks), int(status), " ".join(said)

@@ -95,6 +95,8 @@ class Step(IntEnum):
     """It selects one member that was away or down before it was sent."""
     FINISH = 3
     """It selects nobody, and says that every turn so far has gone well."""
+    STOP = 4
+    """It selects nobody. Its payload is the number of failures at which the rollout has stopped."""
 
 
 class InRollout(NamedTuple):

@@ -60,6 +60,7 @@ class Seeds:
     def __init__(self, cluster: Cluster, settings: SeedSettings, *, log: logging.Logger) -> None:
         self._cluster = cluster
         self.settings = settings
+        self.created_at = asyncio.get_running_loop().time()
         self._log = cluster.joiner.log = log
         cluster.joiner.is_wanting = self._has_lost_its_servers
         self._had_server = False

@@ -83,6 +83,7 @@ class Rollout(NamedTuple):
         payload: in base64, if it is kept.
         last_turn: the Lamport time of its last turn.
         finish: the Lamport time of its last finish. A rollout can be resumed for more members.
+        failures: the most failures that a command has shown when it stopped.
     """
 
     name: str
@@ -91,6 +92,7 @@ class Rollout(NamedTuple):
     payload: str | None = None
     last_turn: int = 0
     finish: int = 0
+    failures: int = 0
     turns: tuple[Turn, ...] = ()
 
     @property

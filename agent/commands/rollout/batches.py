@@ -46,6 +46,7 @@ class Batches:
         self._turns: dict[str, Turn] = {}
         self._away = list(plan.away)
         self._failures: set[str] = set()
+        self._known_failures = plan.known_failures  # those that have not been met again yet
 
     def run(self) -> None:
         """Go as far as the rollout may. Raise `ApiError` if the agent refuses a step."""
@@ -183,12 +184,17 @@ class Batches:
         """Count the failures among some turns, and return those that no earlier command knew."""
         bad = [name for name in names if self._turns[name].receipt["State"] in BAD]
         self._failures.update(bad)
-        return [
-            name for name in bad if self._turns[name].is_open or not self._turns[name].is_earlier
-        ]
+        earlier = {
+            name for name in bad if self._turns[name].is_earlier and not self._turns[name].is_open
+        }
+        # A command that was killed, or whose time ran out, never saw how its handlers ended.
+        self._known_failures -= sum(self._plan.members[name].was_sent for name in earlier)
+        return bad if self._known_failures < 0 else [name for name in bad if name not in earlier]
 
     def _stop_if_too_many(self) -> None:
         if len(self._failures) > self._options.max_failures:
+            if final := sum(not self._turns[name].is_open for name in self._failures):
+                self._remote.stop(final)
             raise _StopError
 
     def _stop_if_overtaken(self) -> None:

@@ -51,6 +51,9 @@ class OlderAgent(Remote):
     def start(self, *, selects_agent: bool) -> None:
         """Do nothing."""
 
+    def stop(self, failures: int) -> None:
+        """Do nothing."""
+
     def finish(self) -> None:
         """Do nothing."""
 

@@ -51,6 +51,7 @@ class Plan(NamedTuple):
         size: the most members in a batch.
         unknown: the names in ``-member`` that the agent does not list.
         agent: the name of the agent that takes the steps, if it has said so.
+        known_failures: the failures at which an earlier command has stopped.
     """
 
     members: dict[str, Member]
@@ -59,6 +60,7 @@ class Plan(NamedTuple):
     size: int
     unknown: list[str]
     agent: str
+    known_failures: int
 
 
 def make_plan(answer: Mapping[str, Any], event: FiredEvent, options: Options) -> Plan:
@@ -88,7 +90,15 @@ def make_plan(answer: Mapping[str, Any], event: FiredEvent, options: Options) ->
             certain.append(name)
     # A share of the doubtful members could be all instances of the service.
     size = max(len(certain) * options.size // 100, 1) if options.is_share else options.size
-    return Plan(members, in_groups(certain + doubtful, size), away, size, unknown, agent)
+    return Plan(
+        members,
+        in_groups(certain + doubtful, size),
+        away,
+        size,
+        unknown,
+        agent,
+        answer.get("Failures", 0),
+    )
 
 
 def in_groups(names: list[str], size: int) -> list[list[str]]:

@@ -106,6 +106,10 @@ class Remote:
             for name in self._step("send", Members=group, Absent=absent)["Repeats"]
         ]
 
+    def stop(self, failures: int) -> None:
+        """Tell the pool at how many final failures the rollout has stopped."""
+        self._step("stop", Failures=failures)
+
     def finish(self) -> None:
         """Tell the pool that the rollout has succeeded."""
         self._step("finish")

@@ -41,6 +41,7 @@ def merged(known: Rollout, news: Rollout) -> Rollout:
         payload=news.payload if known.payload is None else known.payload,
         last_turn=max(known.last_turn, news.last_turn),
         finish=max(known.finish, news.finish),
+        failures=max(known.failures, news.failures),
         turns=(),
     )
 
@@ -91,6 +92,8 @@ class RolloutRecords:
                 news = news._replace(turns=(Turn(member),))
             case Step.FINISH:
                 news = news._replace(finish=event.ltime)
+            case Step.STOP:
+                news = news._replace(failures=int.from_bytes(event.payload[:4]))
             case Step.START:
                 news = news._replace(payload=b64encode(event.payload).decode())
         self.merge(news)

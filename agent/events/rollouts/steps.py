@@ -14,10 +14,11 @@ from uuid import uuid4
 from agent.events.parts import filter_for, part_id
 from agent.events.rollouts.rivals import Winner, find_winner, rivals_of
 from gossip.api.reports import MAX_ASKED, NoReport
-from gossip.consul_events import InRollout, Step
+from gossip.consul_events import FiredEvent, InRollout, Step
 from gossip.errors import GossipError
 from gossip.events import MemberStatus
 from gossip.serf.event_log.latest import rank_of
+from gossip.wire.limits import U32_MAX
 from gossip.wire.receipt import Receipt, ReceiptState
 from gossip.wire.report import Question, Report, Rollout
 
@@ -27,7 +28,6 @@ if TYPE_CHECKING:
     from agent.events.rollouts.records import RolloutRecords
     from agent.events.sending import EventSender, Fired
     from gossip.aio import Cluster
-    from gossip.consul_events import FiredEvent
 
 __all__ = ["OtherPayloadError", "Sighting", "Steps", "recall"]
 
@@ -111,6 +111,13 @@ class Steps:
         known = self._records.get(self._event.name, self._event.id)
         if known is None or not known.is_finished:
             await self._fire(str(uuid4()), [], Step.FINISH)
+
+    async def stop(self, failures: int) -> None:
+        """Announce that a command has shown these many failures, so they need not stop it again."""
+        rollout = InRollout(self._event.id, self._age, Step.STOP)
+        payload = min(failures, U32_MAX).to_bytes(4)
+        event = FiredEvent(str(uuid4()), self._event.name, payload, filter_for([]), rollout=rollout)
+        await self._sender.fire_once(event, is_new=True, large=True)
 
     async def send(self, members: Sequence[str], step: Step) -> list[str]:
         """Fire the events of some members. Return those whose event only the log knew of."""

@@ -6,7 +6,6 @@ import asyncio
 import json
 from collections import Counter
 from contextlib import ExitStack, contextmanager
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
@@ -129,11 +128,10 @@ async def _await_join(call: Call, options: FireOptions) -> FireOptions:
     """Wait a while for the first join, and return the options with the time that is left."""
     if not call.agent.seeds.is_joining:
         return options
-    if not options.receipts:
-        uptime = (datetime.now(UTC) - call.agent.started).total_seconds()
-        await call.agent.seeds.joined(JOIN_GRACE - abs(uptime))
-        return options
     clock = asyncio.get_running_loop().time
+    if not options.receipts:
+        await call.agent.seeds.joined(call.agent.seeds.created_at + JOIN_GRACE - clock())
+        return options
     deadline = clock() + options.wait
     await call.agent.seeds.joined(options.wait * JOIN_SHARE)
     return options._replace(wait=max(deadline - clock(), options.wait * (1 - JOIN_SHARE)))

@@ -77,7 +77,15 @@ async def plan(call: Call) -> Reply:
                 "Unconfirmed": name in unconfirmed,
             }
     unknown = [name for name in selector.members - members.keys() if not cluster.member(name)]
-    return Reply({"Members": members, "Unknown": sorted(unknown), "Agent": cluster.config.name})
+    known = records.get(call.rest, ident)
+    return Reply(
+        {
+            "Members": members,
+            "Unknown": sorted(unknown),
+            "Agent": cluster.config.name,
+            "Failures": known.failures if known else 0,
+        }
+    )
 
 
 async def step(call: Call) -> Reply:
@@ -114,10 +122,13 @@ async def _take(call: Call, body: Body) -> dict[str, Any]:
         case "send":
             kind = Step.ABSENT if body.truth("Absent") else Step.TURN
             return {"Repeats": await steps.send(members, kind)}
+        case "stop":
+            await steps.stop(body.unsigned("Failures"))
+            return {}
         case "finish":
             await steps.finish()
             return {}
-    raise HttpError(400, "Invalid Step: it has to be start, look, send or finish")
+    raise HttpError(400, "Invalid Step: it has to be start, look, send, stop or finish")
 
 
 async def _look(call: Call, steps: Steps, body: Body) -> dict[str, Any]:

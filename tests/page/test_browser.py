@@ -5,14 +5,17 @@ import json
 import math
 import re
 import time
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack
 from datetime import datetime, timedelta
 
 import pytest
 
-from agent.watches.watcher import Watches
-from gossip.wire.receipt import ReceiptState
+from agent.events.answers import NOT_JOINED
+from agent.events.rendering import render_receipt
+from gossip.serf.event_log.verdict import reason_at
+from gossip.wire.receipt import Receipt, ReceiptState
 from simulations.local.ports import Ports
+from tests.page.steps import activate, enter, handling, join, url_of
 from tests.support.agents import WAN, eventually, running
 from tests.support.browser import OVERFLOWS, SET_HIDDEN, counts, expect, shows
 from tests.support.clients import ours
@@ -25,36 +28,8 @@ from tests.support.staged_pool import staged
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="module")]
 
 
-def url_of(agent):
-    return f"http://127.0.0.1:{agent.port}/ui/"
-
-
 def row(name):
     return f'#rows tr:has([value="{name}"])'
-
-
-async def enter(page, selector, text):
-    await page.fill(selector, text)
-    await page.keyboard.press("Enter")
-
-
-async def activate(page, selector):
-    """Use the keyboard. A click is lost if news move its target between press and release."""
-    await page.wait_for_selector(selector)
-    await page.press(selector, "Enter")
-
-
-@asynccontextmanager
-async def handling(name, command, **settings):
-    """An agent that runs a command for each user event."""
-    async with running(name, event_handlers=(f"user={command}",), **settings) as one:
-        watches = one.monitor.watches = Watches(one.http.ask, one.agent.cluster)
-        try:
-            await watches.open()
-            watches.follow(one.agent.config.all_watches)
-            yield one
-        finally:
-            await watches.close()
 
 
 async def fire(page, name, payload="", wait="5m"):
@@ -67,11 +42,6 @@ async def fire(page, name, payload="", wait="5m"):
 async def open_events(page, url):
     await page.goto(url)
     await activate(page, "#events summary")
-
-
-async def join(agent, *others):
-    for other in others:
-        await agent.put(f"/v1/agent/join/{other.gossip}")
 
 
 def card(number):
@@ -251,7 +221,7 @@ async def test_a_failure_at_a_member_that_the_token_may_not_read_is_reported(pag
 
 
 async def test_thousands_of_receipts_are_capped_per_state_with_the_bad_ones_first(page):
-    order = "failed missed down silent pending running unsupported filtered received"
+    order = "failed missed down left silent pending running unsupported filtered received"
     members = {f"web-{number}": {"State": "handled"} for number in range(5000)}
     members |= {state.value * 20: {"State": state.value, "Exit": -9} for state in ReceiptState}
     answer = json.dumps({"Receipts": {"Complete": False, "Members": members}}) + "\n"
@@ -263,10 +233,34 @@ async def test_thousands_of_receipts_are_capped_per_state_with_the_bad_ones_firs
         await shows(page, "#receipts .group p", [*order.split(), "superseded", "handled"])
         await shows(page, "#receipts .bar", "5,001 handled")
         await shows(page, "#receipts .group:first-of-type", "signal 9")
-        await counts(page, "#receipts .group li", 10 + 50)
+        await counts(page, "#receipts .group li", 11 + 50)
         assert not await page.evaluate(OVERFLOWS)
         await page.click("#receipts .group > button")
         await counts(page, "#receipts .group li", len(members))
+
+
+async def test_the_receipts_say_why_an_event_is_unconfirmed(page):
+    cases = (
+        (Receipt(ReceiptState.LEFT), "", "1 left Left before it confirmed"),
+        (Receipt(ReceiptState.RUNNING, stderr="cannot start"), "", "web-1cannot start"),
+        (Receipt(ReceiptState.SUPERSEDED, newer="6a2b"), "", "superseded by 6a2b.*web-1 by 6a2b"),
+        (Receipt(ReceiptState.HANDLED), NOT_JOINED, "This agent has not joined its pool yet"),
+    )
+    async with staged(1) as pool:
+        await page.route("**/event/fire/*", lambda route: route.fulfill(body=answer))
+        await open_events(page, pool.url)
+        for receipt, reason, text in cases:
+            receipts = {
+                "Complete": False,
+                "Reason": reason or reason_at({"web-1": receipt}, "web-0", handled=True),
+                "Members": {"web-1": render_receipt(receipt)},
+            }
+            answer = json.dumps({"Receipts": receipts}) + "\n"
+            await fire(page, "deploy")
+            await shows(page, card(1), re.compile(f"Incomplete.*{text}"))
+        answer = json.dumps({"Joining": True})
+        await fire(page, "deploy", wait="")
+        await shows(page, card(1), "without receipts. This agent has not joined")
 
 
 async def test_missed_events_are_shown_from_before_and_while_watching(page):

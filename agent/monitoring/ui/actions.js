@@ -1,7 +1,7 @@
 // The page's only two writes. Each is confirmed by typing the name.
 
 import { openLines, request } from "./api.js";
-import { $, bdi, fill } from "./dom.js";
+import { $, bdi, fill, wordsIn } from "./dom.js";
 import { number, visible } from "./format.js";
 import { showReceipts } from "./receipts.js";
 import { setView, state, view } from "./state.js";
@@ -10,8 +10,6 @@ const GOSSIP_MAX = 512; // bytes of a payload
 const LARGE_MAX = 1024 * 1024;
 // An older agent, as behind a load balancer, refuses this pattern instead of firing at all members.
 const EXACT_GUARD = "(where and member need gossip-agent 0.5.0";
-
-const wordsIn = (id) => $(id).value.split(/\s+/).filter(Boolean);
 
 /** Ask, then call `write`. If that returns a function, call it after the dialog has closed. */
 function confirmThen(verb, name, consequence, write) {

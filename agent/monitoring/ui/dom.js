@@ -10,6 +10,7 @@ export const MARKS = {
 const COMMAND = /`?(gossip (?:join|info|explain|force-leave|maint|members|top)[\w .:%[\]-]*)(?:`|$)/;
 
 export const $ = (id) => document.getElementById(id);
+export const wordsIn = (id) => $(id).value.split(/\s+/).filter(Boolean);
 
 const nodes = (children) =>
   children.flat().filter(Boolean).map((child) => (child instanceof Node ? child : visible(child)));

@@ -7,6 +7,7 @@ const DAY = 86_400;
 export const compare = new Intl.Collator("en", { numeric: true }).compare;
 export const number = (value) => value.toLocaleString("en");
 export const plural = (count, noun) => `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
+export const sentence = (text) => `${text[0].toUpperCase()}${text.slice(1)}.`;
 export const address = ({ Addr, Port }) => `${Addr.includes(":") ? `[${Addr}]` : Addr}:${Port}`;
 
 /** Spell out control and direction characters, with which a name could pass for another. */

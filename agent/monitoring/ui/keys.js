@@ -10,6 +10,11 @@ function step(sibling) {
   (row ? row[sibling] : $("rows").firstChild)?.querySelector("button").focus();
 }
 
+function unfold(id) {
+  $(id).open = true;
+  $(id).firstElementChild.focus();
+}
+
 const down = () => step("nextSibling");
 const up = () => step("previousSibling");
 
@@ -20,10 +25,8 @@ const ANYWHERE = {
   k: up,
   m: () => $("places").focus(),
   t: () => $("timeline").focus(),
-  e: () => {
-    $("events").open = true;
-    $("events").firstElementChild.focus();
-  },
+  e: () => unfold("events"),
+  r: () => unfold("runs"),
   Escape: () => setView({ find: "" }),
 };
 const IN_TABLE = { ...ANYWHERE, ArrowDown: down, ArrowUp: up }; // elsewhere, arrows scroll

@@ -3,6 +3,7 @@
 import { get, stream } from "./api.js";
 import { expectHistory, loadHistory } from "./history.js";
 import { clearReceipts } from "./receipts.js";
+import { clearRuns } from "./runs.js";
 import { PATIENCE, changed, state } from "./state.js";
 
 const KEPT = 256; // changes, and events
@@ -58,6 +59,7 @@ export function clear() {
   Object.assign(state, { changes: [], events: [], notices: [] });
   state.coordinates.clear();
   clearReceipts();
+  clearRuns();
   changed();
 }
 

@@ -11,6 +11,7 @@ import { clear, connect } from "./live.js";
 import { renderMap } from "./map.js";
 import { renderMember } from "./member.js";
 import { renderOutages } from "./outages.js";
+import { askForRuns, renderRuns } from "./runs.js";
 import { PATIENCE, hasData, readView, setView, state, view } from "./state.js";
 import { renderTable } from "./table.js";
 import { renderTimeline, selectEntry } from "./timeline.js";
@@ -35,6 +36,7 @@ function render() {
     renderFeed();
     followRange();
     renderTimeline();
+    renderRuns();
     renderLists();
   }
   renderedAt = performance.now();
@@ -81,6 +83,7 @@ $("ranges").onclick = ({ target }) => target.value && setView({ range: target.va
 $("timeline").onclick = selectEntry;
 $("forget").onclick = forgetMember;
 $("fire-form").onsubmit = fireEvent;
+$("runs-form").onsubmit = askForRuns;
 $("open-keys").onclick = () => $("keys").showModal();
 $("open-token").onclick = () => {
   $("token-form").toggleAttribute("hidden");

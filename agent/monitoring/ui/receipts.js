@@ -1,7 +1,7 @@
-// The receipts of the events that this tab fired, newest first.
+// The receipts of the events that this tab fired, newest first. runs.js lists members in the same way.
 
 import { $, bdi, fill, html, memberButton, muted, status } from "./dom.js";
-import { clock, compare, number, plural, short } from "./format.js";
+import { clock, compare, number, plural, sentence, short } from "./format.js";
 import { view } from "./state.js";
 
 const KEPT = 10;
@@ -21,23 +21,36 @@ const STATES = { // the worst first: [tone, explanation]
   received: ["alive", "Got the event, and has no handler for it."],
   superseded: ["alive", "Skipped the event for a newer one of its name."],
   handled: ["alive", "Got the event, and all its handlers succeeded."],
+  // Only among the last runs:
+  none: ["left", "Has a handler, but no record of a run."],
+  "no handler": ["left", "Has no handler for this name."],
+  away: ["left", "Has left, so it could not be asked."],
 };
-const isBad = (name) => ["failed", "suspect"].includes(STATES[name][0]);
+export const isBad = (name) => ["failed", "suspect"].includes(STATES[name][0]);
 const counted = (name, count) => status(STATES[name][0], `${number(count)} ${name}`);
 
 const BAD_STATE = "the event failed or is unconfirmed at some members"; // a `Reason` of the agent
 const LARGE = "Large event: it is not in the list of events, and unsupported members do not get it.";
+const JOINING = " This agent has not joined its pool yet.";
 const waiting = new Set(); // the AbortControllers of open requests, oldest first
 
-function member([name, { State, Exit, Stderr }]) {
+function member([name, { State, Exit, Stderr, Remark, Newer }]) {
   const ending = Exit > 0 ? `exit ${Exit}` : Exit < 0 ? `signal ${-Exit}` : "no exit status";
   const label = view.wan ? bdi(short(name)) : memberButton(name); // receipts are from the LAN
   const lines = Stderr?.replaceAll("\t", "    ").split("\n").map((line) => html("div", {}, line || " "));
   const output = lines && html("div", { class: "output" }, lines);
-  return html("li", {}, label, State === "failed" && muted(` ${ending}`), output);
+  const remark = State === "failed" ? ending : Remark || (Newer && `by ${Newer}`);
+  return html("li", {}, label, remark && muted(` ${remark}`), output);
 }
 
-function group(name, members) {
+/** Group [name, receipt] pairs into [state, pairs], the worst state first. */
+export function byState(members) {
+  const groups = Map.groupBy(members, ([, { State }]) => State);
+  return Object.keys(STATES).filter((name) => groups.has(name)).map((name) => [name, groups.get(name)]);
+}
+
+/** The members in one state. A `note` replaces the state's explanation. */
+export function group(name, members, note) {
   members.sort(([a], [b]) => compare(a, b));
   const names = html("ul", {}, members.slice(0, FIRST_SHOWN).map(member));
   const more = html("button", {}, `Show all ${number(members.length)}`);
@@ -46,7 +59,7 @@ function group(name, members) {
     names.children[FIRST_SHOWN].querySelector("button")?.focus();
     more.remove();
   };
-  const title = html("p", {}, counted(name, members.length), " ", muted(STATES[name][1]));
+  const title = html("p", {}, counted(name, members.length), " ", muted(note || STATES[name][1]));
   return html("div", { class: "group" }, title, names, members.length > FIRST_SHOWN && more);
 }
 
@@ -56,14 +69,14 @@ function verdict(isComplete, reason, states) {
   const cause = isHidden ? "the cause is at members that this token may not read" : reason;
   return [
     isComplete ? status("alive", "Complete.") : status("failed", "Incomplete."),
-    cause && ` ${cause[0].toUpperCase()}${cause.slice(1)}.`,
+    cause && ` ${sentence(cause)}`,
     !isHidden && !states.length && " This token may not read any member.",
   ];
 }
 
 function result({ Complete, Reason, Members }) {
-  const groups = Map.groupBy(Object.entries(Members), ([, { State }]) => State);
-  const states = Object.keys(STATES).filter((name) => groups.has(name));
+  const groups = new Map(byState(Object.entries(Members)));
+  const states = [...groups.keys()];
   const title = html("p", {}, verdict(Complete, Reason, states));
   const counts = Object.fromEntries(states.map((name) => [name, groups.get(name).length]));
   const isLong = Object.keys(Members).length > FIRST_SHOWN;
@@ -88,7 +101,7 @@ function selection({ Members, Unreachable, Away, AwayUnreachable, Unknown }) {
   ];
 }
 
-function tally(label, counts) {
+export function tally(label, counts) {
   const states = Object.keys(STATES).filter((name) => counts[name]);
   return html("p", { class: "bar" }, muted(label), states.map((name) => counted(name, counts[name])));
 }
@@ -113,9 +126,9 @@ export async function showReceipts(event, lines, controller) {
   fill(body, tally("Waiting:", counts));
   try {
     for await (const line of lines) {
-      const { Progress, Receipts, Selection } = JSON.parse(line);
+      const { Progress, Receipts, Selection, Joining } = JSON.parse(line);
       if (!Progress) {
-        const outcome = Receipts ? result(Receipts) : "Fired without receipts.";
+        const outcome = Receipts ? result(Receipts) : ["Fired without receipts.", Joining && JOINING];
         return fill(body, Selection && selection(Selection), outcome);
       }
       counts = Progress;

@@ -32,7 +32,7 @@ function byRarity(events) {
 }
 
 /** Names that come in most periods of `SOON`. They precede any incident, and so explain none. */
-function routineNames(events) {
+export function routineNames(events) {
   const isRoutine = ([, same]) => {
     const periods = [...new Set(same.map(({ time }) => Math.floor(time / SOON)))];
     return periods.length >= 5 && 2 * periods.length > Math.max(...periods) - Math.min(...periods);

@@ -1,0 +1,173 @@
+// "Last runs": the last event of a name that each member ran, as in `gossip receipts`.
+//
+// A request makes the agent ask every member over TCP, so the page sends only the first one unasked.
+// The summary and the result have fixed heights, so that an answer moves nothing.
+
+import { request } from "./api.js";
+import { $, bdi, fill, html, list, muted, status, wordsIn } from "./dom.js";
+import { clock, number, payload, sentence, short } from "./format.js";
+import { byState, group, isBad, tally } from "./receipts.js";
+import { state } from "./state.js";
+import { routineNames } from "./timeline.js";
+
+const TIMEOUT = 120_000; // milliseconds; 1,000 silent members take the agent 96 s
+const SUGGESTED = 50; // names
+const FIRST_SHOWN = 10; // events, until the reader asks for all
+const PAYLOAD_LIMIT = 48; // characters; a commit's hash has 40
+
+// `Reason`s of the agent
+const BAD_STATE = "some members have failed, or cannot confirm what they ran";
+const DIFFERENT = "the members last ran different events";
+const NEVER_RAN = "no member has run this event";
+
+let asked = null; // the latest request: {name, tags, at, controller, gist}
+let drawn = []; // what the summary and the suggestions were last drawn from
+
+const version = (event) => short(payload(event).trim(), PAYLOAD_LIMIT);
+const hasBad = (members) => members.some(([, { State }]) => isBad(State));
+
+function period(members) {
+  const times = members.map(([, { At }]) => Date.parse(At)).sort((a, b) => a - b);
+  const ends = new Set([clock(times[0]), clock(times.at(-1))]);
+  return html("time", {}, [...ends].join(" to "));
+}
+
+/** The members that last ran one event, or those without a run. */
+function card(members) {
+  const [, run] = members.find(([, { Payload }]) => Payload) ?? members[0];
+  const name = run.ID ? version(run) || (run.Size ? "Payload not kept" : "No payload") : "No known run";
+  const id = run.ID && muted(run.Rollout ? " rollout " : " event ", run.ID);
+  const groups = byState(members).map(([word, same]) => group(word, same, run.ID && period(same)));
+  const title = html("p", {}, html("b", {}, bdi(name)), id);
+  return html("li", { tabindex: -1 }, title, groups);
+}
+
+/** Events with a bad state come first, so that the limit hides them last. Then the newest. */
+function cards(members) {
+  const age = ([[, { LTime }]]) => LTime ?? -1;
+  const events = [...Map.groupBy(members, ([, { ID }]) => ID).values()];
+  events.sort((a, b) => hasBad(b) - hasBad(a) || age(b) - age(a));
+  const shown = html("ol", { class: "cards" }, events.slice(0, FIRST_SHOWN).map(card));
+  const more = html("button", {}, `Show ${number(events.length - FIRST_SHOWN)} more`);
+  more.onclick = () => {
+    for (const one of events.slice(FIRST_SHOWN)) shown.append(card(one));
+    shown.children[FIRST_SHOWN].focus();
+    more.remove();
+  };
+  return [shown, events.length > FIRST_SHOWN && more];
+}
+
+/** The agent's verdict covers all members, including those that the token may not read. */
+function explanation({ Complete, Reason }, members) {
+  const events = new Set(members.map(([, { ID }]) => ID).filter(Boolean));
+  if (Complete) return "All members that ran it have handled the same event.";
+  const isHidden = Reason === BAD_STATE ? !hasBad(members) : Reason === DIFFERENT && events.size < 2;
+  return sentence(Reason) + (isHidden ? " The token may not read all members." : "");
+}
+
+function result(answer) {
+  const { Complete, Reason, Members, Unfinished } = answer;
+  const members = Object.entries(Members);
+  const counts = byState(members).map(([word, same]) => [word, same.length]);
+  const reason = explanation(answer, members);
+  const rollout = !Complete && Unfinished;
+  const subject = rollout?.Payload ? `The rollout of ${version(rollout)}` : "The last rollout";
+  const unfinished = rollout && `${subject} has not finished.`;
+  const bad = counts.filter(([word]) => isBad(word)).map(([word, count]) => `${number(count)} ${word}`);
+
+  let verdict = ["failed", bad.length ? `Incomplete: ${bad.join(", ")}.` : "Incomplete."];
+  if (Complete) verdict = ["alive", "Complete."];
+  else if (Reason === NEVER_RAN && !rollout) verdict = ["left", "No runs."]; // many have no handler
+  return {
+    gist: [...verdict, unfinished || reason],
+    content: [
+      html("p", {}, reason),
+      rollout && html("p", {}, unfinished, " Its ID is ", html("code", {}, rollout.ID)),
+      members.length > 0 && tally("In all:", Object.fromEntries(counts)),
+      ...cards(members),
+    ],
+  };
+}
+
+function obstacle({ status, message }) {
+  let text = status ? `The agent refused: ${short(message.trim(), 200)}` : "The agent did not answer.";
+  if (status === 403) text += ". A token needs event read on this name.";
+  if (status === 404) text = "Only an agent from 0.5.0 on can list the last runs.";
+  return { gist: ["suspect", "Unknown.", text], content: html("p", {}, text) };
+}
+
+async function ask(name, tags) {
+  asked?.controller.abort();
+  const controller = new AbortController();
+  const own = { name, tags, at: Date.now(), controller, gist: null };
+  asked = own;
+  fill($("runs-result"), muted("Asking the members…"));
+  renderRuns();
+  const query = new URLSearchParams(tags.map((tag) => ["where", tag]));
+  const timer = setTimeout(() => controller.abort(), TIMEOUT);
+  const path = `event/receipts/${encodeURIComponent(name)}?${query}`;
+  const { gist, content } = await request(path, { signal: controller.signal })
+    .then(async (response) => result(await response.json()))
+    .catch(obstacle);
+  clearTimeout(timer);
+  if (own !== asked) return;
+  own.gist = gist;
+  fill($("runs-result"), content);
+  renderRuns();
+}
+
+export function askForRuns() {
+  const name = $("runs-name").value;
+  const tags = wordsIn("runs-tags");
+  const isOpen = asked && !asked.gist && asked.name === name && asked.tags.join(" ") === tags.join(" ");
+  if (!isOpen) ask(name, tags); // a held Enter key must not flood the pool
+}
+
+/** Drop the result, because it belongs to another token. */
+export function clearRuns() {
+  asked?.controller.abort();
+  asked = null;
+  drawn = [];
+  $("runs-form").reset();
+  for (const id of ["runs-result", "runs-names", "runs-subject", "runs-gist", "runs-time"]) fill($(id));
+}
+
+/** The history's marks and the recent events, newest first, with times on the browser's clock. */
+function recentEvents() {
+  const { events: marks = [], skew = 0 } = state.history ?? {};
+  const listed = state.events.map(({ Name, Time, FiredAt }) => {
+    const time = Time ? Date.parse(Time) : Date.parse(FiredAt) - skew;
+    return { Name, time: time || 0 }; // an event from Serf or Consul has no `FiredAt`
+  });
+  const marked = marks.map(({ Name, time }) => ({ Name, time: time - skew }));
+  return [...marked, ...listed].sort((a, b) => a.time - b.time).reverse();
+}
+
+function renderSummary(events) {
+  if (!asked) return fill($("runs-gist"), muted("Ask which event each member ran last."));
+  const { name, tags, at, gist } = asked;
+  const [tone, verdict, text] = gist ?? ["left", "Asking…"];
+  const isOutdated = events.some(({ Name, time }) => Name === name && time > at);
+  fill($("runs-subject"), bdi(short(name)), tags.length > 0 && muted(` with ${short(tags.join(" "))}`));
+  fill($("runs-gist"), isOutdated && [status("suspect", "Fired again since."), " "],
+    status(tone, verdict), " ", text);
+  fill($("runs-time"), `asked ${clock(at)}`);
+}
+
+export function renderRuns() {
+  const inputs = [state.history, state.events, asked, asked?.gist, asked && clock(asked.at)];
+  if (inputs.every((input, index) => input === drawn[index])) return;
+  drawn = inputs;
+  const events = recentEvents();
+  const routine = routineNames(state.history?.events ?? []); // a heartbeat is always the newest
+  const names = [...new Set(events.map(({ Name }) => Name))];
+  names.sort((a, b) => routine.has(a) - routine.has(b));
+  list($("runs-names"), names.slice(0, SUGGESTED), (value) => html("option", { value }));
+  renderSummary(events);
+
+  const isUntouched = !asked && !$("runs-name").value && !$("runs-form").matches(":focus-within");
+  if (isUntouched && state.history && names.length > 0) {
+    $("runs-name").value = names[0];
+    askForRuns();
+  }
+}

@@ -1,0 +1,136 @@
+"""The panel "Last runs": after a real rollout, with ACLs, and with 1,000 staged members."""
+
+import asyncio
+import json
+import re
+
+import pytest
+
+from simulations.local.python import python_module
+from tests.page.steps import activate, enter, handling, join, url_of
+from tests.support.agents import running
+from tests.support.browser import OVERFLOWS, counts, expect, shows
+from tests.support.forwarding import SERVER
+from tests.support.prerequisites import require_npm_package
+from tests.support.staged_pool import ago, staged
+
+pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="module")]
+
+ROLLOUT = "6a2bc537-1111-4222-8333-444455556666"
+CARDS = "#runs .cards > li"
+
+
+async def deploy(agent, *arguments):
+    flags = f"-http-addr=127.0.0.1:{agent.port}", "-name=deploy", "-node=^web", "-batch=1"
+    command = await asyncio.create_subprocess_exec(
+        *python_module("agent"), "event", *flags, *arguments
+    )
+    return await command.wait()
+
+
+async def test_a_failed_rollout_is_shown_without_typing_and_asked_for_once(page):
+    full = "grep -q v1 || { echo '<b>no</b> space left' >&2; exit 3; }"
+    asked = []
+    page.on("request", lambda request: "/event/receipts/" in request.url and asked.append(request))
+    async with (
+        running() as agent,
+        handling("web-1", "true") as first,
+        handling("web-2", full) as second,
+        handling("web-3", "true", tags={"zone": "b"}) as third,
+    ):
+        await (
+            agent.monitor.incidents.start()
+        )  # it is not selected, so only its history has the name
+        await join(agent, first, second, third)
+        assert await deploy(agent, "v1") == 0
+        assert await deploy(agent, f"-id={ROLLOUT}", "v2") == 2
+        await page.goto(url_of(agent))
+        await shows(page, "#runs-gist", "Incomplete: 1 failed. The rollout of v2 has not finished.")
+        await expect(page.locator("#runs-gist")).to_be_in_viewport()
+        await shows(page, "#runs-time", re.compile(r"asked .*\d:\d\d"))
+        await page.keyboard.press("r")
+        await shows(page, "#runs code", ROLLOUT)
+        cards = (
+            r"v2.*1 failed .*:\d\dweb-2 exit 3<b>no</b> space left.*1 handled.*web-1",
+            "v1.*1 handled.*web-3",
+            "No known run.*1 no handler.*one",
+        )
+        await shows(page, CARDS, [re.compile(card) for card in cards])
+
+        for _ in range(2):
+            await page.keyboard.press("Tab")
+        await page.keyboard.type("zone=b\n")
+        await shows(page, "#runs-gist", "Complete.")
+        await counts(page, CARDS, 1)
+        await agent.put("/v1/event/fire/deploy", b"v1")
+        await shows(page, "#runs-gist", "Fired again since.")
+        assert len(asked) == 2
+        await enter(page, "#runs-name", "a/b?c")
+        await shows(page, "#runs-gist", "No runs. No member has run this event.")
+        await enter(page, "#runs-tags", "zone")
+        await shows(page, "#runs-result", "The agent refused: ")
+
+
+async def test_a_token_sees_the_verdict_but_only_its_own_members_and_names(page):
+    acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "root"}
+    rules = 'agent "" { policy = "read" } node "one" { policy = "read" }'
+    token = {"ID": "secret", "Rules": rules + ' event "deploy" { policy = "read" }'}
+    async with (
+        running(bootstrap=True, **SERVER, **acl) as agent,
+        handling("concealed", "false") as other,
+    ):
+        await join(other, agent)
+        await agent.put("/v1/acl/create?token=root", json.dumps(token).encode())
+        await agent.put("/v1/event/fire/deploy?token=root&receipts=handled")
+        await page.goto(url_of(agent))
+        await enter(page, "#token", "root")
+        await shows(page, "#runs-result", "concealed exit 1")
+        await page.click("#open-token")
+        await enter(page, "#token", "secret")
+        await shows(page, "#runs-gist", re.compile("Incomplete.*may not read all members"))
+        assert "concealed" not in await page.inner_html("#runs")
+        await activate(page, "#runs summary")
+        await enter(page, "#runs-name", "other")
+        await shows(page, "#runs-result", re.compile("Permission denied.*needs event read"))
+        await shows(page, "#connection", "live")
+
+
+@pytest.mark.parametrize(("theme", "width"), [("light", 1280), ("dark", 390)])
+async def test_an_answer_of_a_thousand_members_is_capped_and_moves_nothing(page, theme, width):
+    axe = require_npm_package("axe-core") / "axe.min.js"
+    run = {"State": "handled", "ID": ROLLOUT, "LTime": 99, "Payload": "djI=", "At": ago(90_000)}
+    members = {f"web-{number}": run for number in range(1000)}
+    members |= {f"web-{age}": run | {"ID": f"id-{age}", "LTime": age} for age in range(20)}
+    members["web-0"] |= {"State": "failed", "Exit": -9, "Stderr": "W" * 100, "Payload": "V1dX" * 40}
+    members["web-20"] = {"State": "left", "Remark": "it left after its turn"}
+    unfinished = {"ID": ROLLOUT, "Payload": None}
+    answer = {"Complete": False, "Reason": "bad", "Members": members, "Unfinished": unfinished}
+    requests = asyncio.Queue()
+    async with staged(2) as pool:
+        pool.mark("older", 9000)
+        pool.mark("deploy", 900)
+        for minutes in range(0, 120, 5):
+            pool.mark("heartbeat", 60 * minutes)
+        await page.route("**/event/receipts/*", requests.put)
+        await page.emulate_media(color_scheme=theme)
+        await page.set_viewport_size({"width": width, "height": 900})
+        await page.goto(pool.url)
+        await shows(page, "#runs-subject", "deploy")
+        names = await page.locator("#runs option").evaluate_all("all => all.map(one => one.value)")
+        assert names == ["deploy", "older", "heartbeat"]
+        await activate(page, "#runs summary")
+        await activate(page, "#runs-name")  # the same question is still open
+        box = await page.locator("#runs").bounding_box()
+        await (await requests.get()).fulfill(json=answer)
+        await shows(page, "#runs-gist", "1 failed, 1 left. The last rollout has not finished.")
+        assert await page.locator("#runs").bounding_box() == box
+        assert requests.empty()
+        await shows(page, CARDS, ["web-0 signal 9", "web-20 it left after its turn", "979 handled"])
+        await counts(page, "#runs .group li", 9 + 50)
+        assert not await page.evaluate(OVERFLOWS)
+        await page.evaluate(axe.read_text())
+        assert await page.evaluate("axe.run('#runs').then(r => r.violations)") == []
+        await activate(page, "#runs .group > button")
+        await activate(page, "#runs-result > button")
+        await counts(page, "#runs .group li", 1000)
+        await counts(page, f"{CARDS}:focus", 1)

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from gossip.wire.limits import LIST_MAX
 from simulations.bench.crowd.subject import WITHIN
 from simulations.bench.figure import Goal, Group, Quantity, Samples
 from simulations.bench.load import connected, encode
+from simulations.bench.participant import RELEASE
 from simulations.local.agent import LocalAgent
 from simulations.local.usage import memory
 from simulations.local.wait import eventually
@@ -28,6 +30,8 @@ NEWS_WITHIN = 10.0
 REPEATS = 3
 """Repetitions per round of a push/pull or a member list."""
 WATCHERS, CHANGES, JOINERS = 20, 5, 30
+BATCH = 10
+"""Members in a batch of a rollout. It is fixed, so the number of batches grows with the pool."""
 MEMBERS = "/v1/agent/members"
 
 _PAUSE = (
@@ -72,6 +76,15 @@ FIGURES = {
         Group("watch", f"{WATCHERS} clients watch that list through {CHANGES} changes", _PAUSE),
         Group("seed", f"{JOINERS} members join through it at once", _PAUSE),
         Group("failure", "a tenth of the members fails", _PAUSE),
+        Group(
+            "rollout",
+            f"gossip event -batch={BATCH} at all members, whose handlers end at once",
+            (
+                _cpu(),
+                Quantity("each", "... per member", "ms"),
+                Quantity("time", "time of the command", "s"),
+            ),
+        ),
         Group(
             "server",
             "a server joins and fills its catalog; the CPU includes the pings",
@@ -223,6 +236,50 @@ async def _failure(subject: Subject) -> Samples:
     return samples
 
 
+async def _rollout(stage: Stage, system: str) -> Samples:
+    """Time the system's own command. No member has failed, since that would stop the rollout."""
+    async with replace(stage, ours=True, failed=0).subject(system) as subject:
+        assert isinstance(subject.agent, LocalAgent)  # noqa: S101 - only our systems get here
+        await subject.join()
+        await subject.expect_alive(stage.size)
+        await subject.drain()
+        program = stage.command(system)
+        if (
+            len(program) == 2
+        ):  # an installed `gossip agent`; for the launcher, `agent` is the module
+            program = program[:1]
+        address = "-http-addr={}:{}".format(*subject.agent.http)
+        flags = (address, "-name=deploy", "-node=^member-", f"-batch={BATCH}")
+        if b"-batch" not in await _run(*program, "event", "-help"):
+            return {}  # a release before 0.4.0
+        before = subject.cpu()
+        started = time.monotonic()
+        await _run(*program, "event", *flags, "v2")
+        seconds = time.monotonic() - started
+        await subject.calm()
+        cpu = 1000 * (subject.cpu() - before)
+        if (runs := subject.crowd.count_runs()) != stage.size:
+            raise RuntimeError(f"the rollout reached {runs} of {stage.size} members")
+    return {"cpu": [cpu], "each": [cpu / stage.size], "time": [seconds]}
+
+
+async def _run(*command: str) -> bytes:
+    """Return a command's output. A rollout needs no deadline here, since each batch has one."""
+    child = await asyncio.create_subprocess_exec(
+        *command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
+    )
+    try:
+        output, _ = await child.communicate()
+    finally:
+        if child.returncode is None:
+            child.kill()
+            await child.wait()
+    if child.returncode:
+        ending = output[-1000:].decode(errors="replace")
+        raise RuntimeError(f"the command ended with status {child.returncode}:\n{ending}")
+    return output
+
+
 _Step = tuple[str, "Callable[[Subject], Awaitable[Samples]]"]
 _ON_NEW_AGENTS: list[_Step] = [
     ("join", _join_cost),
@@ -251,6 +308,9 @@ async def measure(
                 await subject.calm()
                 samples = await step(subject)
             yield name, samples
+    if "rollout" in names and system in {"agent", RELEASE}:
+        say("rollout")
+        yield "rollout", await _rollout(stage, system)
     if steps := [(name, step) for name, step in _ON_ONE_AGENT if name in names]:
         say("joining")
         async with stage.subject(system) as subject:

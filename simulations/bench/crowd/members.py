@@ -1,7 +1,8 @@
 """The crowd: members at 127.1.x.y that share one UDP socket and one TCP listener.
 
 Both are bound to every address, so the crowd needs a network namespace of its own. Its members have
-the tags of Consul clients. They register no services and answer no queries.
+the tags of Consul clients. They register no services and answer no queries. For a rollout they also
+have the mark of our members, and `simulations.bench.crowd.handlers` answers for them.
 
 Some may have failed before the agent joins. The crowd then tells of them as our members do.
 """
@@ -41,9 +42,12 @@ from gossip.wire.messages import (
     decode_message,
 )
 from gossip.wire.packet import PacketCodec
+from gossip.wire.pull import PullAnswer, PullRequest
+from gossip.wire.receipt import ReceiptQuestion
 from gossip.wire.serf import StateSync, UserEvent, decode_serf
 from gossip.wire.stream import StreamCodec, StreamReader
 from gossip.wire.values import decode_tags, encode_coordinate, encode_tags
+from simulations.bench.crowd.handlers import Handlers
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable
@@ -98,6 +102,10 @@ def _address(number: int) -> bytes:
     return bytes((127, 1 + high // 256, high % 256, 1 + low))
 
 
+def _name_at(address: bytes) -> str:
+    return _name(((address[1] - 1) * 256 + address[2]) * 250 + address[3] - 1)
+
+
 def _meta(number: int) -> bytes:
     return encode_tags(_TAGS | {"id": str(uuid.uuid5(uuid.NAMESPACE_DNS, _name(number)))})
 
@@ -113,15 +121,25 @@ def _failures(failed: int) -> list[tuple[Failure, int]]:
 
 
 def push_pull(
-    numbers: Iterable[int], *others: PushPullNode, join: bool = False, failed: int = 0
+    numbers: Iterable[int],
+    *others: PushPullNode,
+    join: bool = False,
+    failed: int = 0,
+    ours: bool = False,
 ) -> bytes:
-    """Encode the state of these members and of `failed` more, compressed as Consul sends it."""
+    """Encode the state of these members and of `failed` more, compressed as Consul sends it.
+
+    With `ours`, all have the mark of our members.
+    """
     nodes = [
         PushPullNode(_name(n), _address(n), PORT, _meta(n), 1, NodeState.ALIVE, _VERSIONS)
         for n in numbers
     ]
     serf = StateSync(2, {node.name: 1 for node in nodes}, [], 1, [], 1)
-    if failed:  # only a member with our mark is asked for them
+    if ours:
+        for node in nodes:
+            node.meta = encode_own_tags(decode_tags(node.meta))
+    elif failed:  # only a member with our mark is asked for them
         nodes[0].meta = encode_own_tags(decode_tags(nodes[0].meta))
     for failure, checksum in _failures(failed):
         serf.status_ltimes[failure.name] = failure.ltime
@@ -161,6 +179,7 @@ class Crowd:
         """When the latest accusation was refuted."""
         self.event_at = math.inf
         """When the agent's first user event arrived."""
+        self._handlers = Handlers(_STREAMS)
         self._state = state
         self._periodic = b""
         self._newcomers = count(size)
@@ -210,6 +229,10 @@ class Crowd:
     def all_sent(self) -> bool:
         """Whether all news has been sent."""
         return not self._news
+
+    def count_runs(self) -> int:
+        """Return the number of members that have run an event of a rollout."""
+        return sum(_name(number) in self._handlers.runs for number in range(self.size))
 
     def newcomer(self) -> bytes:
         """Return the state with which a new member joins; see `exchange`."""
@@ -271,8 +294,17 @@ class Crowd:
                     self._acked = seq_no
                 case Alive(node=node, incarnation=incarnation) if node == AGENT:
                     self._note_incarnation(incarnation)
-                case UserMessage(payload=payload) if isinstance(decode_serf(payload), UserEvent):
-                    self.event_at = min(self.event_at, time.monotonic())
+                case UserMessage(payload=payload):
+                    self._receive_serf(payload, member)
+
+    def _receive_serf(self, payload: bytes, member: bytes) -> None:
+        match decode_serf(payload):
+            case UserEvent() as event:
+                self.event_at = min(self.event_at, time.monotonic())
+                self._handlers.receive(event)
+            case ReceiptQuestion() as question:
+                answer = self._handlers.receipt(_name_at(member), question)
+                self._send([UserMessage(answer.encode()).encode()], member)
 
     def _note_incarnation(self, incarnation: int) -> None:
         self._incarnation = max(self._incarnation, incarnation)
@@ -280,15 +312,19 @@ class Crowd:
             self.refuted_at = min(self.refuted_at, time.monotonic())
 
     async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.closing(writer), contextlib.suppress(OSError, WireError):
+        with contextlib.closing(writer), contextlib.suppress(EOFError, OSError, WireError):
             if socket.inet_aton(writer.get_extra_info("sockname")[0]) in self._failed:
                 return
             match await _read(reader, dialer=False):
+                case Ping() as ping if ping.channel:
+                    await self._handlers.serve_reports(ping, reader, writer)
                 case Ping(seq_no=seq_no):
                     writer.write(Ack(seq_no).encode())
                 case PushPull(nodes=nodes):
                     self._note_incarnation(next(n.incarnation for n in nodes if n.name == AGENT))
                     writer.write(self._state)
+                case UserMessage(payload) if isinstance(decode_serf(payload), PullRequest):
+                    writer.write(UserMessage(PullAnswer(settled=True).encode()).encode_stream())
                 case UserMessage(payload) if isinstance(
                     ask := decode_serf(payload), FailureRequest
                 ):

@@ -50,10 +50,12 @@ class Stage:
     """Further arguments of our agent and of that release."""
     failed: int = 0
     """Members besides `size`, which failed before the agent joins."""
+    ours: bool = False
+    """Whether the members are our agents, which give receipts and reports."""
 
     @cached_property
     def _state(self) -> bytes:
-        return push_pull(range(self.size), failed=self.failed)
+        return push_pull(range(self.size), failed=self.failed, ours=self.ours)
 
     @contextlib.asynccontextmanager
     async def subject(self, system: str, *, server: bool = False) -> AsyncIterator[Subject]:
@@ -75,6 +77,10 @@ class Stage:
                 error.add_note(agent.process.tail())
                 raise
 
+    def command(self, system: str) -> Sequence[str]:
+        """Return the command that starts our agent or that of the release."""
+        return self.release if system == RELEASE else DEFAULT_COMMAND
+
     def _agent(
         self, system: str, ports: Ports, folder: Path, *, server: bool
     ) -> LocalAgent | SerfAgent:
@@ -89,13 +95,12 @@ class Stage:
             )
         if system == "consul":
             return ConsulAgent(AGENT, ports=ports, folder=folder, server=server, log_level="info")
-        command = self.release if system == RELEASE else DEFAULT_COMMAND
         return our_agent(
             AGENT,
             ports=ports,
             folder=folder,
             server=server,
-            command=command,
+            command=self.command(system),
             arguments=self.arguments,
         )
 

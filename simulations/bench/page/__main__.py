@@ -52,9 +52,13 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
 
 def measure(names: Sequence[str], path: Path, *, quick: bool) -> list[str]:
     """Replace these parts in the stored results. Return the errors of those that failed."""
-    results, errors = Results(conditions(quick=quick)), []
+    current = conditions(quick=quick)
+    results = Results(current)
+    errors = []
     if path.exists() and (stored := Results.read(path)).parts.keys() - names:
-        if changed := dict(stored.conditions.items() - results.conditions.items()):
+        if all(PARTS[name].separate for name in names):
+            results.conditions = stored.conditions
+        elif changed := dict(stored.conditions.items() - current.items()):
             raise OSError(f"the other parts were measured with {changed}: measure all parts")
         # Dropped first, so that an old figure never stands in for one that fails now.
         results.parts = {name: part for name, part in stored.parts.items() if name not in names}
@@ -67,6 +71,8 @@ def measure(names: Sequence[str], path: Path, *, quick: bool) -> list[str]:
             print(f"\n== {name}: {progress}", file=sys.stderr, flush=True)
             try:
                 results.add(name, PARTS[name].measure(quick=quick), time.monotonic() - started)
+                if PARTS[name].separate:
+                    results.parts[name]["conditions"] = current
             except RuntimeError as error:
                 errors.append(f"{name}: {error}; its output is above")
             results.save(path)

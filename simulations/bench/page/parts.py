@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 __all__ = ["PARTS", "Part"]
 
 WITHIN = 400.0
-"""Seconds after which a part counts as hung. The longest takes a third of that."""
+"""Seconds after which a part counts as hung. The longest takes less than half of that."""
 
 
 @dataclass(frozen=True)
@@ -30,12 +30,14 @@ class Part:
         systems: what it measures.
         quick: further arguments for a trial run. They shorten it, and change no size.
         together: run all systems at once, each in its own network. Only for pools that mostly wait.
+        separate: its table names its own conditions, so it may be measured on another machine.
     """
 
     command: str
     systems: str
     quick: str = ""
     together: bool = False
+    separate: bool = False
 
     def measure(self, *, quick: bool) -> PartSamples:
         """Run the command, and return its samples. Its progress goes to standard error.
@@ -87,6 +89,12 @@ PARTS = {
     "dns": Part("dns -cases server,client,server-many", _API, "-rounds 1"),
     "blocking": Part("blocking -cases kv,close", _API),
     "crowd": Part("crowd -n 1000 -figures join,pushpull,list,seed", _API),
+    "rollout": Part(
+        "crowd -n 100,1000 -figures rollout -release 1e675d8 -rounds 3",
+        "agent,release",
+        "-rounds 1",
+        separate=True,
+    ),
     "servers": Part(
         "servers -cases write-leader-1,write-leader-32,consistent-follower-32,kill-etcd,kill-leader"
         " -rounds 1 -seconds 2",

@@ -26,7 +26,7 @@ PartSamples = dict[str, dict[str, list[float | None]]]
 
 @dataclass
 class Results:
-    """The content of ``docs/performance.json``. All parts have the same conditions."""
+    """The content of ``docs/performance.json``. A part has `conditions`, unless it has its own."""
 
     conditions: dict[str, Any]
     parts: dict[str, dict[str, Any]] = field(default_factory=dict)

@@ -6,7 +6,13 @@ from dataclasses import dataclass, replace
 
 __all__ = ["NAMES", "OURS", "PER_CPU", "SPREAD", "TABLES", "Row", "Table"]
 
-NAMES = {"node": "the library", "agent": "the agent", "serf": "Serf", "consul": "Consul"}
+NAMES = {
+    "node": "the library",
+    "agent": "the agent",
+    "serf": "Serf",
+    "consul": "Consul",
+    "release": "release 0.4.0",
+}
 OURS = ("node", "agent")
 
 
@@ -105,6 +111,14 @@ _CROWD = tuple(
         ("longest pause while 30 join through it, ms", "seed", "pause"),
     )
 )
+_ROLLOUT = tuple(
+    Row(f"{size:,} members: {label}", "rollout", f"rollout at {size}.{quantity}")
+    for label, quantity in (
+        ("CPU of the firing agent per member, ms", "each"),
+        ("time of the command, s", "time"),
+    )
+    for size in (100, 1000)
+)
 _SERVERS = tuple(
     Row(label, "servers", key, above=key.endswith(".rate"))
     for label, key in (
@@ -128,12 +142,13 @@ _HEADLINES = (
     replace(_CPU, label="CPU of an idle member, ms per minute"),
 )
 TABLES = {
-    "member": Table("an idle member among ten", tuple(NAMES), _MEMBER),
+    "member": Table("an idle member among ten", (*_GOSSIP, "consul"), _MEMBER),
     "news": Table("in a healthy pool", _GOSSIP, _NEWS),
     "stress": Table("under stress", _GOSSIP, _STRESS),
     "requests": Table("answers per CPU second", _API, PER_CPU),
     "waiting": Table("blocking queries", _API, _WAITING),
     "crowd": Table("a client among 1,000 members", _API, _CROWD),
+    "rollout": Table("`gossip event -batch=10`", ("agent", "release"), _ROLLOUT),
     "servers": Table("three servers", _API, (*_SERVERS, _ETCD)),
     "headlines": Table("on one machine", _GOSSIP, _HEADLINES),
 }

@@ -106,6 +106,19 @@ def test_parts_from_different_machines_are_not_mixed(run, stored, capsys):
     assert "measure all parts" in capsys.readouterr().err
 
 
+def test_a_separate_part_names_its_own_machine(run, stored, tmp_path, monkeypatch):
+    monkeypatch.setattr(Part, "measure", lambda *_, **__: stored.parts["rollout"]["samples"])
+    monkeypatch.setattr("simulations.reports.plots.draw", lambda *_: None)
+    shared = updated(MARKED.format("conditions"), stored)
+    stored.conditions["cpu"] = "another"
+
+    assert run("rollout", "") == 0
+
+    saved = Results.read(tmp_path / command.STORED)
+    assert "(another)" in updated(MARKED.format("rollout"), saved)
+    assert updated(MARKED.format("conditions"), saved) == shared
+
+
 def test_a_part_that_hangs_is_ended(monkeypatch):
     monkeypatch.setattr(parts, "WITHIN", 0.01)
     monkeypatch.setattr(parts, "python_module", lambda _: ("sh", "-c", "exec sleep 600"))

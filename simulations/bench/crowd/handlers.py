@@ -1,0 +1,100 @@
+"""Lets a crowd answer receipts and reports, as our agents do whose handler succeeds at once.
+
+The crowd does not gossip. An event counts as delivered once the agent has sent it to any member.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import time
+from base64 import b64encode
+from typing import TYPE_CHECKING
+
+from gossip.consul_events import fired_event
+from gossip.driver.channel import Channel
+from gossip.serf.event_log.latest import rank_of
+from gossip.system.records import from_data, to_data
+from gossip.wire.ask import AskAnswer, AskRequest, AskState
+from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptState
+from gossip.wire.report import Question, Report, Run
+
+if TYPE_CHECKING:
+    from gossip.wire.messages import Ping
+    from gossip.wire.receipt import ReceiptQuestion
+    from gossip.wire.serf import UserEvent
+    from gossip.wire.stream import StreamCodec
+
+__all__ = ["Handlers"]
+
+
+class Handlers:
+    """The handlers of all members, for one rollout. Each of its events names at most one member.
+
+    Attributes:
+        runs: the run of each member that has had its event.
+    """
+
+    def __init__(self, codec: StreamCodec) -> None:
+        self.runs: dict[str, Run] = {}
+        self._codec = codec
+        self._receivers: dict[tuple[bytes | None, int | None], str] = {}  # by series and number
+        self._started_at = time.monotonic()
+
+    def receive(self, received: UserEvent) -> None:
+        """Run an event at the member that it names, unless it is a copy."""
+        if (received.run, received.seq) in self._receivers:
+            return
+        event = fired_event(received)
+        member = event.node_filter.strip("^$").replace("\\", "")
+        self._receivers[received.run, received.seq] = member
+        self.runs[member] = Run(
+            event.name,
+            event.id,
+            age=rank_of(event)[0],
+            at=time.time(),
+            state=ReceiptState.HANDLED,
+            exit=0,
+            rollout=event.rollout.id if event.rollout else "",
+            payload=b64encode(event.payload).decode(),
+            size=len(event.payload),
+            node_filter=event.node_filter,
+            is_named=True,
+        )
+
+    def receipt(self, member: str, question: ReceiptQuestion) -> ReceiptAnswer:
+        """Return a member's answer."""
+        receiver = self._receivers.get(question.subject[:2])
+        if receiver is None:
+            receipt = Receipt(ReceiptState.PENDING)
+        elif receiver == member:
+            receipt = self.runs[member].receipt
+        else:
+            receipt = Receipt(ReceiptState.FILTERED)
+        return ReceiptAnswer(member, question.subject, receipt)
+
+    async def serve_reports(
+        self, ping: Ping, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        """Accept the channel that a ping asks for. Raise `EOFError` or `OSError` when it ends."""
+        session = ping.channel + os.urandom(12)
+        channel = Channel(reader, writer, self._codec, session, asyncio.Lock())
+        channel.write(AskAnswer(session, 0, AskState.ANSWERED))
+        while True:
+            request = await channel.read(AskRequest)
+            report = self._report(ping.node, from_data(Question, json.loads(request.payload)))
+            answer = json.dumps(to_data(report)).encode()
+            channel.write(AskAnswer(session, request.number, AskState.ANSWERED, answer))
+
+    def _report(self, member: str, question: Question) -> Report:
+        run = self.runs.get(member)
+        return Report(
+            now=time.time(),
+            healthy_for=time.monotonic() - self._started_at,
+            has_handler=True,
+            wants_latest=True,
+            has_service=not question.service,
+            last=run,
+            asked=run if run and run.id == question.event else None,
+        )

@@ -40,6 +40,7 @@ from agent.pools.seeds import SeedSettings
 from agent.pools.servers import Servers, raft_may_lead, server_of
 from agent.process.file_limit import SpareFiles
 from gossip.api.handlers.outcomes import RECEIVED
+from gossip.consul_events import FiredEvent, Step
 from gossip.errors import GossipError
 from gossip.events import (
     MemberFailed,
@@ -158,7 +159,7 @@ class Agent:
             outcome_of=outcome_of,
             sends_stderr=lambda: self.config.event_handler_send_stderr,
             on_new_leader=lambda: self.sync.compare_soon(),  # noqa: PLW0108 - `sync` is made later
-            on_rollout=self.rollouts.note,
+            on_rollout=self._note_rollout,
         )
         self.lan = Pool(
             "lan",
@@ -341,6 +342,11 @@ class Agent:
             return lambda _name: True
         rights = await self.acl.rights(token or self.config.acl_token, local=True)
         return lambda name: rights.management or rights.reads("event", name)
+
+    def _note_rollout(self, event: FiredEvent) -> None:
+        self.rollouts.note(event)
+        if event.rollout and event.rollout.step is Step.START:
+            self.events.on_event(event.name)  # the history counts it, whomever it selects
 
     def _report(self, question: Question, report: Report) -> Report:
         if not self.config.event_handler_send_stderr:

@@ -206,7 +206,8 @@ COMMAND = Command(
         ),
         Flag(
             "max-failures",
-            "With -batch, stop after more than this many bad states (default 0).",
+            "With -batch, stop after more than this many bad states (default 0). A failed "
+            "handler stops a rollout only once, so the same -id goes past it.",
             value="count",
             integer=True,
         ),

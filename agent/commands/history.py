@@ -5,6 +5,7 @@ from __future__ import annotations
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, columns, no_args
 from agent.commands.support.client import ApiError
 from agent.commands.support.moments import length_of, local_moment
+from agent.commands.support.payloads import short_payload
 from agent.commands.support.requests import heading
 from agent.flags import Flag
 
@@ -27,10 +28,16 @@ def run(context: Context) -> int:
                 raise
             raise CommandError("this agent keeps no history; it is Consul, or older") from None
     try:
-        rows = [
-            (local_moment(one["Start"]), length_of(one), str(one["Kind"]), str(one["Text"]))
+        lines = [
+            (one["Start"], length_of(one), str(one["Kind"]), str(one["Text"]))
             for one in found["Entries"]
         ]
+        for rollout in found.get("Rollouts", ()):  # from release 0.5.0 on
+            event = f"{rollout['Name']} {short_payload(rollout['Payload'])}".strip()
+            state = "finished" if rollout["Finished"] else f"not finished, ID {rollout['ID']}"
+            lines.append((rollout["Start"], "-", "rollout", f"{event}: {state}"))
+        lines.sort(key=lambda line: str(line[0]))
+        rows = [(local_moment(start), *rest) for start, *rest in lines]
         since = local_moment(found["Since"])
     except (KeyError, TypeError):
         raise CommandError("Error reading the history: the answer is not a history") from None
@@ -47,7 +54,7 @@ COMMAND = Command(
     "history",
     "[options]",
     "Lists failures, partitions, flapping, lost datacenters and missing leaders as one agent saw "
-    "them, with joins, leaves and the times that it did not see. An agent with a data directory "
+    "them, with joins, leaves, rollouts and the times that it did not see. An agent with a data directory "
     "keeps 30 days. Times are local, and UTC in JSON, which also has reasons and next steps.",
     flags=(
         Flag(

@@ -104,13 +104,11 @@ def _wrapped(names: list[str]) -> list[str]:
 
 def _conclusion(answer: Mapping[str, Any]) -> Iterator[str]:
     yield from (f'There is no member "{name}".' for name in answer["Unknown"])
-    if answer["Complete"]:
-        return
     if rollout := answer["Unfinished"]:
         payload = short_payload(rollout["Payload"])
         subject = f"The rollout of {payload}" if payload else "The last rollout"
         yield f"{subject} did not finish. Its ID is {rollout['ID']}"
-    elif not answer["Unknown"]:
+    elif not (answer["Complete"] or answer["Unknown"]):
         yield f"{answer['Reason'].capitalize()}."
 
 

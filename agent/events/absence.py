@@ -12,23 +12,40 @@ from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
     from gossip.aio import Cluster
+    from gossip.events import Member
 
-__all__ = ["AWAY", "in_pool_since", "left_within"]
+__all__ = ["AWAY", "in_pool_since", "known_members", "left_within", "status_of"]
 
 AWAY = (MemberStatus.LEAVING, MemberStatus.LEFT)
+ROUNDING = 2.0
+"""Seconds by which the age of a departure may be too high. It is stored and sent in whole seconds."""
+
+
+def known_members(cluster: Cluster) -> list[Member]:
+    """Return the listed members, and those that left before this agent started."""
+    return cluster.members() + [departure.member for departure in cluster.departures()]
+
+
+def status_of(cluster: Cluster, name: str) -> MemberStatus:
+    """Return the status of one of the `known_members`, or `NONE` for any other name."""
+    if member := cluster.member(name):
+        return member.status
+    return MemberStatus.LEFT if cluster.departure(name) else MemberStatus.NONE
 
 
 def in_pool_since(cluster: Cluster, seconds: float) -> list[str]:
     """Return the members that are in the pool, or have left it in the last `seconds`."""
     return [
         member.name
-        for member in cluster.members()
+        for member in known_members(cluster)
         if member.status not in AWAY or left_within(cluster, member.name, seconds)
     ]
 
 
 def left_within(cluster: Cluster, name: str, seconds: float) -> bool:
     """Whether a member that is away began to leave in the last `seconds`, of its own accord."""
+    if departure := cluster.departure(name):
+        return departure.seconds - ROUNDING <= seconds
     gone_for = cluster.gone_for(name)
     if change := cluster.last_changes().get(name):
         if change.before is State.FAILED:  # an operator has given it up, with force-leave

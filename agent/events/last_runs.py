@@ -9,10 +9,11 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from agent.events.absence import AWAY, left_within
+from agent.events.absence import AWAY, known_members, left_within, status_of
 from agent.events.rollouts.records import MAX_REPORTED, merged
 from gossip.api.reports import NoReport
-from gossip.consul_events import EventError, FiredEvent, is_for_us
+from gossip.consul_events import EVENT_PREFIX, EventError, FiredEvent, fired_event, is_for_us
+from gossip.errors import WireError
 from gossip.events import MemberStatus
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import Question, Report
@@ -31,6 +32,8 @@ __all__ = ["LastRun", "LastRuns", "survey"]
 NEVER_RAN, NO_HANDLER, IS_AWAY = "none", "no handler", "away"
 """The states besides those of a receipt."""
 _HARMLESS = {ReceiptState.HANDLED, ReceiptState.UNSUPPORTED, NEVER_RAN, NO_HANDLER, IS_AWAY}
+MAX_FILTERS = 16
+"""Node filters of the newest logged events that are applied to the members that have left."""
 SPREAD = 1.0
 """Seconds by which a member may have begun an event before those that answer."""
 
@@ -69,7 +72,7 @@ async def survey(
     cluster: Cluster, records: RolloutRecords, selector: Selector, question: Question
 ) -> LastRuns:
     """Ask the selected members about the events called `Question.name`."""
-    selected = [one for one in cluster.members() if selector.selects(one.name, one.tags)]
+    selected = [one for one in known_members(cluster) if selector.selects(one.name, one.tags)]
     asked = (member.name for member in selected if cluster.gives_receipts(member.name))
     answers = await cluster.reports.ask_all([cluster.config.name, *asked], question)
     reports = {name: answer for name, answer in answers.items() if isinstance(answer, Report)}
@@ -82,8 +85,9 @@ async def survey(
     witnesses = [
         report for report in reports.values() if report.last and report.last.rank >= newest
     ]
+    logged = _logged_ages(cluster, question.name, newest)
     away = [name for name, last in members.items() if last.state == IS_AWAY]
-    for name in _left_after(cluster, away, witnesses):
+    for name in _left_after(cluster, away, _ages(witnesses) | logged):
         members[name] = LastRun(ReceiptState.LEFT, remark="it left after the last event was fired")
     for rollout in await _unfinished(cluster, records, reports, newest):
         if _add_turns(cluster, records, selector, rollout, members):
@@ -106,15 +110,31 @@ def _last_run(member: Member, report: Report | NoReport | None) -> LastRun:
     return LastRun(ReceiptState.SILENT)
 
 
-def _left_after(cluster: Cluster, away: list[str], witnesses: Iterable[Report]) -> set[str]:
-    """Return the members that the witnesses' last event selected, and that left after it.
-
-    The members of a rollout are in its record instead.
-    """
-    ages: dict[str, float] = {}  # by node filter
+def _ages(witnesses: Iterable[Report]) -> dict[str, float]:
+    """Return the age in seconds of the witnesses' last single events, by node filter."""
+    ages: dict[str, float] = {}
     for report in witnesses:
         if (run := report.last) and not run.rollout:
             ages[run.node_filter] = max(ages.get(run.node_filter, 0.0), report.now - run.at)
+    return ages
+
+
+def _logged_ages(cluster: Cluster, name: str, rank: tuple[int, str]) -> dict[str, float]:
+    """Return the same for the log's events above a rank. All that ran those may have stopped."""
+    ages: dict[str, float] = {}
+    for logged in cluster.feed.events():
+        if logged.name in {name, EVENT_PREFIX + name} and logged.ltime > rank[0] and logged.run:
+            with suppress(WireError):
+                event = fired_event(logged)
+                if not event.rollout and event.node_filter not in ages:
+                    ages[event.node_filter] = cluster.age_of(logged.run, logged.seq or 0)
+            if len(ages) == MAX_FILTERS:
+                break
+    return ages
+
+
+def _left_after(cluster: Cluster, away: list[str], ages: Mapping[str, float]) -> set[str]:
+    """Return the members that left after one of these events selected them."""
     names = set()
     for node_filter, age in ages.items():
         event = FiredEvent("", "", node_filter=node_filter)
@@ -135,6 +155,8 @@ async def _unfinished(
             rollouts[news.id] = merged(rollouts.get(news.id, news), news)
             if news.last_turn == rollouts[news.id].last_turn:
                 best_informed[news.id] = name
+    if not rank[0]:  # no run is known, so only the last rollout says anything
+        rank = max((rollout.rank for rollout in rollouts.values()), default=rank)
     found = [one for one in rollouts.values() if one.rank >= rank and not one.is_finished]
     found = sorted(found, key=lambda rollout: rollout.rank, reverse=True)[:MAX_REPORTED]
     for rollout in found:
@@ -156,7 +178,9 @@ def _add_turns(
     turns = records.turns(rollout.name, rollout.id)
     unconfirmed = [name for name in turns if records.is_unconfirmed(rollout.name, rollout.id, name)]
     # This agent may never have listed such a member, and then knows only its name.
-    lost = [name for name in unconfirmed if not cluster.member(name) and selector.may_select(name)]
+    lost = [
+        name for name in unconfirmed if not status_of(cluster, name) and selector.may_select(name)
+    ]
     lost += [name for name in unconfirmed if members.get(name) == LastRun(IS_AWAY)]
     for name in lost:
         members[name] = LastRun(ReceiptState.LEFT, remark="it left after its turn in the rollout")

@@ -148,7 +148,8 @@ class EventBuffer:
         if entry is not None:
             self.logged[event.id] = Logged(entry, event)
         self.count += 1
-        self.on_event(event.name)
+        if event.rollout is None:  # a rollout counts once, at its start
+            self.on_event(event.name)
         self._wake(event.name, "")
 
     def skip(self, count: int) -> None:

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 
 __all__ = ["SeedSettings", "Seeds"]
 
+FOUND_WITHIN = 45.0
+"""Seconds in which a pool finds its seed again, which has left and restarted without seeds of its own."""
 POLL_INTERVAL = 0.05
 """Seconds between looks whether the first join has succeeded."""
 
@@ -89,15 +91,20 @@ class Seeds:
         Its Lamport clock may then be behind, so that its events count as older than earlier ones.
         """
         cluster = self._cluster
-        return not cluster.has_joined and (
-            self._is_first_join_open or cluster.joiner.misses_seeds or cluster.rejoining
-        )
+        if cluster.has_joined:
+            return False
+        if (
+            cluster.has_former_pool
+            and asyncio.get_running_loop().time() < self.created_at + FOUND_WITHIN
+        ):
+            return True
+        return self._is_first_join_open or cluster.joiner.misses_seeds or cluster.rejoining
 
     async def joined(self, seconds: float) -> bool:
         """Wait until `is_joining` is false. Return False if `seconds` pass first."""
         clock = asyncio.get_running_loop().time
         deadline = clock() + seconds
-        while self.is_joining and clock() < deadline:  # noqa: ASYNC110 - four parts can end it
+        while self.is_joining and clock() < deadline:  # noqa: ASYNC110 - several parts can end it
             await asyncio.sleep(POLL_INTERVAL)
         return not self.is_joining
 

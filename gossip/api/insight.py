@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from math import inf
 from types import MappingProxyType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.api.view import PoolView
-from gossip.events import UserEvent
+from gossip.events import Member, MemberStatus, UserEvent
+from gossip.serf.members import describe_member
 from gossip.serf.tags import is_capable, is_our_kind
 from gossip.serf.views import Views
 from gossip.swim.suspicion import suspicion_bounds
@@ -15,12 +16,18 @@ from gossip.swim.suspicion import suspicion_bounds
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from gossip.events import MemberStatus
     from gossip.swim.claims import Claim
     from gossip.swim.evidence import Change, Path, State
     from gossip.swim.journal import Case
 
 __all__ = ["PoolInsight"]
+
+
+class Departure(NamedTuple):
+    """One of our members that left this many `seconds` ago. Only its name and tags are known."""
+
+    member: Member
+    seconds: float
 
 
 class PoolInsight(PoolView):
@@ -42,6 +49,26 @@ class PoolInsight(PoolView):
     def has_joined(self) -> bool:
         """Whether it has exchanged its state with another member since its start."""
         return bool(self.node.stats["states_merged"])
+
+    @property
+    def has_former_pool(self) -> bool:
+        """Whether it left a pool before this start, and has met none since."""
+        return bool(self.node.failures and self.node.failures.has_former_pool)
+
+    def departure(self, name: str) -> Departure | None:
+        """Return a member that is not listed, if it left before this one started or joined."""
+        entry = self.node.failures.table.get(name) if self.node.failures else None
+        if entry is None or entry.departed is None or self.member(name):
+            return None
+        seconds = self._clock() - entry.at
+        if seconds > self.config.tombstone_timeout:
+            return None
+        return Departure(describe_member(entry.departed, MemberStatus.LEFT), seconds)
+
+    def departures(self) -> list[Departure]:
+        """Return each `departure`."""
+        table = self.node.failures.table if self.node.failures else ()
+        return [found for name, _ in table if (found := self.departure(name))]
 
     def age_of(self, series: bytes, seq: int) -> float:
         """Return the seconds since an event was fired or arrived, whichever seems longer ago.

@@ -43,12 +43,14 @@ class Entry(NamedTuple):
     Attributes:
         at: when it happened, in the driver's time, which also counts stalls.
         checksum: of the version. It leaves out the name, which an anonymous flight record replaces.
+        departed: the name and tags of a member that left by itself and has not been back, in an end.
     """
 
     version: Version
     at: float
     info: NodeInfo | None
     checksum: int
+    departed: NodeInfo | None = None
 
     @classmethod
     def of(cls, version: Version, at: float, info: NodeInfo | None = None) -> Entry:
@@ -60,7 +62,10 @@ class Entry(NamedTuple):
         """Convert a valid `Failure` that arrives at the driver's time `at`."""
         at -= failure.age
         if not failure.addr:
-            return cls.of(Version(failure.ltime, ended=True), at)
+            end = cls.of(Version(failure.ltime, ended=True), at)
+            if failure.meta:  # an address would make it a failure for release 0.4.0
+                return end._replace(departed=NodeInfo(failure.name, bytes(4), 0, failure.meta, b""))
+            return end
         info = NodeInfo(failure.name, failure.addr, failure.port, failure.meta, failure.vsn)
         version = Version(failure.ltime, False, failure.incarnation, failure.retry)  # noqa: FBT003
         return cls.of(version, at, info)
@@ -70,7 +75,7 @@ class Entry(NamedTuple):
         ltime, _, incarnation, retry = self.version
         age, info = min(max(round(at - self.at), 0), U32_MAX), self.info
         if info is None:
-            return Failure(name, ltime, age)
+            return Failure(name, ltime, age, meta=self.departed.meta if self.departed else b"")
         return Failure(
             name, ltime, age, incarnation, retry, info.addr, info.port, info.meta, info.vsn
         )

@@ -10,6 +10,9 @@ only the table's digest. A member whose digest differs fetches the entries that 
 An *old failure* is one that this process did not witness. It enters Serf's member list and never the
 membership layer, so it accuses nobody, and any alive message overrides it.
 
+A *departure* is the end of one of our members that left by itself. It keeps the member's tags, so that
+a node that did not see the leave can still address an event to it.
+
 A node that has left may start again in another pool. It therefore does not reconnect to the failed
 members of its snapshot, and shares them only once it has seen that its pool is the same.
 """
@@ -21,7 +24,7 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
-from gossip.events import MemberFailed, MemberJoined, MemberLeft, MemberStatus
+from gossip.events import MemberFailed, MemberJoined, MemberLeft, MemberReaped, MemberStatus
 from gossip.serf.failure_table import Entry, FailureTable, Version
 from gossip.serf.tags import is_capable
 from gossip.swim.evidence import Way
@@ -76,13 +79,25 @@ class Failures:
     @property
     def digest(self) -> int:
         """The digest for a push/pull; 0 if there is nothing to fetch from this node."""
-        return 0 if self._snapshot and self._snapshot.failures.former else self.table.digest
+        return 0 if self.has_former_pool else self.table.digest
+
+    @property
+    def has_former_pool(self) -> bool:
+        """Whether an earlier start left a pool, and this one has met none yet."""
+        return bool(self._snapshot and self._snapshot.failures.former)
+
+    def forget_departure(self, name: str, now: float) -> None:
+        """Note that a member is back, or gone for good."""
+        if (entry := self.table.get(name)) and entry.departed:
+            self._store(name, entry._replace(departed=None), now)
 
     # What this node sees
 
     def observe(self, emit: Callable[[Emitted, float], None], event: Emitted, now: float) -> None:
         """Note a change of the member list, and pass its event on."""
         emit(event, now)
+        if isinstance(event, MemberJoined | MemberReaped):
+            self.forget_departure(event.member.name, now)
         if not isinstance(event, MemberJoined | MemberFailed | MemberLeft):
             return
         node, name = self._node, event.member.name
@@ -92,7 +107,9 @@ class Failures:
             if held and held.info:
                 self._remove(name)
         elif isinstance(event, MemberLeft):
-            self._end(name, max(member.status_ltime, held.version.ltime if held else 0), now)
+            ltime = max(member.status_ltime, held.version.ltime if held else 0)
+            is_departure = not (held and held.info) and is_capable(member.info.meta)
+            self._end(name, ltime, now, member.info if is_departure else None)
         else:
             record = node.membership.table.get(name)
             # A pruned member can return without a join intent, so its status time may be old.
@@ -252,6 +269,8 @@ class Failures:
             return self._learn_failure(entry, entry.info, now, admitted=admitted)
         if self._unlist(name, now):
             node.stats["failures_ended_elsewhere"] += 1
+        if (member := node.members.get(name)) and member.status is MemberStatus.ALIVE:
+            entry = entry._replace(departed=None)
         self._store(name, entry, now)
         return True
 
@@ -295,8 +314,9 @@ class Failures:
     def _max_age(self) -> int:
         return int(min(KEPT_TIMEOUTS * self._node.members.reconnect_timeout, U32_MAX))
 
-    def _end(self, name: str, ltime: int, now: float) -> None:
-        self._store(name, Entry.of(Version(ltime, ended=True), self._node.driver_time(now)), now)
+    def _end(self, name: str, ltime: int, now: float, departed: NodeInfo | None = None) -> None:
+        end = Entry.of(Version(ltime, ended=True), self._node.driver_time(now))
+        self._store(name, end._replace(departed=departed), now)
 
     def _store(self, name: str, entry: Entry, now: float) -> None:
         if (oldest := self.table.in_the_way(name, entry)) is not None:

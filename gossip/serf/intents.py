@@ -153,6 +153,8 @@ class Intents:
                 return False
             if isinstance(intent, JoinIntent):
                 self._repair.announced(intent.node, now)
+            elif intent.prune and node.failures:
+                node.failures.forget_departure(intent.node, now)
             return True
         if intent.ltime <= member.status_ltime:
             return False

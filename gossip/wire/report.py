@@ -81,6 +81,8 @@ class Rollout(NamedTuple):
 
     Attributes:
         payload: in base64, if it is kept.
+        checksum: tells payloads apart where they are not kept, or 0.
+        at: the Unix time at which its start arrived at an agent, or 0.
         last_turn: the Lamport time of its last turn.
         finish: the Lamport time of its last finish. A rollout can be resumed for more members.
         failures: the most failures that a command has shown when it stopped.
@@ -90,6 +92,8 @@ class Rollout(NamedTuple):
     id: str
     age: int
     payload: str | None = None
+    checksum: int = 0
+    at: float = 0.0
     last_turn: int = 0
     finish: int = 0
     failures: int = 0

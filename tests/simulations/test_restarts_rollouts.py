@@ -15,7 +15,15 @@ from simulations.restarts.rollouts.rules import judge
 
 @pytest.mark.slow
 async def test_rollouts_are_safe_through_stops_a_rollback_and_a_killed_command(tmp_path):
-    kinds = Kind.AWAY, Kind.DURING, Kind.OWN_AGENT, Kind.BAD_UPGRADE, Kind.ROLLBACK, Kind.KILLED
+    kinds = (
+        Kind.AWAY,
+        Kind.DURING,
+        Kind.OWN_AGENT,
+        Kind.BAD_UPGRADE,
+        Kind.ROLLBACK,
+        Kind.KILLED,
+        Kind.KILLED_FAILURE,
+    )
 
     _, wrong = await disturb_rollouts(len(kinds), tmp_path, seed=1, kinds=kinds)
 

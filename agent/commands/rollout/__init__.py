@@ -82,6 +82,7 @@ def _run(batches: Batches, report: Report) -> int:
             batches.run()
     except CommandError as error:
         report.error = str(error)
+        report.is_id_refused = error.details.get("Status") == 409
         return 1
     except KeyboardInterrupt:
         report.error = "Interrupted. Handlers that have started go on."

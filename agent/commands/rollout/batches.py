@@ -27,6 +27,8 @@ __all__ = ["Batches"]
 
 LONG_WAIT = 2.0
 """Seconds that one look waits for handlers at most."""
+AFTERMATH = 60.0
+"""Seconds after its batch in which a member that goes down still holds the rollout up."""
 LOOK_INTERVAL = 0.5
 """Seconds between looks that return at once, as while a member has to stay healthy."""
 
@@ -44,6 +46,7 @@ class Batches:
         self._options = options
         self._report = report
         self._turns: dict[str, Turn] = {}
+        self._handled_at: dict[str, float] = {}
         self._away = list(plan.away)
         self._failures: set[str] = set()
         self._known_failures = plan.known_failures  # those that have not been met again yet
@@ -53,7 +56,7 @@ class Batches:
         if not self._plan.members:
             return
         try:
-            self._remote.start(selects_agent=self._plan.agent in self._plan.members)
+            self._remote.start()
             self._await_earlier_turns()
             for number, batch in enumerate(self._plan.batches, 1):
                 self._run_batch(f"batch {number} of {len(self._plan.batches)}", batch)
@@ -75,20 +78,36 @@ class Batches:
         if not names:
             return
         self._begin_wait()
-        before = self._look(names)
+        before = self._remote.look(names)
         for name, sighting in self._look(names, SHORT_WAIT).items():
             # A member that answers and knows nothing of its event gets it again, in its batch.
             if sighting.receipt or not _answers(sighting):
                 self._begin_turn(name, before[name], was_absent=False)
                 self._see(name, sighting)
         names = [name for name in names if name in self._turns]
+        self._stop_if_overtaken()
+        self._await_again(names)
+
+    def _await_again(self, names: list[str]) -> None:
         self._settle("earlier batches", names)
         if failures := self._new_failures(names):
             self._report.print_states("earlier batches", failures)
             self._stop_if_too_many()
 
-    def _run_batch(self, title: str, batch: list[str]) -> None:
+    def _look_ahead(self, names: list[str]) -> dict[str, Sighting]:
+        """Look at the next members, after waiting for any that went down soon after their batch."""
         self._begin_wait()
+        sightings = self._look(names)
+        recent = time.monotonic() - AFTERMATH
+        lost = [name for name in self._remote.gone if self._handled_at.pop(name, recent) > recent]
+        if not lost:
+            return sightings
+        for name, sighting in self._look(lost).items():
+            self._see(name, sighting)
+        self._await_again(lost)
+        return self._look_ahead(names)
+
+    def _run_batch(self, title: str, batch: list[str]) -> None:
         names = self._send([name for name in batch if name not in self._turns])
         try:
             self._settle(title, names)
@@ -96,11 +115,12 @@ class Batches:
             self._report.print_states(title, batch)
         if self._new_failures(names):
             self._stop_if_too_many()
+        self._handled_at |= dict.fromkeys(set(names) - self._failures, time.monotonic())
 
     def _send(self, batch: list[str]) -> list[str]:
         """Begin the turns of a batch, and return its members without those that are away now."""
         present, absent = [], []
-        for name, sighting in self._look(batch).items():
+        for name, sighting in self._look_ahead(batch).items():
             if self._plan.members[name].is_away(sighting.status):
                 self._away.append(name)
                 self._report.receipts[name] = {"State": AWAY}
@@ -156,8 +176,7 @@ class Batches:
     def _address_away(self) -> None:
         """Give the members that have returned their turns, and leave the event for the others."""
         while True:
-            self._begin_wait()
-            sightings = self._look(self._away)
+            sightings = self._look_ahead(self._away)
             back = [name for name in self._away if sightings[name].status == MemberStatus.ALIVE]
             if not back:
                 break
@@ -165,6 +184,8 @@ class Batches:
             self._report.receipts |= {name: {"State": NOT_STARTED} for name in back}
             for batch in in_groups(back, self._plan.size):
                 self._run_batch("returned", batch)
+        if not any(turn.receipt["State"] == ReceiptState.HANDLED for turn in self._turns.values()):
+            return  # they would all run an event that has worked nowhere
         # A rollout that an older agent began has no record, so such a member may have had its turn.
         for name in self._remote.send(self._away, absent=True):
             self._report.receipts[name] = {"State": ReceiptState.LEFT}

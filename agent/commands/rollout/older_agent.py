@@ -48,7 +48,7 @@ class OlderAgent(Remote):
         unknown = sorted(selector.members - members.keys())
         return {"Members": selected, "Unknown": unknown, "Agent": ""}
 
-    def start(self, *, selects_agent: bool) -> None:
+    def start(self) -> None:
         """Do nothing."""
 
     def stop(self, failures: int) -> None:

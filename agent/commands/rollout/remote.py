@@ -57,11 +57,13 @@ class Remote:
     Attributes:
         deadline: until this time of ``time.monotonic``, a step that gets no answer is repeated.
         newer: the ``ID`` and ``Payload`` of an event that has overtaken the rollout.
+        gone: the members that have had their turns, and were not alive at the last look.
     """
 
     def __init__(self, client: Client, event: FiredEvent, options: Options) -> None:
         self.deadline = time.monotonic() + options.wait
         self.newer: dict[str, Any] | None = None
+        self.gone: list[str] = []
         self._client = client
         self._event = event
         self._options = options
@@ -76,9 +78,9 @@ class Remote:
             query["id"] = self._event.id
         return self._request("GET", f"/v1/internal/rollout/plan/{segment(self._event.name)}", query)
 
-    def start(self, *, selects_agent: bool) -> None:
+    def start(self) -> None:
         """Give the rollout its age, or find the one that it has."""
-        self._state["Age"] = self._step("start", SelectsAgent=selects_agent)["Age"]
+        self._state["Age"] = self._step("start")["Age"]
 
     def look(self, names: list[str], wait: float = 0.0) -> dict[str, Sighting]:
         """Look at some members, and for a newer event. With `wait`, their handlers get time to end."""
@@ -89,6 +91,7 @@ class Remote:
             answer = self._step("look", Members=group, Wait=wait)
             self._state |= answer["Place"]
             self.newer = self.newer or answer["Newer"]
+            self.gone = answer["Gone"]
             for name, seen in answer["Members"].items():
                 health = (
                     seen.get("HealthyFor", 0.0),

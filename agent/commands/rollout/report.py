@@ -54,6 +54,7 @@ class Report:
         self.error = ""
         self.newer: dict[str, Any] | None = None
         self.timed_out = 0.0
+        self.is_id_refused = False
         self.has_addressed_away = False
         self._context = context
         self._plan: dict[str, list[Any]] = {
@@ -114,7 +115,8 @@ class Report:
         reason = self.reason()
         has_spared = self._having(AWAY) and not self.has_addressed_away
         is_stopped = bool(self.error or self.newer or has_spared or self._having(NOT_STARTED))
-        can_resume = not self.newer and (is_stopped or bool(self._having(*BAD - LASTING)))
+        is_final = self.newer or self.is_id_refused
+        can_resume = not is_final and (is_stopped or bool(self._having(*BAD - LASTING)))
         if self._context.json:
             result = {
                 "ID": ident,

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from base64 import b64encode
 from typing import TYPE_CHECKING
+from zlib import crc32
 
 from agent.events.parts import named_by
 from agent.events.recent import SIZE_LIMIT
 from gossip.consul_events import Step
+from gossip.system.machine import machine_of
 from gossip.system.record_file import RecordFile
 from gossip.wire.limits import NAME_MAX
 from gossip.wire.report import Rollout, Turn
@@ -23,7 +25,7 @@ if TYPE_CHECKING:
     from gossip.consul_events import FiredEvent
     from gossip.wire.report import Question, Report
 
-__all__ = ["MAX_REPORTED", "RolloutRecords", "merged"]
+__all__ = ["MAX_REPORTED", "RolloutRecords", "checksum_of", "merged"]
 
 MAX_ROLLOUTS = 256
 MAX_TURNS = 20_000
@@ -34,11 +36,18 @@ MAX_TEXT = 4 * SIZE_LIMIT
 """Characters of a record's name, ID and payload. No agent fires a rollout with more."""
 
 
+def checksum_of(payload: bytes) -> int:
+    """Return a number above 0 that is too short to give a payload away."""
+    return crc32(payload) % 0xFFFF + 1
+
+
 def merged(known: Rollout, news: Rollout) -> Rollout:
     """Combine two records of one rollout, without their turns."""
     return known._replace(
         age=min(known.age, news.age),  # two commands may have started it at once
         payload=news.payload if known.payload is None else known.payload,
+        checksum=known.checksum or news.checksum,
+        at=known.at or news.at,
         last_turn=max(known.last_turn, news.last_turn),
         finish=max(known.finish, news.finish),
         failures=max(known.failures, news.failures),
@@ -70,6 +79,11 @@ class RolloutRecords:
         """Return a rollout without its turns."""
         return self._rollouts.get((name, ident))
 
+    def between(self, since: float, until: float) -> list[Rollout]:
+        """Return the rollouts that began between two Unix times, oldest first."""
+        found = (rollout for rollout in self._rollouts.values() if since <= rollout.at <= until)
+        return sorted(found, key=lambda rollout: rollout.at)
+
     def turns(self, name: str, ident: str) -> Mapping[str, int]:
         """Return the `Turn.ltime` of each member that a rollout has addressed."""
         return self._turns.get((name, ident), {})
@@ -95,7 +109,11 @@ class RolloutRecords:
             case Step.STOP:
                 news = news._replace(failures=int.from_bytes(event.payload[:4]))
             case Step.START:
-                news = news._replace(payload=b64encode(event.payload).decode())
+                news = news._replace(
+                    payload=b64encode(event.payload).decode(),
+                    checksum=checksum_of(event.payload),
+                    at=float(machine_of().wall()),
+                )
         self.merge(news)
 
     def merge(self, news: Rollout) -> None:

@@ -11,7 +11,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 from uuid import uuid4
 
+from agent.events.absence import AWAY, status_of
 from agent.events.parts import filter_for, part_id
+from agent.events.rollouts.records import checksum_of
 from agent.events.rollouts.rivals import Winner, find_winner, rivals_of
 from gossip.api.reports import MAX_ASKED, NoReport
 from gossip.consul_events import FiredEvent, InRollout, Step
@@ -29,16 +31,14 @@ if TYPE_CHECKING:
     from agent.events.sending import EventSender, Fired
     from gossip.aio import Cluster
 
-__all__ = ["OtherPayloadError", "Sighting", "Steps", "recall"]
+__all__ = ["Sighting", "Steps", "UsedIdError", "recall"]
 
 
-class OtherPayloadError(GossipError):
-    """The rollout's ID was used with another payload."""
+class UsedIdError(GossipError):
+    """The rollout's ID was used for something else."""
 
-    def __init__(self, receiver: str) -> None:
-        super().__init__(
-            f"{receiver} got another payload under this ID. To fire yours, use a new ID"
-        )
+    def __init__(self, cause: str) -> None:
+        super().__init__(f"{cause}. To fire yours, use a new ID")
 
 
 class Sighting(NamedTuple):
@@ -96,9 +96,12 @@ class Steps:
         """Fire the start, unless the rollout is known, and return its age."""
         event = self._event
         if known := self._records.get(event.name, event.id):
-            if known.payload not in {None, self._payload}:
-                raise OtherPayloadError("the pool")
+            is_same = known.payload in {None, self._payload}
+            if not is_same or known.checksum not in {0, checksum_of(event.payload)}:
+                raise UsedIdError("the pool got another payload under this ID")
             return known.age
+        if self._sender.logged(event.name, event.id):
+            raise UsedIdError("a single event has this ID, so its handlers would run again")
         ident = part_id(event.id, "")  # no member has this name
         await self._fire(ident, [], Step.START)
         logged = self._sender.logged(event.name, ident)
@@ -141,7 +144,8 @@ class Steps:
         # The rollout's key can make an event too large for gossip, although its payload is allowed.
         fired = await self._sender.fire_once(event, large=True)
         if fired.event.payload != event.payload:
-            raise OtherPayloadError(members[0] if members else "the pool")
+            receiver = members[0] if members else "the pool"
+            raise UsedIdError(f"{receiver} got another payload under this ID")
         return fired
 
     # Looking
@@ -164,8 +168,16 @@ class Steps:
         return Sighting(status, self._outcome(report, receipt), report)
 
     def _status(self, name: str) -> MemberStatus:
-        member = self._cluster.member(name)
-        return member.status if member else MemberStatus.NONE
+        return status_of(self._cluster, name)
+
+    def gone(self) -> list[str]:
+        """Return the members that have had their turns, and have left or failed since."""
+        cluster = self._cluster
+        if not any(map(cluster.count, (*AWAY, MemberStatus.FAILED))):
+            return []
+        turns = self._records.turns(self._event.name, self._event.id)
+        absent = (one.name for one in cluster.members() if one.status is not MemberStatus.ALIVE)
+        return [name for name in absent if turns.get(name)]
 
     async def _receipt(self, name: str, ident: str, wait: float) -> Receipt | None:
         logged = self._sender.logged(self._event.name, ident)

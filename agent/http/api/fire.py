@@ -152,6 +152,8 @@ async def _payload(call: Call) -> bytes:
 async def _fire_here(
     call: Call, options: FireOptions, payload: bytes, selection: Selection | None
 ) -> Fired:
+    if options.ident and call.agent.rollouts.get(call.rest, options.ident):
+        raise HttpError(409, "A rollout has this ID. Resume it with -batch, or use a new ID")
     sender, large, filters = call.agent.user_events.sender, options.large, _filters(call)
     with _refusals(large=large):
         if options.serf:

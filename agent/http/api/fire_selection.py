@@ -11,7 +11,7 @@ import asyncio
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from agent.events.absence import AWAY
+from agent.events.absence import AWAY, known_members, status_of
 from agent.events.parts import filter_for, filter_room, name_order, node_filters, why_unnameable
 from agent.events.recent import new_event
 from agent.events.sending import NAMES_PER_TURN
@@ -112,7 +112,7 @@ async def select(call: Call, payload: bytes, *, large: bool) -> Selection | None
     filters = {key: call.get(key) for key in ("service", "tag")}
     event = new_event(call.rest, b"" if large else payload, **filters)
     room = filter_room(event, cluster.config.user_event_size_limit)
-    unknown = sorted(name for name in selector.members if not cluster.member(name))
+    unknown = sorted(name for name in selector.members if not status_of(cluster, name))
     members = await matching(call, selector)
     present = _obstacles(call, (one for one in members if one.status not in AWAY), room)
     away = _obstacles(call, (one for one in members if one.status in AWAY), room)
@@ -137,7 +137,7 @@ async def matching(call: Call, selector: Selector) -> list[Member]:
     """Return the selected members. The answer shows their names, so the token must read them."""
     require_node_read(call, selector.members)  # also unknown ones, to hide which exist
     members = []
-    for count, member in enumerate(call.agent.cluster.members(), 1):
+    for count, member in enumerate(known_members(call.agent.cluster), 1):
         if selector.selects(member.name, member.tags):
             if may_read(call, member.name):
                 members.append(member)
@@ -161,9 +161,11 @@ def require_node_read(call: Call, members: Iterable[str]) -> None:
 
 def _obstacles(call: Call, members: Iterable[Member], room: int) -> dict[str, str]:
     """Return for each member why no filter can reach it, or an empty string."""
+    cluster = call.agent.cluster
     reasons = {}
     for member in members:
-        is_serf = "vsn" not in member.tags and not call.agent.cluster.is_our_kind(member.name)
+        is_ours = cluster.is_our_kind(member.name) or cluster.departure(member.name)
+        is_serf = "vsn" not in member.tags and not is_ours
         reasons[member.name] = IS_SERF if is_serf else why_unnameable(member.name, room)
     return reasons
 

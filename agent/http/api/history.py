@@ -6,6 +6,7 @@ import re
 
 from agent.durations import parse_duration
 from agent.http.access import own_node, reads
+from agent.http.api.fire_selection import may_read
 from agent.http.api.overview import visible_members
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
@@ -40,12 +41,27 @@ async def history(call: Call) -> Reply:
         if at // 60 >= since // 60
         if rights is None or rights.management or rights.reads("event", name)
     ]
+    member = call.get("member")
+    records = call.agent.rollouts
+    rollouts = [
+        {
+            "Name": one.name,
+            "ID": one.id,
+            "Payload": one.payload,
+            "Start": timestamp(one.at),
+            "Finished": one.is_finished,
+        }
+        for one in records.between(since, now)
+        if rights is None or rights.reads("event", one.name)
+        if not member or (may_read(call, member) and member in records.turns(one.name, one.id))
+    ]
     return Reply(
         {
             "Node": call.agent.config.node_name,
             "Now": timestamp(now),
             "Since": timestamp(since),
             "Entries": [render(one) for one in entries],
+            "Rollouts": rollouts,
             "Events": events,
             "EventsSince": timestamp(max(since, tracker.ledger.horizon.marks)),
         }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from agent.events.absence import status_of
 from agent.events.answers import NOT_JOINED, UNKNOWN_MEMBER
 from agent.events.last_runs import survey
 from agent.events.parts import name_order
@@ -52,7 +53,7 @@ async def last_runs(call: Call) -> Reply:
     with agent.asking():
         found = await survey(agent.cluster, agent.rollouts, selector, question)
     unlisted = selector.members - found.members.keys()
-    unknown = sorted(name for name in unlisted if not agent.cluster.member(name))
+    unknown = sorted(name for name in unlisted if not status_of(agent.cluster, name))
     reason = UNKNOWN_MEMBER if unknown else found.reason
     if not has_joined:
         reason = NOT_JOINED

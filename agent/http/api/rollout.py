@@ -6,21 +6,21 @@ from typing import TYPE_CHECKING, Any
 from uuid import UUID
 
 from agent.decode import Body, DecodeError
+from agent.events.absence import status_of
 from agent.events.answers import NOT_JOINED
 from agent.events.recent import SIZE_LIMIT, new_event
 from agent.events.rendering import render_receipt
-from agent.events.rollouts.steps import OtherPayloadError, Steps, recall
+from agent.events.rollouts.steps import Steps, UsedIdError, recall
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.http.access import in_path, lists, writes
 from agent.http.api.fire_options import read_selection
-from agent.http.api.fire_selection import matching, require_node_read
+from agent.http.api.fire_selection import matching, may_read, require_node_read
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.overload import BusyError
 from gossip.api.reports import MAX_ASKED, NoReport
 from gossip.consul_events import Step
 from gossip.errors import LimitError
-from gossip.events import MemberStatus
 from gossip.wire.report import CriticalCheck, Report
 
 if TYPE_CHECKING:
@@ -70,13 +70,13 @@ async def plan(call: Call) -> Reply:
         report = None if name in unconfirmed else reports.get(name)
         if not isinstance(report, Report) or report.has_service:
             members[name] = {
-                "Status": member.status if member else MemberStatus.NONE,
+                "Status": status_of(cluster, name),
                 "Confirms": member is None or cluster.gives_receipts(name),
                 "MayLackService": isinstance(report, NoReport),
                 "Sent": name in turns,
                 "Unconfirmed": name in unconfirmed,
             }
-    unknown = [name for name in selector.members - members.keys() if not cluster.member(name)]
+    unknown = [name for name in selector.members - members.keys() if not status_of(cluster, name)]
     known = records.get(call.rest, ident)
     return Reply(
         {
@@ -94,7 +94,7 @@ async def step(call: Call) -> Reply:
         return Reply(await _take(call, Body.parse(await call.read_body(MAX_BODY))))
     except (DecodeError, LimitError) as error:
         raise HttpError(400, str(error)) from None
-    except OtherPayloadError as error:
+    except UsedIdError as error:
         raise HttpError(409, str(error)) from None
 
 
@@ -113,9 +113,6 @@ async def _take(call: Call, body: Body) -> dict[str, Any]:
     steps = Steps(agent.cluster, sender, agent.rollouts, event, body.unsigned("Age"))
     match body.text("Step"):
         case "start":
-            # The history counts the events for this agent, and a rollout may have none.
-            if not body.truth("SelectsAgent") and agent.rollouts.get(call.rest, ident) is None:
-                agent.events.on_event(call.rest)
             return {"Age": await steps.start()}
         case "look":
             return await _look(call, steps, body)
@@ -145,6 +142,7 @@ async def _look(call: Call, steps: Steps, body: Body) -> dict[str, Any]:
         "Members": {name: _render(call, sighting) for name, sighting in sightings.items()},
         "Newer": winner and {"ID": winner.id, "Payload": winner.payload},
         "Place": place,
+        "Gone": [name for name in steps.gone() if may_read(call, name)],
     }
 
 

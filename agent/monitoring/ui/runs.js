@@ -70,7 +70,7 @@ function result(answer) {
   const members = Object.entries(Members);
   const counts = byState(members).map(([word, same]) => [word, same.length]);
   const reason = explanation(answer, members);
-  const rollout = !Complete && Unfinished;
+  const rollout = Unfinished;
   const subject = rollout?.Payload ? `The rollout of ${version(rollout)}` : "The last rollout";
   const unfinished = rollout && `${subject} has not finished.`;
   const bad = counts.filter(([word]) => isBad(word)).map(([word, count]) => `${number(count)} ${word}`);

@@ -94,13 +94,36 @@ async def test_a_member_that_goes_down_in_its_turn_holds_the_rollout_until_it_re
     status, output = await result(resumed)
     assert (status, ran(pool)) == (0, ["v2"] * 3), output
     assert await receipts(pool) == (0, ["v2 handled web-1, web-2, web-3", "- no handler new, ops"])
-    assert "deploy" in (await pool.agents["ops"].call("GET", "/v1/agent/history")).body.decode()
+    assert "deploy v2: finished" in (await pool.run("gossip history"))[1]
+    status, output = await pool.run(command.replace("-batch=1", ""))
+    assert (status, "A rollout has this ID" in output) == (1, True), output
+
+
+async def test_a_member_that_stops_after_its_batch_holds_up_the_next(pool):
+    rollout = await busy(pool, "web-2", f"{ROLL} deploy v2".replace(f"{WITHIN}s", "15s"))
+    await shut_down(pool, "web-1")
+    (pool.folder / "web-2.slow").unlink()
+
+    status, output = await result(rollout)
+
+    assert (status, ran(pool)) == (2, ["v2", "v2", ""]), output
+    assert "web-1 left: its handler succeeded, but it has not come back" in output
+
+
+async def test_a_lone_member_that_its_event_stopped_makes_the_receipts_incomplete(pool):
+    assert (await pool.run(f"{ROLL} deploy v1"))[0] == 0
+    await result(await busy(pool, "web-3", "gossip event -member=web-3 deploy v2"))
+    await shut_down(pool, "web-3")
+
+    assert (await receipts(pool))[0] == 2
 
 
 async def test_asking_again_does_not_excuse_a_member_that_left_during_its_run(pool):
     command = f"gossip event -where=app=web -id={uuid4()}"
     await result(await busy(pool, "web-2", f"{command} deploy v2"))
     await shut_down(pool, "web-2")
+    await pool.agents["ops"].restart(WITHIN)
+    await all_see([pool.agents["ops"]], set(pool.agents) - {"web-2"}, within=WITHIN)
 
     status, output = await pool.run(f"{command} -handled -wait=1s deploy v2")
 
@@ -139,7 +162,11 @@ async def test_a_rebooting_member_is_spared_a_bad_version_and_gets_a_good_one(po
     assert (status, "Away, and not addressed: web-1" in output) == (2, True), output
     assert "bad failed web-3 exit 3: no space left on device" in (await receipts(pool))[1]
 
+    status, output = await pool.run(f"{ROLL} -member=web-1 deploy untried")
+    assert (status, "not addressed: web-1" in output) == (2, True), output
+
     (pool.folder / "web-3.broken").unlink()
+    await pool.agents["ops"].restart(WITHIN)  # it is alone at first, and no longer lists web-1
     status, output = await pool.run(f"{ROLL} deploy good")
     assert (status, "will get the event on return: web-1" in output) == (0, True), output
     await boot(pool, "web-1")

@@ -118,6 +118,9 @@ async def test_a_retention_of_0_keeps_payloads_off_the_disk(tmp_path):
     assert b"failed" in stored
     assert b"hush-hush" not in stored
     assert b64encode(b"hush-hush") not in stored
+    async with running(data_dir=str(tmp_path), event_retention=0) as one:
+        other = json.dumps({"Step": "start", "ID": ID}).encode()
+        assert (await one.put("/v1/internal/rollout/step/deploy", other)).status == 409
 
 
 async def test_standard_error_stays_at_a_member_that_does_not_send_it():

@@ -12,7 +12,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from agent.dns.failure import server_failure
-from agent.dns.turns import PER_ROUND, Turns
+from agent.dns.throttle import PER_ROUND, Throttle
 from agent.logs.lines import Value
 from agent.net.listeners import listen_tcp, serve
 from agent.process.first_use import ReplacedError
@@ -62,7 +62,7 @@ class DnsServer:
         self._responder: Responder | None = None
         self._loading = asyncio.Lock()
         self._has_failed = False
-        self._turns = Turns()
+        self._throttle = Throttle()
         self._tasks = Tasks(log)
 
     async def start(self) -> None:
@@ -147,7 +147,7 @@ class DnsServer:
                             size = int.from_bytes(await reader.readexactly(2), "big")
                             query = (await reader.readexactly(size))[:MAX_QUERY]
                         self._connections[writer] = self._connections.pop(writer)
-                        await self._turns.wait()
+                        await self._throttle.wait()
                         task = answers.create_task(self._serve_framed(query, writer))
                         task.add_done_callback(lambda _: slots.release())
         finally:
@@ -180,7 +180,7 @@ class DnsServer:
             if self._responder is None:
                 module = await asyncio.to_thread(import_module, "agent.dns.responder")
                 self._responder = module.Responder(
-                    self._agent, self._ask, self._tasks, self._turns, self.stats
+                    self._agent, self._ask, self._tasks, self._throttle, self.stats
                 )
             return self._responder
 

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from agent.agent import Agent
     from agent.dns.records import Entry
     from agent.dns.sources import Ask
-    from agent.dns.turns import Turns
+    from agent.dns.throttle import Throttle
     from gossip.system.tasks import Tasks
 
 __all__ = ["Responder"]
@@ -62,10 +62,10 @@ class Responder:
     """Answers the queries to one agent, and counts them in `stats`."""
 
     def __init__(
-        self, agent: Agent, ask: Ask, tasks: Tasks, turns: Turns, stats: Counter[str]
+        self, agent: Agent, ask: Ask, tasks: Tasks, throttle: Throttle, stats: Counter[str]
     ) -> None:
-        self._agent, self._turns, self._stats = agent, turns, stats
-        self._zone = Zone(agent, Sources(agent, ask, tasks, turns), turns)
+        self._agent, self._throttle, self._stats = agent, throttle, stats
+        self._zone = Zone(agent, Sources(agent, ask, tasks, throttle), throttle)
 
     async def respond(self, data: bytes, *, tcp: bool) -> bytes | None:
         """Answer a query. Ignore DNS responses, so that two servers cannot keep each other busy."""
@@ -136,7 +136,7 @@ class Responder:
                     if start <= _LAST_POINTER:
                         renderer.compress.setdefault(one.target, start)
                 if count % SLICE == 0:
-                    await self._turns.wait()
+                    await self._throttle.wait()
         renderer.write_header()
         return bytes(renderer.get_wire())
 

@@ -30,7 +30,7 @@ from gossip.events import MemberStatus
 if TYPE_CHECKING:
     from agent.acl.rights import Rights
     from agent.agent import Agent
-    from agent.dns.turns import Turns
+    from agent.dns.throttle import Throttle
     from gossip.aio import Cluster
     from gossip.events import Member
     from gossip.system.tasks import Tasks
@@ -95,8 +95,8 @@ class Found(NamedTuple, Generic[T]):
 class Sources:
     """The lookups of one agent. They raise `UnansweredError` and `NoDatacenterError`."""
 
-    def __init__(self, agent: Agent, ask: Ask, tasks: Tasks, turns: Turns) -> None:
-        self._agent, self._ask, self._tasks, self._turns = agent, ask, tasks, turns
+    def __init__(self, agent: Agent, ask: Ask, tasks: Tasks, throttle: Throttle) -> None:
+        self._agent, self._ask, self._tasks, self._throttle = agent, ask, tasks, throttle
         self._clock = asyncio.get_running_loop().time
         self._lookups: dict[str, asyncio.Future[Result]] = {}
         self._asked: Counter[str] = Counter()
@@ -266,7 +266,7 @@ class Sources:
             self._tasks.spawn(self._read(key, target, freshness, self._agent.config.dns_token))
         lookup = self._lookups[key]
         await asyncio.wait([lookup], timeout=within)
-        await self._turns.wait()
+        await self._throttle.wait()
         if not lookup.done():
             raise UnansweredError("no server answers in time")
         return lookup.result()
@@ -364,7 +364,7 @@ class Sources:
             raise UnansweredError("the token cannot be checked in time") from None
         except GossipError as error:
             raise self._denied(str(error)) from None
-        await self._turns.wait()
+        await self._throttle.wait()
         return result
 
     def _denied(self, reason: str) -> DeniedError:

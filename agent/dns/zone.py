@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from agent.agent import Agent
     from agent.dns.hosts import Host
     from agent.dns.sources import Sources
-    from agent.dns.turns import Turns
+    from agent.dns.throttle import Throttle
 
 __all__ = ["SLICE", "Outcome", "Question", "Zone"]
 
@@ -89,8 +89,8 @@ def _branch() -> Outcome:
 class Zone:
     """Answers the questions to one agent."""
 
-    def __init__(self, agent: Agent, sources: Sources, turns: Turns) -> None:
-        self._agent, self._sources, self._turns = agent, sources, turns
+    def __init__(self, agent: Agent, sources: Sources, throttle: Throttle) -> None:
+        self._agent, self._sources, self._throttle = agent, sources, throttle
 
     async def answer(self, question: Question) -> Outcome:
         """Answer a question of class IN."""
@@ -251,7 +251,7 @@ class Zone:
                     entry = entry._replace(extras=await self._follow(entry.answer.target, onward))
                 entries[entry.answer.target.labels, host.port] = entry
             if count % SLICE == 0:
-                await self._turns.wait()
+                await self._throttle.wait()
         return list(entries.values())
 
     async def _addresses(
@@ -286,7 +286,7 @@ class Zone:
             if len(entries) >= limit:
                 break
             if count % SLICE == 0:
-                await self._turns.wait()
+                await self._throttle.wait()
         return list(entries.values())[:limit]
 
     async def _follow(self, target: Name, question: Question) -> list[Record]:

@@ -13,7 +13,7 @@ from dns.edns import ECSOption
 
 from agent.config.parse import parse
 from agent.dns import listener, sources
-from agent.dns.turns import PER_ROUND
+from agent.dns.throttle import PER_ROUND
 from agent.forward.messages import Answer
 from agent.process.first_use import ReplacedError
 from tests.agent.daemon.test_first_use import COMMAND

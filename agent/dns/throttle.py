@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 
-__all__ = ["PER_ROUND", "Turns"]
+__all__ = ["PER_ROUND", "Throttle"]
 
 PER_ROUND = 8
 """Queries, or slices of long answers, in one round of the event loop."""
 
 
-class Turns:
+class Throttle:
     """Lets `PER_ROUND` tasks continue in each round, in the order of their arrival."""
 
     def __init__(self) -> None:

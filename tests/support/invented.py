@@ -31,6 +31,10 @@ class Invented:
             self.node.journal.cases[name] = Case(by, tcp and Probe(1.0, tcp))
             self.node.members.gone(*self._record(name))
 
+    def failed_earlier(self, name, seconds):
+        record, now = self._record(name)
+        self.node.members.list_failed(record.info, 0, seconds, now)
+
     def begin_to_leave(self, name):
         members = self.node.members
         members.apply_leave(members.get(name), LeaveIntent(1, name), self._record(name)[1])

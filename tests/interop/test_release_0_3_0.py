@@ -64,9 +64,10 @@ async def test_events_receipts_and_queries_go_both_ways(release_0_3_0, ports, tm
         await put(old, skipped)
         await put(new, "/v1/event/fire/v?wait=30s&receipts")
         gate.touch()
-        for agent, state in ((old, "handled"), (new, "superseded")):
+        # No member ran it. Only the new release can tell, and calls that incomplete.
+        for agent, verdict in ((old, ("handled", True)), (new, ("superseded", False))):
             receipts = (await put(agent, f"{skipped}=handled"))["Receipts"]
-            assert (receipts["Members"]["new"]["State"], receipts["Complete"]) == (state, True)
+            assert (receipts["Members"]["new"]["State"], receipts["Complete"]) == verdict
         assert latest.read_text() == "1\nnew\n"
 
     for agent in agents:

@@ -67,6 +67,7 @@ if TYPE_CHECKING:
     from gossip.serf.event_log.log import EventLog
     from gossip.serf.event_log.receipts import Receipts
     from gossip.serf.key_queries import KeyChange
+    from gossip.swim.evidence import Tcp
     from gossip.system.machine import Machine
 
 __all__ = ["Cluster", "Subscription"]
@@ -367,6 +368,24 @@ class Cluster(PoolInsight):
             self._left = asyncio.get_running_loop().create_future()
         self._driver.wake()
         await asyncio.shield(self._left)
+
+    async def ping(self, names: Sequence[str], timeout: float = 2.0) -> dict[str, Tcp | None]:  # noqa: ASYNC109 - as in `ask`
+        """Ping members over TCP, all at once and also failed ones. This changes no status.
+
+        Returns:
+            For each name that is listed: None if it answered, or else how far the ping got.
+        """
+        node = self._usable()
+        ended: asyncio.Queue[None] = asyncio.Queue()
+        pings = {}
+        for name in dict.fromkeys(checked_names("names", names)):
+            if ping := node.ping(name, timeout, self._clock()):
+                ping.on_done(lambda _ping, _now: ended.put_nowait(None))
+                pings[name] = ping
+        self._driver.wake()
+        for _ in pings:
+            await ended.get()
+        return {name: None if ping.answered else ping.failure for name, ping in pings.items()}
 
     def gone_for(self, name: str) -> float:
         """Return seconds since a member failed, left or began to leave; 0 if alive or unknown."""

@@ -131,6 +131,11 @@ class PoolInsight(PoolView):
         entry = self.node.failures.table.get(name) if self.node.failures else None
         return entry.version.incarnation if entry else 0
 
+    def incarnation_of(self, name: str) -> int:
+        """Return the incarnation of a live member; 0 if it is unknown."""
+        record = self.node.membership.table.get(name)
+        return record.incarnation if record else 0
+
     def case_of(self, name: str) -> Case | None:
         """Return the evidence collected against a member since it was last well, if any."""
         return self.node.journal.cases.get(name)

@@ -70,6 +70,7 @@ _OTHER_INPUTS: dict[str, _Arguments] = {
         now, q.name, q.payload, q.nodes, q.tags, q.request_ack, q.relay_factor, q.timeout,
         q.outcomes,
     ),
+    "ping": lambda name, timeout, now: (now, name, timeout),
     "close_query": lambda query, now: (now, query.ltime, query.id),
     "respond": lambda query, payload, now: (now, query.name, payload, query.ltime, query.id),
     "report_query": lambda ltime, query_id, flags, now: (now, ltime, query_id, flags),

@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from gossip.events import Admit, Emitted, QueryReceived, QueryReply
     from gossip.serf.snapshot import Snapshot
     from gossip.swim.broadcast import TransmitQueue
-    from gossip.swim.exchange import Exchange
+    from gossip.swim.exchange import Exchange, PingExchange
     from gossip.wire.address import Address
     from gossip.wire.keyring import Keyring
     from gossip.wire.receipt import Subject
@@ -365,6 +365,14 @@ class Node:
         return self.query_manager.ask(
             question, self.enter(now), on_reply=on_reply, on_closed=on_closed
         )
+
+    def ping(self, name: str, timeout: float, now: float) -> PingExchange | None:
+        """Ping a listed member over TCP, whatever its status. The result changes no status."""
+        now = self.enter(now)
+        if (member := self.members.get(name)) is None:
+            return None
+        prober = self.membership.prober
+        return prober.dial_ping(member.info, prober.next_seq_no(), now + timeout)
 
     def close_query(self, open_query: OpenQuery, now: float) -> None:
         """Stop accepting replies to an outgoing query."""
